@@ -25,6 +25,7 @@ mod time;
 pub use api::{Api, ApiConfig, ApiParts, Phase};
 pub use cluster::evidence::{NOT_ASKED, NOT_JOINED};
 pub use http::server::serve;
+pub use http::tls::version_1::ClientVerifier;
 pub use http::tls::{
     FileStamp, Tls, TlsError, TlsFiles, TlsIdentity, Validity, certificates, revocation_lists,
 };

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
@@ -19,6 +19,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::http::tls::certificates;
+use crate::http::tls::version_1::{ServerVerifier, verify_tls12_signature, verify_tls13_signature};
 
 const UNKNOWN_ISSUER: &str = "the server cannot be trusted: its certificate comes from an \
     authority that this machine does not know. --ca or RAFTMQ_CA names the file of that \
@@ -112,15 +113,22 @@ impl Trust {
 /// # Errors
 /// The file is unreadable or has no certificate, or the system's trust store is empty.
 pub fn tls_config(authorities: Option<&Path>) -> Result<ClientConfig, String> {
-    let roots = match authorities {
-        Some(file) => only(certificates(file).map_err(|error| error.to_string())?)
-            .map_err(|why| format!("{}: {why}", file.display()))?,
-        None => of_this_machine()?,
-    };
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| error.to_string())?;
-    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    let builder = match authorities {
+        Some(file) => {
+            let roots = only(certificates(file).map_err(|error| error.to_string())?)
+                .map_err(|why| format!("{}: {why}", file.display()))?;
+            let verifier = Arc::new(ServerVerifier::new(roots));
+            builder
+                .dangerous()
+                .with_custom_certificate_verifier(verifier)
+        }
+        // Public CAs issue no certificates of version 1.
+        None => builder.with_root_certificates(of_this_machine()?),
+    };
+    let mut config = builder.with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }

@@ -5,6 +5,7 @@ mod haproxy_failover;
 mod load_balancer;
 mod mosquitto_clients;
 mod rumqttc_client;
+mod version_1;
 mod websocket;
 
 use std::net::SocketAddr;

@@ -5,14 +5,18 @@ use std::fs;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use rustls::InconsistentKeys;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{Error as PemError, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use x509_cert::Certificate;
 use x509_cert::der::{Decode, Encode};
-use x509_cert::{Certificate, Version};
 
 use super::forms::{self, Wanted};
+use super::version_1::Version1;
 
 /// A larger file cannot be a certificate.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -59,6 +63,27 @@ impl TlsFiles {
         Ok((chain, key))
     }
 
+    /// Pairs the results of [`read`](Self::read), for a server or a client. The certificate may be of X.509 version 1.
+    ///
+    /// # Errors
+    /// The key or the certificate is unusable, or they do not belong together.
+    pub fn paired(
+        &self,
+        chain: Vec<CertificateDer<'static>>,
+        key: PrivateKeyDer<'static>,
+    ) -> Result<Arc<SingleCertAndKey>, TlsError> {
+        let key = aws_lc_rs::sign::any_supported_type(&key).map_err(|error| self.unfit(&error))?;
+        let pair = CertifiedKey::new(chain, key);
+        let version_1 = pair.cert.first().and_then(|own| Version1::read(own));
+        let matched = match version_1.map(|own| own.public_key) {
+            None => pair.keys_match(),
+            Some(own) if pair.key.public_key().is_some_and(|key| key[..] == own[..]) => Ok(()),
+            Some(_) => Err(InconsistentKeys::KeyMismatch.into()),
+        };
+        matched.map_err(|error| self.unfit(&error))?;
+        Ok(Arc::new(pair.into()))
+    }
+
     fn no_key(&self, bytes: &[u8], error: &PemError) -> TlsError {
         let is_encrypted = String::from_utf8_lossy(bytes).contains(ENCRYPTED);
         let why = match error {
@@ -71,7 +96,7 @@ impl TlsFiles {
     }
 
     /// Explains why rustls rejects a certificate and a key that were read successfully.
-    pub fn unfit(&self, error: &rustls::Error) -> TlsError {
+    fn unfit(&self, error: &rustls::Error) -> TlsError {
         let (chain, key) = match self.read() {
             Ok(read) => read,
             // The files have changed meanwhile.
@@ -83,10 +108,7 @@ impl TlsFiles {
             }
             rustls::Error::InvalidCertificate(error) => TlsError::new(
                 &self.certificate,
-                match has_version_1(&chain) {
-                    true => VERSION_1.to_owned(),
-                    false => format!("the certificate cannot be used: {error}"),
-                },
+                format!("the certificate cannot be used: {error}"),
             ),
             _ => TlsError::new(&self.key, forms::why_unsupported(&key)),
         }
@@ -117,13 +139,6 @@ impl TlsFiles {
 
 /// A header field of encrypted sections (RFC 1421 §4.6.1.1).
 const ENCRYPTED: &str = "Proc-Type: 4,ENCRYPTED";
-
-const VERSION_1: &str = "the certificate is one of X.509 version 1, as OpenSSL 3.0 signs requests without -extfile; sign the request once more with a file that names the server: echo subjectAltName=DNS:HOST >names.txt; openssl x509 -req ... -extfile names.txt";
-
-fn has_version_1(chain: &[CertificateDer<'_>]) -> bool {
-    let own = chain.first().map(|der| Certificate::from_der(der));
-    own.is_some_and(|read| read.is_ok_and(|read| read.tbs_certificate().version() == Version::V1))
-}
 
 /// All certificates of a PEM file, at least one.
 ///

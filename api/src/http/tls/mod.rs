@@ -4,6 +4,7 @@
 mod certificate;
 mod files;
 mod forms;
+pub(crate) mod version_1;
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -124,8 +125,7 @@ fn identity(files: &TlsFiles) -> Result<TlsIdentity, TlsError> {
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| TlsError::new(&files.certificate, error.to_string()))?
         .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(|error| files.unfit(&error))?;
+        .with_cert_resolver(files.paired(chain, key)?);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let config = Arc::new(config);
     Ok(TlsIdentity {

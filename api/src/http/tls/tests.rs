@@ -120,8 +120,8 @@ fn refused(certificate: &[u8], key: &[u8]) -> String {
 fn a_form_that_openssl_writes_and_a_node_cannot_use_is_named_with_its_remedy() {
     let (certificate, key) = (of_openssl("ca.pem"), of_openssl("key.pem"));
     assert_eq!(refused(&certificate, &key), "", "these can be used");
+    assert_eq!(refused(&of_openssl("version-1.pem"), &key), "");
     for (name, why, remedy) in [
-        ("version-1.pem", "X.509 version 1", "-extfile"),
         (
             "request.pem",
             "has a request for a certificate",

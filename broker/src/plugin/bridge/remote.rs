@@ -4,12 +4,7 @@ use super::last_will::{CheckedWill, LastWill};
 use crate::plugin::host::file;
 use raftmq_api::{TlsFiles, client::tls_config};
 use raftmq_mqtt::codec::Version;
-use rustls::{
-    ClientConfig,
-    crypto::aws_lc_rs,
-    pki_types::ServerName,
-    sign::{CertifiedKey, SingleCertAndKey},
-};
+use rustls::{ClientConfig, pki_types::ServerName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{
@@ -201,9 +196,9 @@ impl Link<'_> {
                     key: key.clone(),
                 };
                 let (chain, key) = identity.read().map_err(|error| error.to_string())?;
-                let key = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider())
-                    .map_err(|error| format!("client_key: {error}"))?;
-                config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
+                let pair = identity.paired(chain, key);
+                config.client_auth_cert_resolver =
+                    pair.map_err(|error| format!("client_key: {error}"))?;
             }
             (None, None) => {}
             _ => return Err("client_cert and client_key are given together".into()),

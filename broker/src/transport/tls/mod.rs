@@ -7,9 +7,11 @@
 mod client;
 
 use crate::config::{ClientCertificates, ListenerConfig};
-use raftmq_api::{FileStamp, TlsError, TlsFiles, Validity, certificates, revocation_lists};
+use raftmq_api::{
+    ClientVerifier, FileStamp, TlsError, TlsFiles, Validity, certificates, revocation_lists,
+};
 use rustls::{
-    RootCertStore, ServerConfig, ServerConnection,
+    CertificateError, RootCertStore, ServerConfig, ServerConnection,
     crypto::aws_lc_rs::{self, Ticketer},
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
     version::{TLS12, TLS13},
@@ -142,9 +144,7 @@ fn read(files: &Files, alpn: &[Vec<u8>]) -> Result<InForce, TlsError> {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
-    let mut config = builder
-        .with_single_cert(chain, key)
-        .map_err(|error| files.identity.unfit(&error))?;
+    let mut config = builder.with_cert_resolver(files.identity.paired(chain, key)?);
     config.alpn_protocols = alpn.to_vec();
     config.ticketer = Ticketer::new().map_err(own_fault)?;
     let config = Arc::new(config);
@@ -163,20 +163,23 @@ fn verifier(files: &Files) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsErr
         added.map_err(|error| TlsError::new(ca, unfit(error)))?;
     }
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-    if let Some(crl) = &files.client_crl {
-        // Only the listed certificates count as revoked, because other issuers in a chain may have no CRL.
-        builder = builder
-            .with_crls(revocation_lists(crl)?)
-            .allow_unknown_revocation_status();
-    }
+    let roots = Arc::new(roots);
+    let lists = files.client_crl.as_deref().map(revocation_lists);
+    let lists = lists.transpose()?.unwrap_or_default();
+    // Only the listed certificates count as revoked, because other issuers in a chain may have no CRL.
+    let mut builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider)
+        .with_crls(lists.clone())
+        .allow_unknown_revocation_status();
     if files.client_certificates == ClientCertificates::Optional {
         builder = builder.allow_unauthenticated();
     }
     let broken = files.client_crl.as_ref().unwrap_or(ca);
-    match builder.build() {
-        Ok(verifier) => Ok(Some(verifier)),
-        Err(error) => Err(TlsError::new(broken, error.to_string())),
+    let version_3 = builder
+        .build()
+        .map_err(|error| TlsError::new(broken, error.to_string()))?;
+    match ClientVerifier::new(version_3, roots, &lists) {
+        Ok(verifier) => Ok(Some(Arc::new(verifier))),
+        Err(why) => Err(TlsError::new(broken, why)),
     }
 }
 
@@ -186,11 +189,9 @@ pub(crate) fn refused_certificate(error: &io::Error) -> Option<String> {
     let rustls::Error::InvalidCertificate(why) = error else {
         return None;
     };
-    let text = why.to_string();
-    // rustls has no public variant for this webpki error.
-    Some(match text.contains("UnsupportedCertVersion") {
-        true => "it is one of X.509 version 1, as OpenSSL 3.0 signs requests without -extfile; sign the request once more: echo extendedKeyUsage=clientAuth >use.txt; openssl x509 -req ... -extfile use.txt".to_owned(),
-        false => text,
+    Some(match why {
+        CertificateError::UnknownIssuer => "UnknownIssuer: no CA in client_ca has signed it. For a certificate of X.509 version 1, an intermediate CA has to be in that file, too".to_owned(),
+        other => other.to_string(),
     })
 }
 
@@ -256,38 +257,5 @@ async fn receive(socket: &TcpStream) -> io::Result<Vec<u8>> {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use rustls::pki_types::UnixTime;
-
-    /// The certificate that mosquitto's manual makes for a client.
-    #[test]
-    fn a_clients_certificate_of_version_1_is_refused_with_the_remedy() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../api/tests/openssl/");
-        let file = |name: &str| PathBuf::from(format!("{folder}{name}"));
-        let files = Files {
-            identity: TlsFiles {
-                certificate: file("ca.pem"),
-                key: file("key.pem"),
-            },
-            client_certificates: ClientCertificates::Required,
-            client_ca: Some(file("ca.pem")),
-            client_crl: None,
-        };
-        let verifier = verifier(&files).expect("good files").expect("a verifier");
-        let shown = certificates(&file("version-1.pem")).expect("a certificate");
-        let judged = verifier.verify_client_cert(&shown[0], &[], UnixTime::now());
-        let error = io::Error::new(ErrorKind::InvalidData, judged.expect_err("refused"));
-        let why = refused_certificate(&error).expect("for its certificate");
-        assert!(
-            why.contains("version 1") && why.contains("-extfile"),
-            "{why}"
-        );
-        let other = io::Error::from(ErrorKind::UnexpectedEof);
-        assert_eq!(refused_certificate(&other), None);
     }
 }
