@@ -2,6 +2,7 @@
 //! then only read.
 
 use crate::{
+    cluster_port::ClusterPort,
     connection_limit::ConnectionLimit,
     drain::Draining,
     engine_settings::EngineSettings,
@@ -40,6 +41,8 @@ pub struct Engine {
     pub node_id: u64,
     /// Settings of listeners, connections and sessions.
     pub settings: EngineSettings,
+    /// Plain TCP or TLS between the nodes.
+    pub cluster_port: ClusterPort,
     /// The replicated table.
     pub store: Store,
     /// Subscriptions of this node's clients that are not in the table yet.

@@ -6,6 +6,8 @@
 mod admin;
 pub mod cli;
 mod clock;
+pub mod cluster_ca;
+mod cluster_port;
 pub mod config;
 mod connect_request;
 mod connection_limit;

@@ -23,6 +23,10 @@ fn main() -> ExitCode {
         Ok(Job::Health(question)) => report(health::run(&question)),
         Ok(Job::Control(plan)) => report(ctl::run(*plan)),
         Ok(Job::Passwd(change)) => report(passwords::change(&change)),
+        Ok(Job::ClusterCa(request)) => match raftmq::cluster_ca::run(&request) {
+            Ok(text) => cli::show(&text),
+            Err(error) => report(Err(error)),
+        },
         Ok(Job::Serve(serve)) => report(run(*serve)),
         Ok(Job::Check(loaded)) => match node::check(&loaded) {
             Err(error) => Refusal::Start(error).report(),

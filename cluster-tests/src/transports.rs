@@ -84,6 +84,21 @@ impl Authority {
             .distinguished_name
             .push(DnType::CommonName, common_name);
         params.serial_number = Some(SerialNumber::from(serial));
+        self.issue(file, &params)
+    }
+
+    /// Like `sign`, for a certificate that expired long ago.
+    ///
+    /// # Panics
+    /// When a name is invalid.
+    pub fn sign_expired(&self, file: &str, names: &[&str]) -> Certificate {
+        let names = names.iter().map(|name| (*name).to_owned());
+        let mut params = CertificateParams::new(names.collect::<Vec<_>>()).expect("names");
+        params.not_after = date_time_ymd(2001, 1, 1);
+        self.issue(file, &params)
+    }
+
+    fn issue(&self, file: &str, params: &CertificateParams) -> Certificate {
         let key = KeyPair::generate().expect("a key");
         let signed = params.signed_by(&key, &self.issuer).expect("signed");
         let files = Certificate {

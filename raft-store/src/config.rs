@@ -38,6 +38,8 @@ pub struct StoreConfig {
     pub peers: Vec<Peer>,
     /// If set, the node never forms a cluster and waits to be admitted to one. No effect on a member.
     pub joins: bool,
+    /// Makes the channels to the other nodes.
+    pub dialer: crate::Dialer,
     /// Intervals and timeouts. The defaults suit machines in one datacentre.
     pub timing: Timing,
     /// Limits on sizes and queues.
@@ -262,6 +264,7 @@ mod tests {
                 })
                 .collect(),
             joins: false,
+            dialer: crate::Dialer::default(),
             timing: Timing::default(),
             limits: Limits::default(),
         }

@@ -43,6 +43,7 @@ pub(crate) fn config(dir: &Path) -> StoreConfig {
         data_dir: dir.join("node"),
         peers: Vec::new(),
         joins: false,
+        dialer: crate::Dialer::default(),
         timing: Timing::default(),
         limits: Limits::default(),
     }

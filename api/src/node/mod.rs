@@ -7,6 +7,7 @@
 mod client_order;
 mod feed;
 mod history;
+mod layered_dialer;
 mod order;
 mod page;
 mod peer;
@@ -27,9 +28,11 @@ pub use raftmq_proto::v1::{
     Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
 };
 use raftmq_proto::versions::{Speaker, Spoken};
+use raftmq_store::Dialer;
 
 pub use client_order::{ClientField, ClientOrder};
 pub use history::{HistoryQuery, decode_samples, encode_next_sample, encode_samples};
+pub use layered_dialer::{DialError, TcpTarget, layered_dialer};
 pub use order::{Direction, Order, OrderField};
 pub(crate) use page::merge;
 pub use page::{ClientPage, PageBuilder};
@@ -193,6 +196,7 @@ pub enum NodeError {
 pub struct Identity {
     speaker: Speaker,
     cluster_id: std::sync::OnceLock<String>,
+    dialer: Dialer,
 }
 
 impl Identity {
@@ -205,7 +209,15 @@ impl Identity {
                 program: env!("CARGO_PKG_VERSION").to_owned(),
             },
             cluster_id: std::sync::OnceLock::new(),
+            dialer: Dialer::default(),
         }
+    }
+
+    /// Sets the source of the channels to peers, which holds this node's certificate.
+    #[must_use]
+    pub fn dialing(mut self, dialer: Dialer) -> Self {
+        self.dialer = dialer;
+        self
     }
 
     /// Overrides the supported versions of the protocol between nodes, for tests.

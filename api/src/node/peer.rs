@@ -46,10 +46,8 @@ impl PeerNode {
     ) -> Result<Self, NodeError> {
         let bad = |e| NodeError::Failed(format!("'{address}' is not the address of a peer: {e}"));
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(bad)?;
-        let channel = endpoint
-            .connect_timeout(deadline)
-            .tcp_nodelay(true)
-            .connect_lazy();
+        let endpoint = endpoint.connect_timeout(deadline).tcp_nodelay(true);
+        let channel = identity.dialer.channel(endpoint);
         let client = NodeQueryClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(Self {
             id,

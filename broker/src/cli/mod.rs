@@ -20,6 +20,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::cluster_ca;
 use crate::config::{self, Loaded, Sources};
 use crate::passwords;
 use crate::{dev, health};
@@ -41,6 +42,8 @@ pub enum Job {
     Control(Box<crate::ctl::Plan>),
     /// Change a file of passwords.
     Passwd(passwords::Change),
+    /// Make certificates for TLS between nodes.
+    ClusterCa(cluster_ca::Request),
     /// Print this text, which ends with a newline, to standard output and end.
     Print(String),
 }
@@ -106,6 +109,8 @@ enum Command {
     Passwd(PasswdArgs),
     /// Print a user's entry for the file of the plugin raftmq-auth-scram
     Scram(scram::ScramArgs),
+    /// Make the certificates for TLS between the nodes of a cluster
+    ClusterCa(cluster_ca::Request),
     /// Print the completions of the command line for a shell
     Completions(completions::CompletionsArgs),
 }
@@ -225,6 +230,7 @@ pub fn parse(
         Command::Ctl(args) => Ok(Job::Control(Box::new(args.plan(&environment)?))),
         Command::Scram(args) => args.job(),
         Command::Passwd(args) => Ok(Job::Passwd(args.change())),
+        Command::ClusterCa(request) => Ok(Job::ClusterCa(request)),
         Command::Completions(args) => Ok(args.job()),
     }
 }

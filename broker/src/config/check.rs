@@ -25,7 +25,7 @@ fn own_rpc_port(layers: &mut Layers) {
         return;
     }
     if let Some((host, port)) = own_entry(layers).and_then(Peer::host_and_port) {
-        // The RPC port has no authentication, so it binds to loopback unless other machines have to reach it.
+        // The RPC port may have no authentication, so it binds to loopback unless other machines have to reach it.
         let ip = loopback_ip(host).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         layers.config.rpc.addr = SocketAddr::new(ip, port);
     }
@@ -78,6 +78,7 @@ pub(super) fn contradictions(layers: &mut Layers) {
     sizes(layers);
     sessions(layers);
     tls(layers);
+    super::check_rpc::contradictions(layers);
     super::check_listeners::contradictions(layers);
 }
 

@@ -13,6 +13,7 @@
 
 mod check;
 mod check_listeners;
+mod check_rpc;
 mod environment;
 mod file;
 mod limits;

@@ -321,6 +321,19 @@ settings! {
         /// node, the node uses the port of its own entry in `cluster.peers`. It listens on all IPv4 addresses of the
         /// machine, or only on the loopback address if its own entry is one.
         addr: SocketAddr = loopback(5363);
+        /// PEM file with this node's certificate, followed by its intermediate certificates. With `tls_key` and `tls_ca`
+        /// it turns on mutual TLS. `raftmq cluster-ca` makes all three. Changed files are loaded within seconds.
+        tls_certificate: Option<PathBuf> = None;
+        /// PEM file with the private key of the certificate, not encrypted.
+        tls_key: Option<PathBuf> = None;
+        /// PEM file with the CAs that sign the certificates of the nodes.
+        tls_ca: Option<PathBuf> = None;
+        /// Whether the node refuses connections without TLS. If the setting is not given, a node with a certificate
+        /// does. Use `false` only while you turn TLS on in a running cluster: it leaves the port open to everybody.
+        tls_required: Option<bool> = None;
+        /// DNS names or IP addresses. A certificate counts as that of a node only if it is valid for one of them. An
+        /// empty list means `raftmq-node` and the hosts in `cluster.peers`.
+        tls_names: Vec<String> = Vec::new();
     }
 
     /// The members of the cluster, and its timing.

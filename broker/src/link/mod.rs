@@ -27,7 +27,7 @@ pub use outbox::{Chunk, Link, Returned};
 pub use receiver::{BatchGate, LinkService};
 pub use registry::{
     CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkList, Links, STREAM_WINDOW,
-    channel, follow_members,
+    endpoint, follow_members,
 };
 pub use vitals::LinkStatus;
 

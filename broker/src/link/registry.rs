@@ -128,7 +128,9 @@ impl Links {
         let (runtime, _) = self.tasks.get()?;
         // The connection belongs to the node, not to the shard that happens to need it first.
         let _entered = runtime.enter();
-        link.channel_to(known?, channel)
+        link.channel_to(known?, |address| {
+            Ok(engine.cluster_port.dialer().channel(endpoint(address)?))
+        })
     }
 
     fn start(&self, link: &Arc<Link>) {
@@ -165,11 +167,11 @@ fn look_at_nodes(engine: &Engine) {
     }
 }
 
-/// Creates a channel that connects on first use.
+/// The settings of a link's connection.
 ///
 /// # Errors
 /// The address is invalid.
-pub fn channel(address: &str) -> Result<Channel, tonic::transport::Error> {
+pub fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
     Ok(endpoint
         .connect_timeout(CONNECT_TIMEOUT)
@@ -178,8 +180,7 @@ pub fn channel(address: &str) -> Result<Channel, tonic::transport::Error> {
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .connect_lazy())
+        .initial_connection_window_size(CONNECTION_WINDOW))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 
 pub mod client_rate;
 mod connect_rate;
-mod log_throttle;
+pub mod log_throttle;
 pub mod open;
 
 use crate::{

@@ -79,6 +79,9 @@ impl LocalNode {
             http_certificate: certificate(&posture.http),
             share_members,
             listener_certificates: listener_certificates(engine),
+            rpc_certificate: rpc_certificate(engine),
+            rpc_tls_required: engine.cluster_port.requires_tls(),
+            plain_remote_peers: engine.cluster_port.remote_peers.ids(),
             plugins: active_plugins(engine).await,
             out_of_room: engine.is_disk_full(),
             plugin_notices: engine.plugins.notices().await,
@@ -123,6 +126,11 @@ fn peers_outside(engine: &Engine) -> Vec<String> {
 
 fn certificate(http: &HttpControl) -> Option<CertificateState> {
     let tls = http.tls()?;
+    Some(certificate_state("", tls.files(), tls.validity()))
+}
+
+fn rpc_certificate(engine: &Engine) -> Option<CertificateState> {
+    let tls = engine.cluster_port.tls.as_ref()?;
     Some(certificate_state("", tls.files(), tls.validity()))
 }
 

@@ -5,6 +5,7 @@
 
 use super::{data_dir, http, start_error::StartError};
 use crate::{
+    cluster_port::ClusterPort,
     config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind},
     link,
     listener::{self, Listener},
@@ -12,7 +13,7 @@ use crate::{
 };
 use raftmq_api::Tls;
 use raftmq_proto::versions::Spoken;
-use raftmq_store::{Limits, Peer, Store, StoreConfig, Timing};
+use raftmq_store::{Dialer, Limits, Peer, Store, StoreConfig, Timing};
 use std::{net::SocketAddr, sync::Arc};
 use tokio::{net::TcpListener, sync::mpsc};
 
@@ -22,6 +23,7 @@ const PROPOSALS_OF_THE_NODE: usize = 1024;
 /// The parts of a node that are built but not started.
 pub(super) struct Preparation {
     pub tls: Option<Arc<Tls>>,
+    pub cluster_port: ClusterPort,
     pub http_control: Arc<HttpControl>,
     pub later_listeners: mpsc::Receiver<TcpListener>,
     pub engine_handle: Arc<EngineHandle>,
@@ -51,15 +53,20 @@ impl Preparation {
         let listeners = listeners.map_err(|errors| {
             problems.extend(errors.into_iter().map(StartError::ListenerTls));
         });
+        let cluster_port = ClusterPort::new(config);
+        let cluster_port =
+            cluster_port.map_err(|error| problems.push(StartError::ClusterTls(error)));
         problems.extend(sockets(config));
         problems.extend(peers(config));
         problems.extend(data_directory(config));
-        let (Ok((plugins, notes)), Ok(listeners), true) = (plugins, listeners, problems.is_empty())
+        let (Ok((plugins, notes)), Ok(listeners), Ok(cluster_port), true) =
+            (plugins, listeners, cluster_port, problems.is_empty())
         else {
             return Err(StartError::all(problems));
         };
         Ok(Preparation {
             tls,
+            cluster_port,
             http_control,
             later_listeners,
             engine_handle,
@@ -125,12 +132,12 @@ fn sockets(config: &Config) -> Vec<StartError> {
     unix.filter_map(problem).collect()
 }
 
-/// Reports invalid peer addresses. The channels are lazy, so this opens no connection.
+/// Reports invalid peer addresses. Opens no connection.
 fn peers(config: &Config) -> Vec<StartError> {
     let peers = config.cluster.peers.iter();
     let others = peers.filter(|peer| peer.id != config.node.id);
     let problem = |peer: &Member| {
-        let error = link::channel(&peer.address).err()?;
+        let error = link::endpoint(&peer.address).err()?;
         Some(StartError::Peer(format!("{peer}: {error}")))
     };
     others.filter_map(problem).collect()
@@ -140,12 +147,17 @@ fn data_directory(config: &Config) -> Option<StartError> {
     if let Err(error) = data_dir::check(&config.node.data_dir) {
         return Some(error.into());
     }
-    let store = Store::check(&store_config(config, config.rpc_listen_addr()));
+    let store = store_config(config, config.rpc_listen_addr(), Dialer::default());
+    let store = Store::check(&store);
     store.map_err(StartError::from).err()
 }
 
 /// The configuration of the replicated table. A node without peers is reached at `rpc_address`.
-pub(super) fn store_config(config: &Config, rpc_address: SocketAddr) -> StoreConfig {
+pub(super) fn store_config(
+    config: &Config,
+    rpc_address: SocketAddr,
+    dialer: Dialer,
+) -> StoreConfig {
     let cluster = &config.cluster;
     let rpc_address = match cluster.peers.is_empty() {
         true => rpc_address.to_string(),
@@ -168,6 +180,7 @@ pub(super) fn store_config(config: &Config, rpc_address: SocketAddr) -> StoreCon
             })
             .collect(),
         joins: cluster.join,
+        dialer,
         timing: Timing {
             heartbeat: cluster.heartbeat,
             election_min: cluster.election_min,

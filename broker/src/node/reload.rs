@@ -44,6 +44,7 @@ impl Node {
             }
         }
         crate::listener::read_certificates(&self.engine.listeners).await;
+        self.engine.cluster_port.reload().await;
         tracing::info!(refused, "SIGHUP: done");
     }
 }

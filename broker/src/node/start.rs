@@ -48,7 +48,7 @@ use tokio::{
     sync::{Notify, Semaphore, watch},
     task::JoinHandle,
 };
-use tonic::transport::{Server, server::TcpIncoming};
+use tonic::transport::Server;
 
 /// Each HTTP/2 frame costs its sender a system call, so a log entry should fit into one.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
@@ -65,6 +65,7 @@ impl Node {
         let config = &loaded.config;
         let Preparation {
             tls,
+            cluster_port,
             http_control,
             later_listeners,
             engine_handle,
@@ -108,7 +109,8 @@ impl Node {
             extensions: ExtensionsView::new(extensions.clone()),
         };
         data_dir::create(&config.node.data_dir)?;
-        let store = Store::open(store_config(config, addresses.rpc), observer).await?;
+        let store = store_config(config, addresses.rpc, cluster_port.dialer());
+        let store = Store::open(store, observer).await?;
         plugins.forget_overruled().map_err(StartError::Plugins)?;
         let (journal, images) = match config.keeps_sessions_on_disk() {
             true => open_journal(config, &store, &mailboxes)?,
@@ -117,6 +119,7 @@ impl Node {
         let engine = Arc::new(Engine {
             node_id: config.node.id,
             settings: EngineSettings::new(config),
+            cluster_port,
             pending: PendingSubscriptions::default(),
             lease: store.lease(),
             draining: Draining::new(&store),
@@ -306,7 +309,7 @@ fn links(config: &Config, mailboxes: &[Arc<Mailbox>]) -> Result<Arc<Links>, Star
         .filter(|peer| peer.id != config.node.id);
     let mut configured = BTreeMap::new();
     for peer in others {
-        let address = link::channel(&peer.address);
+        let address = link::endpoint(&peer.address);
         address.map_err(|error| StartError::Peer(format!("{peer}: {error}")))?;
         configured.insert(peer.id, peer.address.clone());
     }
@@ -328,7 +331,7 @@ fn servers(
     phase: watch::Receiver<Phase>,
     questions: Handle,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
-    let identity = Arc::new(Identity::new(config.node.id));
+    let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
     let sampler = Arc::new(Sampler::new(engine.clone()));
     let node = LocalNode::new(
         engine.clone(),
@@ -355,12 +358,16 @@ fn servers(
             questions.clone(),
         ));
     let mut ended = engine.ended.clone();
+    let served_engine = engine.clone();
     let mut servers = vec![tokio::spawn(async move {
-        let serving = router.serve_with_incoming(TcpIncoming::from(rpc).with_nodelay(Some(true)));
+        let port = &served_engine.cluster_port;
+        let serving = port.serve(router, rpc);
+        let following = port.follow(|| served_engine.store.members());
         tokio::select! {
             served = serving => if let Err(error) = served {
                 tracing::error!(%error, "the server for the other nodes ended");
             },
+            () = following => {}
             _ = ended.wait_for(|end| *end) => {}
         }
     })];

@@ -36,6 +36,11 @@ pub enum StartError {
     /// A listener's certificate, key or client CA is unusable.
     #[error("a listener cannot speak TLS (see its table [listener.<name>]): {0}")]
     ListenerTls(TlsError),
+    /// The certificate, key or CA for TLS between nodes is unusable.
+    #[error(
+        "the port for other nodes cannot speak TLS (rpc.tls_certificate, rpc.tls_key, rpc.tls_ca): {0}"
+    )]
+    ClusterTls(TlsError),
     /// A listener's address or path cannot be opened.
     #[error("cannot listen on {address} for MQTT (listener.{name}): {error}{}", advice(.error, "its setting"))]
     Listener {

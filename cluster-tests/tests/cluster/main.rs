@@ -27,6 +27,7 @@ mod t50_minority;
 mod t51_links;
 mod t52_suspended_node;
 mod t53_mosquitto_clients;
+mod t54_cluster_tls;
 mod t60_api_rows;
 mod t61_api_clients;
 mod t62_api_publish;

@@ -2,6 +2,7 @@
 //!
 //! * `pool`: one connection per peer for Raft's small requests, one for snapshots, so that heartbeats
 //!   never queue behind a gigabyte.
+//! * `dialer`: plain TCP, or the transport that the program supplies.
 //! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries.
 //! * `snapshot_stream`: a snapshot file as a stream, both ends.
 //! * `service`: the RPC handlers.
@@ -13,6 +14,7 @@
 pub(crate) mod admission;
 mod append_size;
 pub(crate) mod cause;
+pub(crate) mod dialer;
 pub(crate) mod peer_versions;
 pub(crate) mod pool;
 pub(crate) mod process_exits;

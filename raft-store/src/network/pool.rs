@@ -8,6 +8,7 @@ use raftmq_proto::v1::raft_client::RaftClient;
 use tonic::transport::{Channel, Endpoint};
 
 use super::MESSAGE_BYTES_MAX;
+use super::dialer::Dialer;
 use crate::config::Peer;
 use crate::raft_types::Member;
 
@@ -31,6 +32,7 @@ pub(crate) struct PeerPool {
     /// The configured address of each node.
     configured: BTreeMap<u64, String>,
     channels: Mutex<HashMap<(String, Purpose), Channel>>,
+    dialer: Dialer,
 }
 
 impl PeerPool {
@@ -39,7 +41,12 @@ impl PeerPool {
         Self {
             configured: configured.collect(),
             channels: Mutex::default(),
+            dialer: Dialer::default(),
         }
+    }
+
+    pub(crate) fn dialing(self, dialer: Dialer) -> Self {
+        Self { dialer, ..self }
     }
 
     /// A member's address. In order of precedence: the address that an operator set at run time, the address in this
@@ -72,7 +79,7 @@ impl PeerPool {
         let channel = match channels.get(&key) {
             Some(channel) => channel.clone(),
             None => {
-                let channel = endpoint(address)?.connect_lazy();
+                let channel = self.dialer.channel(endpoint(address)?);
                 channels.insert(key, channel.clone());
                 channel
             }

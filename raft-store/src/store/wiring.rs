@@ -47,7 +47,7 @@ const EXPIRE: Duration = Duration::from_millis(100);
 
 /// Starts Raft and the background tasks on an opened data directory.
 pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, OpenError> {
-    let pool = Arc::new(PeerPool::new(&config.peers));
+    let pool = Arc::new(PeerPool::new(&config.peers).dialing(config.dialer.clone()));
     let contact = Arc::new(QuorumContact::default());
     let process_exits = ProcessExits::default();
     let leader_seen = LeaderSeen::default();

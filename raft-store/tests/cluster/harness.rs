@@ -282,6 +282,7 @@ impl Cluster {
                 })
                 .collect(),
             joins: id > self.founders,
+            dialer: raftmq_store::Dialer::default(),
             timing: self.timing.clone(),
             limits: self.limits.clone(),
         }

@@ -1,4 +1,4 @@
-//! Certificates of the HTTP API and of MQTT listeners that expire soon, have expired, or are not valid yet.
+//! Certificates of the HTTP API, of MQTT listeners and of nodes that expire soon, have expired, or are not valid yet.
 
 use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
@@ -15,7 +15,10 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let found = answered(&evidence.nodes).flat_map(|(node, answer)| {
         let all = answer.http_certificate.iter();
         let all = all.chain(&answer.listener_certificates);
-        all.filter_map(move |certificate| Some(judged(node.id, certificate)?.at(node.id)))
+        let all = all.map(move |certificate| (certificate, owner(node.id, certificate)));
+        let own = answer.rpc_certificate.iter();
+        let all = all.chain(own.map(move |certificate| (certificate, node_itself(node.id))));
+        all.filter_map(move |(certificate, owner)| Some(judged(owner, certificate)?.at(node.id)))
     });
     found.collect()
 }
@@ -45,15 +48,23 @@ fn owner(node: u64, certificate: &CertificateState) -> Owner {
     }
 }
 
+fn node_itself(node: u64) -> Owner {
+    Owner {
+        whose: format!("The certificate of node {node} for TLS between nodes"),
+        refuse: "the other nodes refuse new connections with it",
+        certificate: "rpc.tls_certificate".to_owned(),
+        key: "rpc.tls_key".to_owned(),
+    }
+}
+
 /// Checks the validity period against the clock of the certificate's own node.
-fn judged(node: u64, certificate: &CertificateState) -> Option<Finding> {
+fn judged(owner: Owner, certificate: &CertificateState) -> Option<Finding> {
     let CertificateState {
         not_before_ms,
         not_after_ms,
         now_ms,
         ..
     } = *certificate;
-    let owner = owner(node, certificate);
     let Owner { whose, refuse, .. } = &owner;
     if now_ms > not_after_ms {
         let days = (now_ms - not_after_ms) / DAY_MS;

@@ -6,6 +6,7 @@
 
 mod certificates;
 mod clocks;
+mod cluster_port;
 mod connections;
 mod disks;
 mod exposure;
@@ -115,7 +116,7 @@ const PASSING_MS: u64 = 2_000;
 type Rule = fn(&Evidence) -> Vec<Finding>;
 
 /// Rules about the members and their shared state. The finding that explains the most comes first.
-const OF_MEMBERS: [Rule; 9] = [
+const OF_MEMBERS: [Rule; 10] = [
     quorum::findings,
     nodes::findings,
     peers::findings,
@@ -125,6 +126,7 @@ const OF_MEMBERS: [Rule; 9] = [
     settings::findings,
     plugins::findings,
     links::findings,
+    cluster_port::findings,
 ];
 
 /// Rules about single nodes and their clients.

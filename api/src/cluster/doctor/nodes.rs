@@ -89,6 +89,13 @@ fn missing(node: &NodeEvidence, silence: &Silence, margin: &Margin) -> Finding {
                  HOST:PORT."
             ),
         ),
+        (_, None) if reason.starts_with("TLS: ") => (
+            "node_unreachable",
+            format!("Node {id} ({address}) runs, but cannot be reached: {reason}."),
+            "Compare rpc.tls_ca, rpc.tls_names and rpc.tls_required of the nodes. On each machine, raftmq check \
+             verifies the node's own certificate."
+                .to_owned(),
+        ),
         (_, None) => (
             "node_unreachable",
             format!("Node {id} ({address}) does not answer: {reason}."),

@@ -35,6 +35,7 @@ macro_rules! optional {
 
 // The initial values do not matter: parsing overwrites or discards them.
 optional! {
+    bool = false,
     u16 = 0_u16,
     u32 = 0_u32,
     usize = 0_usize,

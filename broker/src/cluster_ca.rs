@@ -1,0 +1,228 @@
+//! `raftmq cluster-ca`: makes a CA for one cluster, and the certificate that its nodes share.
+//!
+//! The files have the names of a Kubernetes TLS secret.
+
+use crate::cluster_port::{NODE_NAME, NodeVerifier};
+use raftmq_api::TlsError;
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+};
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+const DAY: Duration = Duration::from_secs(86_400);
+/// The CA outlasts every certificate that it signs.
+const CA_DAYS: u32 = 36_500;
+const PUBLIC_MODE: u32 = 0o644;
+const SECRET_MODE: u32 = 0o600;
+
+const CA_CERTIFICATE: &str = "ca.crt";
+const CA_KEY: &str = "ca.key";
+const CERTIFICATE: &str = "tls.crt";
+const KEY: &str = "tls.key";
+
+const AFTER_CREATION: &str = "\
+Copy ca.crt, tls.crt and tls.key to every node. Keep ca.key elsewhere: only --renew needs it.
+With the copies in /etc/raftmq/cluster, the settings are:
+
+[rpc]
+tls_ca = \"/etc/raftmq/cluster/ca.crt\"
+tls_certificate = \"/etc/raftmq/cluster/tls.crt\"
+tls_key = \"/etc/raftmq/cluster/tls.key\"
+
+If the cluster runs already, add tls_required = false and restart one node after the other.
+Then remove that line, and restart them in the same way again.";
+
+const AFTER_RENEWAL: &str = "Copy tls.crt and tls.key to every node. The nodes load them within seconds, without a restart.";
+
+/// The arguments of the command.
+#[derive(Debug, clap::Args)]
+pub struct Request {
+    /// Directory for ca.crt, ca.key, tls.crt and tls.key. A missing one is created
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// Days for which the nodes' certificate is valid: 1 to 10950
+    #[arg(long, value_name = "N", default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=10_950))]
+    days: u32,
+    /// Keep the CA in the directory, and replace tls.crt and tls.key
+    #[arg(long)]
+    renew: bool,
+}
+
+/// The reason why the command has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// A file cannot be read, used or written.
+    #[error(transparent)]
+    File(#[from] TlsError),
+    /// The library cannot make a key or a certificate.
+    #[error("no certificate can be made: {0}")]
+    Signing(#[from] rcgen::Error),
+}
+
+/// Writes the files, and returns the instructions for the operator.
+///
+/// # Errors
+/// A file exists already, or cannot be written. With `--renew`: the directory has no CA made by this command.
+pub fn run(request: &Request) -> Result<String, Failure> {
+    let Request { out, days, renew } = request;
+    let (ca_key, instructions) = match renew {
+        true => (read_ca_key(&out.join(CA_KEY))?, AFTER_RENEWAL),
+        false => (create_ca(out)?, AFTER_CREATION),
+    };
+    let key = KeyPair::generate()?;
+    let certificate = sign(&key, ca_key, *days)?;
+    let ca = out.join(CA_CERTIFICATE);
+    let verifier = NodeVerifier::new(&ca, vec![NODE_NAME.to_owned()])?;
+    let checked = verifier.check_own(std::slice::from_ref(certificate.der()));
+    checked.map_err(|_| {
+        TlsError::new(
+            &ca,
+            "is not the CA that `raftmq cluster-ca` has made with ca.key",
+        )
+    })?;
+    write(&out.join(KEY), &key.serialize_pem(), SECRET_MODE)?;
+    write(&out.join(CERTIFICATE), &certificate.pem(), PUBLIC_MODE)?;
+    Ok(format!(
+        "The files are in {out:?}. Days until tls.crt expires: {days}.\n{instructions}\n"
+    ))
+}
+
+fn create_ca(folder: &Path) -> Result<KeyPair, Failure> {
+    let files = [CA_KEY, CA_CERTIFICATE, CERTIFICATE, KEY].map(|name| folder.join(name));
+    if let Some(file) = files.iter().find(|file| file.symlink_metadata().is_ok()) {
+        let why = "exists already: --renew makes a new certificate with the same CA, and a new CA needs another directory";
+        return Err(TlsError::new(file, why).into());
+    }
+    fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
+    let key = KeyPair::generate()?;
+    let certificate = ca_params(&key).self_signed(&key)?;
+    write(&folder.join(CA_KEY), &key.serialize_pem(), SECRET_MODE)?;
+    write(
+        &folder.join(CA_CERTIFICATE),
+        &certificate.pem(),
+        PUBLIC_MODE,
+    )?;
+    Ok(key)
+}
+
+fn read_ca_key(file: &Path) -> Result<KeyPair, TlsError> {
+    let text = fs::read_to_string(file)
+        .map_err(|error| TlsError::new(file, format!("cannot be read: {error}")))?;
+    KeyPair::from_pem(&text)
+        .map_err(|_| TlsError::new(file, "has no unencrypted private key in PEM"))
+}
+
+/// The name follows from the key, so that clusters differ in it and a renewal needs only the key.
+fn ca_params(key: &KeyPair) -> CertificateParams {
+    let name = format!(
+        "RaftMQ cluster CA {:08x}",
+        crc32fast::hash(key.public_key_raw())
+    );
+    let mut params = valid_for(CertificateParams::default(), CA_DAYS);
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
+}
+
+fn sign(key: &KeyPair, ca_key: KeyPair, days: u32) -> Result<Certificate, rcgen::Error> {
+    let mut params = valid_for(CertificateParams::new([NODE_NAME.to_owned()])?, days);
+    params
+        .distinguished_name
+        .push(DnType::CommonName, NODE_NAME);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
+    params.use_authority_key_identifier_extension = true;
+    params.signed_by(key, &Issuer::new(ca_params(&ca_key), ca_key))
+}
+
+/// The period begins a day ago, because the clock of a node may be behind.
+fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
+    let now =
+        date_time_ymd(1970, 1, 1) + Duration::from_secs(crate::clock::wall_clock_ms() / 1_000);
+    params.not_before = now - DAY;
+    params.not_after = now + DAY * days;
+    params
+}
+
+/// An existing file keeps its owner and mode, so that a node can still read it.
+fn write(file: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
+    let opened = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(mode)
+        .open(file);
+    let written = opened.and_then(|mut opened| opened.write_all(text.as_bytes()));
+    written.map_err(|error| unwritable(file, &error))
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> TlsError {
+    TlsError::new(path, format!("cannot be written: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::MetadataExt;
+
+    fn creation(folder: &Path) -> Request {
+        Request {
+            out: folder.to_owned(),
+            days: 10,
+            renew: false,
+        }
+    }
+
+    fn renewal(folder: &Path) -> Request {
+        Request {
+            renew: true,
+            ..creation(folder)
+        }
+    }
+
+    fn contents(folder: &Path) -> [Vec<u8>; 4] {
+        [CA_CERTIFICATE, CA_KEY, CERTIFICATE, KEY].map(|name| fs::read(folder.join(name)).unwrap())
+    }
+
+    #[test]
+    fn keys_are_private_and_nothing_is_overwritten() {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("new/one");
+        run(&creation(&folder)).unwrap();
+        for key in [CA_KEY, KEY] {
+            assert_eq!(folder.join(key).metadata().unwrap().mode() & 0o077, 0);
+        }
+        let before = contents(&folder);
+        let error = run(&creation(&folder)).unwrap_err().to_string();
+        assert!(error.contains("--renew"), "{error}");
+        assert_eq!(contents(&folder), before);
+    }
+
+    #[test]
+    fn a_renewal_keeps_the_ca_and_needs_its_key() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        assert!(run(&renewal(folder)).is_err());
+        run(&creation(folder)).unwrap();
+        let before = contents(folder);
+        run(&renewal(folder)).unwrap();
+        let after = contents(folder);
+        assert_eq!(after[..2], before[..2]);
+        assert!(after[2] != before[2] && after[3] != before[3]);
+        fs::copy(folder.join(KEY), folder.join(CA_KEY)).unwrap();
+        let error = run(&renewal(folder)).unwrap_err().to_string();
+        assert!(error.contains("is not the CA"), "{error}");
+        assert_eq!(contents(folder)[2..], after[2..]);
+    }
+}

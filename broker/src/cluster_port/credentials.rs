@@ -1,0 +1,156 @@
+//! This node's certificate, key and CAs for the cluster port. A reload applies to new connections only.
+
+use super::verifier::{NODE_NAME, NodeVerifier, explained};
+use crate::config::{Config, Peer};
+use parking_lot::{Mutex, RwLock};
+use raftmq_api::{FileStamp, TlsError, TlsFiles, Validity};
+use rustls::{ClientConfig, ServerConfig, client::Resumption, crypto::aws_lc_rs, version::TLS13};
+use std::{io, path::PathBuf, sync::Arc};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+/// The reloadable TLS configuration of both ends.
+pub struct Credentials {
+    pub(super) is_required: bool,
+    source: Source,
+    current: RwLock<Loaded>,
+    /// The error of the last reload, so that it is logged once. The lock also keeps two reloads apart.
+    last_error: Mutex<Option<TlsError>>,
+}
+
+struct Source {
+    identity: TlsFiles,
+    ca: PathBuf,
+    names: Vec<String>,
+}
+
+struct Loaded {
+    stamp: FileStamp,
+    acceptor: TlsAcceptor,
+    connector: TlsConnector,
+    validity: Validity,
+}
+
+impl Credentials {
+    /// Returns `None` if TLS is off.
+    pub(super) fn open(config: &Config) -> Result<Option<Credentials>, TlsError> {
+        let rpc = config.rpc.clone();
+        let (Some(certificate), Some(key), Some(ca)) =
+            (rpc.tls_certificate, rpc.tls_key, rpc.tls_ca)
+        else {
+            return Ok(None);
+        };
+        let mut names = rpc.tls_names;
+        if names.is_empty() {
+            let peers = config.cluster.peers.iter().filter_map(Peer::host_and_port);
+            names.push(NODE_NAME.to_owned());
+            names.extend(peers.map(|(host, _)| host.to_owned()));
+            names.dedup();
+        }
+        let identity = TlsFiles { certificate, key };
+        let source = Source {
+            identity,
+            ca,
+            names,
+        };
+        Ok(Some(Credentials {
+            is_required: rpc.tls_required.unwrap_or(true),
+            current: RwLock::new(source.load()?),
+            source,
+            last_error: Mutex::default(),
+        }))
+    }
+
+    /// The paths of the certificate and the key.
+    pub fn files(&self) -> &TlsFiles {
+        &self.source.identity
+    }
+
+    /// The validity period and subject of the current certificate.
+    pub fn validity(&self) -> Validity {
+        self.current.read().validity.clone()
+    }
+
+    pub(super) fn acceptor(&self) -> TlsAcceptor {
+        self.current.read().acceptor.clone()
+    }
+
+    pub(super) fn connector(&self) -> TlsConnector {
+        self.current.read().connector.clone()
+    }
+
+    /// Words a failed handshake for the operator.
+    pub(super) fn explain(&self, error: &io::Error) -> String {
+        match tls_error(error) {
+            Some(error) => explained(error, &self.source.names),
+            None => error.to_string(),
+        }
+    }
+
+    /// Loads changed files. Unusable files are tried again at each call, because their permissions may be corrected and
+    /// their validity may begin.
+    pub(super) fn reload(&self) {
+        let mut last_error = self.last_error.lock();
+        let stamp = self.source.stamp();
+        if stamp == self.current.read().stamp {
+            return;
+        }
+        match self.source.load() {
+            Ok(loaded) => {
+                *self.current.write() = loaded;
+                *last_error = None;
+                tracing::info!("TLS between nodes uses the new files");
+            }
+            Err(error) if last_error.as_ref() == Some(&error) => {}
+            Err(error) => {
+                tracing::warn!(%error, "TLS between nodes keeps the old certificates: the changed files cannot be used");
+                *last_error = Some(error);
+            }
+        }
+    }
+}
+
+/// The error of rustls inside the error of a stream.
+pub(super) fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+impl Source {
+    fn stamp(&self) -> FileStamp {
+        FileStamp::of([&*self.identity.certificate, &*self.identity.key, &*self.ca])
+    }
+
+    fn load(&self) -> Result<Loaded, TlsError> {
+        // Take the stamp before reading, so that the next poll sees a concurrent change.
+        let stamp = self.stamp();
+        let file = &self.identity.certificate;
+        let unfit = |error: rustls::Error| TlsError::new(file, explained(&error, &self.names));
+        let (chain, key) = self.identity.read()?;
+        let validity = Validity::of(&chain, file)?;
+        let pair = self.identity.paired(chain.clone(), key)?;
+        let verifier = Arc::new(NodeVerifier::new(&self.ca, self.names.clone())?);
+        verifier.check_own(&chain).map_err(unfit)?;
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let mut server = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(unfit)?
+            .with_client_cert_verifier(verifier.clone())
+            .with_cert_resolver(pair.clone());
+        let mut client = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])
+            .map_err(unfit)?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_client_cert_resolver(pair);
+        // A resumed session would skip the check of the certificate.
+        server.send_tls13_tickets = 0;
+        client.resumption = Resumption::disabled();
+        server.alpn_protocols = vec![b"h2".to_vec()];
+        client.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(Loaded {
+            stamp,
+            acceptor: Arc::new(server).into(),
+            connector: Arc::new(client).into(),
+            validity,
+        })
+    }
+}

@@ -1,0 +1,34 @@
+//! The one place where a channel to another node is made, so that no traffic can bypass TLS.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tonic::transport::{Channel, Endpoint};
+
+/// Makes channels to other nodes. The default uses plain TCP.
+#[derive(Clone)]
+pub struct Dialer(Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>);
+
+impl Dialer {
+    /// A dialer whose channels come from `make`.
+    pub fn new(make: impl Fn(Endpoint) -> Channel + Send + Sync + 'static) -> Self {
+        Self(Arc::new(make))
+    }
+
+    /// A channel that connects on first use, and resolves the name for each attempt.
+    pub fn channel(&self, endpoint: Endpoint) -> Channel {
+        (self.0)(endpoint)
+    }
+}
+
+impl Default for Dialer {
+    fn default() -> Self {
+        Self::new(|endpoint| endpoint.connect_lazy())
+    }
+}
+
+impl fmt::Debug for Dialer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dialer").finish_non_exhaustive()
+    }
+}
