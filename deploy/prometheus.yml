@@ -9,7 +9,7 @@ rule_files:
 
 scrape_configs:
   - job_name: raftmq
-    # With http.bearer_token set:
+    # With http.bearer_token set (put the value of http.read_only_token into the file):
     # authorization:
     #   credentials_file: /etc/prometheus/raftmq.token
     static_configs:

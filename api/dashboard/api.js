@@ -45,6 +45,17 @@ export function whenUnauthorized(ask) {
   login = ask;
 }
 
+/** @type {(isReadOnly: boolean) => void} */
+let accessKnown = () => {};
+
+/**
+ * Sets the function that learns from each answer whether the token may only read.
+ * @param {(isReadOnly: boolean) => void} tell
+ */
+export function whenAccessKnown(tell) {
+  accessKnown = tell;
+}
+
 /** The token. Only this tab has it, and it is gone when the tab is closed. */
 export const token = {
   get: () => sessionStorage.getItem(KEY),
@@ -76,6 +87,7 @@ export async function authorized(path, request, patience = PATIENCE_MS) {
   for (;;) {
     const sent = token.get();
     const response = await send(path, request, sent, patience);
+    if (response.ok) accessKnown(response.headers.get("x-access") === "read-only");
     if (response.status !== 401) return response;
     await response.text();
     if (token.get() === sent) await logIn(sent !== null);

@@ -1,7 +1,7 @@
 // @ts-check
 // Bans: clients, users, addresses and networks that may not connect.
 
-import { button, h, heading, notice, show } from "./dom.js";
+import { adminButton, h, heading, notice, show } from "./dom.js";
 import { ask, segment } from "./api.js";
 import { confirm } from "./dialog.js";
 import { byCursor, List } from "./list.js";
@@ -26,7 +26,7 @@ export function open(view) {
     draw: ({ rows }, remark) => banTable(rows, remark, list),
     empty: () => h("p", {}, "Nobody is banned."),
   });
-  const add = button("Ban…", () => askToBan({}, (text) => list.say(0, text)), { class: "primary", "data-action": "ban" });
+  const add = adminButton("Ban…", () => askToBan({}, (text) => list.say(0, text)), { class: "primary", "data-action": "ban" });
   show(view, heading("Bans", "The cluster refuses these clients on every node.", add), list.element);
   list.search({});
   return list.follow();
@@ -46,7 +46,7 @@ function banTable(rows, remark, list) {
     { title: "Reason", phone: "hidden", cell: (row) => row.reason || "–" },
     { title: "By", phone: "hidden", cell: (row) => row.by },
     { title: "Since", kind: "fixed", phone: "hidden", only: "wide", sort: "-at", cell: (row) => time(row.at) },
-    { title: "Action", kind: "fixed", phone: "side", cell: (row, at) => button("Lift…", () => askToLift(row, (text) => list.say(at, text)), { "data-action": "lift", "aria-label": `Lift the ban of ${row.who}` }) },
+    { title: "Action", kind: "fixed", phone: "side", cell: (row, at) => adminButton("Lift…", () => askToLift(row, (text) => list.say(at, text)), { "data-action": "lift", "aria-label": `Lift the ban of ${row.who}` }) },
   ];
   return table({ label: "Bans", columns, rows, remark, order: list.order(), attributes: (row) => ({ "data-ban": row.who }) });
 }

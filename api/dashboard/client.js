@@ -1,7 +1,7 @@
 // @ts-check
 // The details of one client, and the dialog that ends its session.
 
-import { badge, button, facts, failure, h, missing, notice, show } from "./dom.js";
+import { adminButton, badge, facts, failure, h, missing, notice, show } from "./dom.js";
 import { ask, query, segment } from "./api.js";
 import { askToBan } from "./bans.js";
 import { confirm, dialog } from "./dialog.js";
@@ -42,8 +42,8 @@ export async function showClient(id, done) {
     const { body, unreachable } = await ask(`/clients/${segment(id)}`);
     const close = (/** @type {() => void} */ next) => () => { box.close(); next(); };
     show(change,
-      button("Ban…", close(() => askToBan({ as: "clientid", who: id }, done)), { class: "danger" }),
-      button(body.connected ? "Disconnect…" : "End session…", close(() => askToEnd(body, done)), { class: "danger", "data-action": "kick" }));
+      adminButton("Ban…", close(() => askToBan({ as: "clientid", who: id }, done)), { class: "danger" }),
+      adminButton(body.connected ? "Disconnect…" : "End session…", close(() => askToEnd(body, done)), { class: "danger", "data-action": "kick" }));
     show(content, missing(unreachable, "The state of this client and its queue are unknown."), facts(factsOf(body)));
   } catch (error) {
     show(content, failure(error));

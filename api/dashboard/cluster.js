@@ -1,7 +1,7 @@
 // @ts-check
 // The first view: current totals, and the state of each node.
 
-import { badge, button, h, heading, notice, show, update } from "./dom.js";
+import { adminButton, badge, h, heading, notice, show, update } from "./dom.js";
 import { query } from "./api.js";
 import { askToDrain, askToUndrain, progressOf } from "./drain.js";
 import { bytes, count, microseconds, milliseconds, short, uptime } from "./format.js";
@@ -25,7 +25,7 @@ export function open(view) {
   const say = (/** @type {string} */ text) => show(said, notice("idle", text));
   const [nodes, machines, links] = ["Nodes", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
   const drawing = h("section", { class: "panel", "aria-label": "Map" });
-  const join = button("Add a node…", () => askToJoin(say), { "data-action": "join" });
+  const join = adminButton("Add a node…", () => askToJoin(say), { "data-action": "join" });
   show(view, heading("Cluster", "All nodes, asked every two seconds.", join), tiles, nodes, said, drawing, machines, links);
   /** @type {Live | null} */
   let latest = null;
@@ -111,9 +111,9 @@ function nameOf({ id }) {
 function actionsOf(node, live, say) {
   // Without a majority, no change can be committed.
   if (live.isLost || !live.service?.available) return "–";
-  if (node.error) return button("Remove…", () => askToRemove(node.id, say), { "data-action": "remove" });
-  if (!node.member?.drain) return button("Drain…", () => askToDrain(node.id, say), { "data-action": "drain" });
-  return h("div", { class: "row-actions" }, h("span", {}, progressOf(node.member.drain)), button("Stop draining…", () => askToUndrain(node.id, say), { "data-action": "undrain" }));
+  if (node.error) return adminButton("Remove…", () => askToRemove(node.id, say), { "data-action": "remove" });
+  if (!node.member?.drain) return adminButton("Drain…", () => askToDrain(node.id, say), { "data-action": "drain" });
+  return h("div", { class: "row-actions" }, h("span", {}, progressOf(node.member.drain)), adminButton("Stop draining…", () => askToUndrain(node.id, say), { "data-action": "undrain" }));
 }
 
 /** @param {Live} live */

@@ -190,3 +190,9 @@ export function facts(pairs) {
   const given = pairs.filter((pair) => pair !== null);
   return h("dl", { class: "facts" }, given.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
+
+/**
+ * A button that is hidden while the token may only read.
+ * @type {typeof button}
+ */
+export const adminButton = (title, act, attributes = {}) => button(title, act, { ...attributes, "data-needs-full-token": "true" });

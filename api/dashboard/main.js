@@ -2,7 +2,7 @@
 // Starts the page: the menu, the view that the URL names, and the state of the cluster above it.
 
 import { failure, h, show, update } from "./dom.js";
-import { token, whenUnauthorized } from "./api.js";
+import { token, whenAccessKnown, whenUnauthorized } from "./api.js";
 import { watch } from "./findings.js";
 import { askForToken, logOut } from "./login.js";
 import { follow, start } from "./live.js";
@@ -100,6 +100,7 @@ show(nav, [...VIEWS].map(([id, { title }]) => h("a", { href: `#/${id}`, "data-vi
 menu.addEventListener("click", () => toggleMenu(menu.getAttribute("aria-expanded") !== "true"));
 logout.addEventListener("click", logOut);
 whenUnauthorized(askForToken);
+whenAccessKnown((isReadOnly) => document.body.classList.toggle("read-only", isReadOnly));
 addEventListener("hashchange", () => {
   // The target of the skip link is not a view.
   if (location.hash !== "#view") route();

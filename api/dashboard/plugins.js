@@ -1,7 +1,7 @@
 // @ts-check
 // Plugins: one row for each, one column for each node.
 
-import { badge, button, failure, h, heading, show } from "./dom.js";
+import { adminButton, badge, failure, h, heading, show } from "./dom.js";
 import { ask, segment } from "./api.js";
 import { confirm, dialog } from "./dialog.js";
 import { listed } from "./format.js";
@@ -101,10 +101,10 @@ function onNode({ name, places }, node, say) {
   const plugin = places.find((place) => place.node === node)?.plugin;
   if (!plugin) return badge("warn", "Missing");
   const state = plugin.active ? badge("ok", "Active") : badge("idle", "Not active");
-  const act = (/** @type {Action} */ action) => button(`${ACTIONS[action].title}…`, () => askTo(action, name, [node], say), { "data-action": action });
+  const act = (/** @type {Action} */ action) => adminButton(`${ACTIONS[action].title}…`, () => askTo(action, name, [node], say), { "data-action": action });
   return h("details", { class: "choices", "data-plugin": `${node}/${name}` },
     h("summary", { "aria-label": `${name} on node ${node}: ${plugin.active ? "active" : "not active"}` }, state),
-    h("div", { class: "row-actions" }, button("Settings", () => settings(name, node), { "data-action": "config" }), actionsOf(plugin).map(act)));
+    h("div", { class: "row-actions" }, adminButton("Settings", () => settings(name, node), { "data-action": "config" }), actionsOf(plugin).map(act)));
 }
 
 /**
@@ -116,7 +116,7 @@ function onAll({ name, places }, isPartial, say) {
   const offered = /** @type {Action[]} */ (["load", "reload", "unload"]).map((action) => {
     const nodes = places.filter(({ plugin }) => actionsOf(plugin).includes(action)).map(({ node }) => node);
     const title = `${ACTIONS[action].title}…`;
-    return nodes.length ? button(title, () => askTo(action, name, nodes, say, isPartial), { "data-action": `${action}-all`, "aria-label": `${ACTIONS[action].title} ${name} on all nodes` }) : null;
+    return nodes.length ? adminButton(title, () => askTo(action, name, nodes, say, isPartial), { "data-action": `${action}-all`, "aria-label": `${ACTIONS[action].title} ${name} on all nodes` }) : null;
   });
   const isBuiltIn = offered.every((one) => one === null);
   return h("div", { class: "row-actions", "data-plugin": name }, isBuiltIn ? h("span", { class: "muted" }, "built in") : offered);

@@ -26,7 +26,7 @@ export function open(view, parameters) {
     }
     send.disabled = false;
   };
-  const form = h("form", { class: "stack panel", onsubmit: publish },
+  const form = h("form", { class: "stack panel", "data-needs-full-token": "true", onsubmit: publish },
     field("Topic", input("topic", parameters.get("topic"), { required: true, placeholder: "house/kitchen/light" })),
     field("Payload", payload),
     h("div", { class: "columns" },
@@ -35,7 +35,8 @@ export function open(view, parameters) {
       field("Expires after (seconds, MQTT 5)", h("input", { type: "number", name: "expiry", min: "1", max: "4294967295", placeholder: "never" }))),
     h("label", { class: "check" }, retain, " Retain: keep it for new subscribers. An empty payload deletes the retained message."),
     h("div", {}, send), said);
-  show(view, heading("Publish", "Sends a message to all subscribers of a topic, as a client would."), form);
+  show(view, heading("Publish", "Sends a message to all subscribers of a topic, as a client would."), form,
+    h("p", { class: "if-read-only" }, "This token may only read. To publish, log in with http.bearer_token."));
 }
 
 /** @param {Record<string, string>} values */

@@ -1,7 +1,7 @@
 // @ts-check
 // Retained messages: the last message that a topic keeps for new subscribers.
 
-import { button, h, heading, show } from "./dom.js";
+import { adminButton, button, h, heading, show } from "./dom.js";
 import { ask, query } from "./api.js";
 import { confirm } from "./dialog.js";
 import { bytes, decode } from "./format.js";
@@ -57,7 +57,7 @@ function retainedTable(items, remark, list) {
  * @param {(text: string) => void} done
  */
 function look({ topic, octets }, done) {
-  showPayload(topic, octets, (close) => [button("Delete…", () => { close(); askToDelete(topic, done); }, { class: "danger", "data-action": "delete" })]);
+  showPayload(topic, octets, (close) => [adminButton("Delete…", () => { close(); askToDelete(topic, done); }, { class: "danger", "data-action": "delete" })]);
 }
 
 /**

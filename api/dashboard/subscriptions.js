@@ -1,7 +1,7 @@
 // @ts-check
 // Subscriptions: of one client, or all that match a topic.
 
-import { button, h, heading, show } from "./dom.js";
+import { adminButton, h, heading, show } from "./dom.js";
 import { query } from "./api.js";
 import { byCursor, List } from "./list.js";
 import { field, input, nothingMatches, searchForm, valuesOf } from "./search.js";
@@ -31,7 +31,7 @@ export function open(view, parameters) {
     draw: ({ rows }, remark) => subscriptionTable(rows, remark, list),
     empty: (isFiltered) => (isFiltered ? nothingMatches("No subscription matches this filter.", () => form) : h("p", {}, "No client subscribes to anything.")),
   });
-  const add = button("Subscribe a client…", () => askToSubscribe(valuesOf(form).clientid, (said) => list.say(0, said)), { "data-action": "subscribe" });
+  const add = adminButton("Subscribe a client…", () => askToSubscribe(valuesOf(form).clientid, (said) => list.say(0, said)), { "data-action": "subscribe" });
   show(view, heading("Subscriptions", "The topic filters of all clients. Offline clients keep theirs.", add), form, list.element);
   list.search(valuesOf(form));
   return list.follow();
@@ -57,7 +57,7 @@ function subscriptionTable(rows, remark, list) {
     { title: "QoS", kind: "number", sort: "-qos", cell: (row) => String(row.qos) },
     { title: "Node", kind: "number", phone: "hidden", sort: "node_id", cell: (row) => String(row.node_id) },
     { title: "Options", phone: "hidden", only: "wide", cell: options },
-    { title: "Action", kind: "fixed", phone: "side", cell: (row, at) => button("Unsubscribe…", () => askToUnsubscribe(row, (text) => list.say(at, text)), { "data-action": "unsubscribe" }) },
+    { title: "Action", kind: "fixed", phone: "side", cell: (row, at) => adminButton("Unsubscribe…", () => askToUnsubscribe(row, (text) => list.say(at, text)), { "data-action": "unsubscribe" }) },
   ];
   return table({ label: "Subscriptions", columns, rows, remark, order: list.order(), attributes: (row) => ({ "data-client": row.clientid }) });
 }

@@ -20,6 +20,8 @@ use crate::replicated::ReplicatedView;
 pub struct ApiConfig {
     /// The token that every request below `/api/v1` must carry. Default: none needed.
     pub http_bearer_token: Option<String>,
+    /// A second token, which may only read. It has no effect without the first one. Default: none.
+    pub http_read_only_token: Option<String>,
     /// Maximum rows in one response, at least 1. Default 10,000.
     pub max_row_limit: u32,
     /// How long a node may take to answer. Default 5 s.
@@ -65,6 +67,7 @@ impl Default for ApiConfig {
     fn default() -> Self {
         Self {
             http_bearer_token: None,
+            http_read_only_token: None,
             max_row_limit: 10_000,
             peer_timeout: Duration::from_secs(5),
             max_body_bytes: 2 * 1024 * 1024,
@@ -207,12 +210,18 @@ impl Api {
         config.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Replaces the token and the row limit for new requests.
-    pub fn reconfigure(&self, http_bearer_token: Option<String>, max_row_limit: u32) {
+    /// Replaces the tokens and the row limit for new requests.
+    pub fn reconfigure(
+        &self,
+        http_bearer_token: Option<String>,
+        http_read_only_token: Option<String>,
+        max_row_limit: u32,
+    ) {
         let config = self.inner.config.write();
         let mut config = config.unwrap_or_else(PoisonError::into_inner);
         *config = Arc::new(ApiConfig {
             http_bearer_token,
+            http_read_only_token,
             max_row_limit: max_row_limit.max(1),
             ..(**config).clone()
         });

@@ -15,7 +15,7 @@ use crate::event::name_administrator;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::{Declared, name_ignored};
-use crate::http::{auth, cors, head, rate, server};
+use crate::http::{access, auth, cors, head, rate, server};
 use crate::openapi::Operation;
 use crate::resources;
 
@@ -97,6 +97,9 @@ impl Endpoints {
         T: 'static,
     {
         endpoint.operation = endpoint.operation.at(endpoint.path);
+        if endpoint.method != Method::GET {
+            endpoint.operation = endpoint.operation.needs_full_token();
+        }
         let declared = Declared::from(endpoint.operation.query_names());
         let ignored = from_fn_with_state(declared.clone(), name_ignored);
         let mut route = on(method, handler).route_layer(ignored);
@@ -104,6 +107,10 @@ impl Endpoints {
         if cfg!(debug_assertions) {
             route = route.route_layer(Extension(declared));
         }
+        route = route.route_layer(from_fn_with_state(
+            endpoint.operation.access,
+            access::require,
+        ));
         self.router = self.router.route(&endpoint.full_path(), route);
         self.list.push(endpoint);
         self

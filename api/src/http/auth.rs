@@ -9,6 +9,7 @@ use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use super::access::{self, Access};
 use super::code::Code;
 use super::connection::ClientAddress;
 use super::error::ApiError;
@@ -25,16 +26,23 @@ pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) 
     let open = OPEN.contains(&path) || dashboard::is_part(path);
     let config = api.config();
     let Some(token) = config.http_bearer_token.as_deref().filter(|_| !open) else {
-        return next.run(request).await;
+        return access::serve(Access::Full, request, next).await;
     };
     let given = request.headers().get(header::AUTHORIZATION);
     let given = given.map(|value| value.as_bytes().to_vec());
     let from = ClientAddress::of(&request, &api);
+    let is_full = grants(token, given.as_deref());
+    let read_only = config.http_read_only_token.as_deref();
+    let is_read_only = read_only.is_some_and(|token| grants(token, given.as_deref()));
+    let granted = match is_full {
+        true => Access::Full,
+        false => Access::ReadOnly,
+    };
     let verdict = api
         .rate_limits()
-        .judge(from, Instant::now(), || grants(token, given.as_deref()));
+        .judge(from, Instant::now(), || is_full || is_read_only);
     match verdict {
-        Ok(Verdict::Granted) => next.run(request).await,
+        Ok(Verdict::Granted) => access::serve(granted, request, next).await,
         Ok(Verdict::Wrong) => unauthorized(given.as_deref()).into_response(),
         Ok(Verdict::WrongForTheLastTime) => {
             tracing::warn!(%from, "HTTP: too many requests without the right token from this address; it is not heard for a while");
@@ -53,7 +61,9 @@ fn unauthorized(given: Option<&[u8]>) -> ApiError {
         Some(given) if !has_scheme(given) => {
             "The header has another form than 'Authorization: Bearer TOKEN'."
         }
-        Some(_) => "The token was refused: it is not the value of http.bearer_token on this node.",
+        Some(_) => {
+            "The token was refused: it is not the value of http.bearer_token or http.read_only_token on this node."
+        }
     };
     ApiError::new(Code::Unauthorized, message)
 }

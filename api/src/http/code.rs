@@ -74,6 +74,10 @@ codes! {
         /// The bearer token is missing or wrong.
         Unauthorized = "unauthorized",
     }
+    FORBIDDEN {
+        /// The token is the read-only one, and the request needs the full token.
+        Forbidden = "forbidden",
+    }
     NOT_FOUND {
         /// There is no such path.
         UnknownPath = "unknown_path",

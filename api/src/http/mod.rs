@@ -2,6 +2,7 @@
 //! are checked in full, the bearer token, limits of rates, and the server with its limits and TLS. Knows no
 //! resource.
 
+pub(crate) mod access;
 pub(crate) mod auth;
 pub(crate) mod body;
 mod client_address;

@@ -16,10 +16,13 @@ const NEXT_CURSOR: HeaderName = HeaderName::from_static("x-next-cursor");
 const TOTAL_COUNT: HeaderName = HeaderName::from_static("x-total-count");
 /// Parameters that were ignored, as they were written, with commas.
 const IGNORED_PARAMETERS: HeaderName = HeaderName::from_static("x-ignored-parameters");
+/// Present if the request carried the read-only token.
+const ACCESS: HeaderName = HeaderName::from_static("x-access");
 
 /// The metadata headers of a response. Pages of other origins may read them.
-pub(crate) fn qualifying() -> [HeaderName; 6] {
+pub(crate) fn qualifying() -> [HeaderName; 7] {
     [
+        ACCESS,
         UNREACHABLE_NODES,
         APPLIED_INDEX,
         NEXT_CURSOR,
@@ -27,6 +30,12 @@ pub(crate) fn qualifying() -> [HeaderName; 6] {
         IGNORED_PARAMETERS,
         header::RETRY_AFTER,
     ]
+}
+
+/// Tells the caller that its token is read-only, so that a page can hide its actions.
+pub(crate) fn marked_read_only(mut response: Response) -> Response {
+    put(response.headers_mut(), ACCESS, "read-only");
+    response
 }
 
 /// Names the parameters that made no difference to the answer.

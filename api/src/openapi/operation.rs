@@ -6,6 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use super::parameter::{Parameter, query};
+use crate::http::access::Access;
 use crate::http::code::Code;
 use crate::node::OrderField;
 
@@ -23,6 +24,8 @@ const EVERYWHERE: [Code; 4] = [
 /// A header of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Header {
+    /// `X-Access`
+    Access,
     /// `X-Applied-Index`
     AppliedIndex,
     /// `X-Ignored-Parameters`
@@ -38,6 +41,13 @@ pub(crate) enum Header {
 impl Header {
     pub(super) fn describe(self) -> (&'static str, Value) {
         match self {
+            Self::Access => (
+                "X-Access",
+                json!({
+                    "description": "Present if the request carried the read-only token.",
+                    "schema": {"type": "string", "const": "read-only"},
+                }),
+            ),
             Self::AppliedIndex => (
                 "X-Applied-Index",
                 json!({
@@ -110,6 +120,7 @@ pub(crate) struct Operation {
     pub(super) headers: BTreeSet<Header>,
     pub(super) codes: BTreeSet<Code>,
     pub(super) needs_token: bool,
+    pub(crate) access: Access,
 }
 
 fn shape<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
@@ -141,9 +152,10 @@ impl Operation {
             query: Vec::new(),
             refused: Vec::new(),
             body: None,
-            headers: [Header::IgnoredParameters].into(),
+            headers: [Header::Access, Header::IgnoredParameters].into(),
             codes: EVERYWHERE.into(),
             needs_token: true,
+            access: Access::ReadOnly,
         }
         .fails([Code::Unauthorized, Code::TooManyRequests])
     }
@@ -160,9 +172,17 @@ impl Operation {
         self
     }
 
+    /// Refuses the read-only token. The router adds this to every method except GET.
+    pub(crate) fn needs_full_token(mut self) -> Self {
+        self.access = Access::Full;
+        self.headers.remove(&Header::Access);
+        self.fails([Code::Forbidden])
+    }
+
     /// Needs no token.
     pub(crate) fn open(mut self) -> Self {
         self.needs_token = false;
+        self.headers.remove(&Header::Access);
         self.codes.remove(&Code::Unauthorized);
         self.codes.remove(&Code::TooManyRequests);
         self

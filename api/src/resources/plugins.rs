@@ -8,6 +8,7 @@ use serde_json::{Value, value::RawValue};
 
 use super::Row;
 use crate::api::{Api, Member};
+use crate::http::access::visible;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::reply;
@@ -48,7 +49,8 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 "node_plugin_config",
                 "Return the configuration of a plugin",
             )
-            .detail("Settings in force, without secrets."),
+            .detail("Settings in force, without secrets.")
+            .needs_full_token(),
         );
     endpoints
         .put(
@@ -110,7 +112,7 @@ impl From<PluginRow> for Plugin {
     fn from(row: PluginRow) -> Self {
         Self {
             // Unreadable attributes from a node of another version must not hide the rest of the row.
-            attrs: serde_json::from_str(&row.attributes_json).unwrap_or(Value::Null),
+            attrs: serde_json::from_str(&visible(&row.attributes_json)).unwrap_or(Value::Null),
             name: row.name,
             version: row.version,
             descr: row.description,

@@ -29,6 +29,7 @@ mod peers;
 mod plugins;
 mod prometheus;
 mod rates;
+mod read_only;
 mod replicated;
 mod retains;
 mod tail;

@@ -282,6 +282,9 @@ settings! {
         /// token is needed. Set it in the environment or in a file, because other users of the machine can see
         /// command-line flags.
         bearer_token: Option<Secret> = None, 1 => 4_096;
+        /// Second token, for monitoring. It can change nothing, and it cannot read the settings of plugins. It needs
+        /// `bearer_token`, and must differ from it.
+        read_only_token: Option<Secret> = None, 1 => 4_096;
         /// Maximum number of rows in one answer.
         max_row_limit: usize = 10_000, 1 => 1_000_000;
         /// Time limit for another node to answer its part of a request.

@@ -116,6 +116,7 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
     ApiConfig {
         rmqtt_answers,
         http_bearer_token: http.token.clone(),
+        http_read_only_token: http.read_only_token.clone(),
         max_row_limit: u32::try_from(http.max_row_limit).unwrap_or(u32::MAX),
         peer_timeout: config.peer_timeout,
         max_connections: config.max_connections,

@@ -1,5 +1,6 @@
 //! Security of the HTTP API: TLS, rate limits, token guessing, and leaks of secrets.
 
+mod read_only;
 mod secrets;
 mod tls;
 

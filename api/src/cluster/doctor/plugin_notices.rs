@@ -2,6 +2,7 @@
 
 use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
+use crate::http::access::visible;
 use crate::node::{PluginNotice, PluginNoticeKind};
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
@@ -41,7 +42,10 @@ fn finding(notice: &PluginNotice) -> Option<Finding> {
             ),
         ),
     };
-    let message = format!("{plugin}: {}.", notice.message.trim_end_matches('.'));
+    let message = format!(
+        "{plugin}: {}.",
+        visible(notice.message.trim_end_matches('.'))
+    );
     Some(
         Finding::new(severity, code, message)
             .shown_by("plugin", plugin.as_str())

@@ -4,13 +4,14 @@
 //! http_laddr = "0.0.0.0:6060"
 //! max_row_limit = 10000
 //! http_bearer_token = "secret"
+//! http_read_only_token = "another"
 //! ```
 //!
 //! A non-default value in the node's configuration overrides this file. A new address is opened before the old one is
 //! closed, and requests in flight complete. A reload also rereads the certificate and its key.
 
 use crate::{
-    config::HttpConfig,
+    config::{HttpConfig, Secret},
     listener::open,
     plugin::{
         Extensions, Plugin, Prepared,
@@ -74,7 +75,24 @@ const LISTENERS_WAITING_MAX: usize = 4;
 pub(crate) struct HttpSettings {
     pub address: SocketAddr,
     pub token: Option<String>,
+    pub read_only_token: Option<String>,
     pub max_row_limit: usize,
+}
+
+impl HttpSettings {
+    /// Refuses settings with which the holder of the read-only token could change something.
+    fn check_tokens(&self) -> Result<(), String> {
+        let problem = match (&self.token, &self.read_only_token) {
+            (None, Some(_)) => {
+                "needs http.bearer_token, too: without it, everybody has full access"
+            }
+            (Some(full), Some(read_only)) if full == read_only => {
+                "must differ from http.bearer_token"
+            }
+            _ => return Ok(()),
+        };
+        Err(format!("http.read_only_token {problem}"))
+    }
 }
 
 /// The reconfigurable parts of the running HTTP API.
@@ -135,7 +153,11 @@ impl HttpControl {
         state.settings = settings.clone();
         if let Some(api) = self.api.get() {
             let rows = u32::try_from(settings.max_row_limit).unwrap_or(u32::MAX);
-            api.reconfigure(settings.token.clone(), rows);
+            api.reconfigure(
+                settings.token.clone(),
+                settings.read_only_token.clone(),
+                rows,
+            );
         }
         let Some(listener) = listener else { return };
         let listener = tokio::net::TcpListener::from_std(listener);
@@ -157,24 +179,21 @@ struct File {
     http_laddr: Option<SocketAddr>,
     max_row_limit: Option<usize>,
     http_bearer_token: Option<String>,
+    http_read_only_token: Option<String>,
 }
 
 fn settings(own: &HttpConfig, file: &File) -> HttpSettings {
     let default = HttpConfig::default();
     let given = |is_default: bool| (!is_default).then_some(());
-    let token = own
-        .bearer_token
-        .as_ref()
-        .map(|token| token.expose().to_owned());
-    let from_file = || {
-        file.http_bearer_token
-            .clone()
-            .filter(|token| !token.is_empty())
+    let token = |own: &Option<Secret>, of_file: &Option<String>| {
+        let own = own.as_ref().map(|token| token.expose().to_owned());
+        own.or_else(|| of_file.clone().filter(|token| !token.is_empty()))
     };
     HttpSettings {
         address: given(own.addr == default.addr)
             .map_or(file.http_laddr.unwrap_or(own.addr), |()| own.addr),
-        token: token.or_else(from_file),
+        token: token(&own.bearer_token, &file.http_bearer_token),
+        read_only_token: token(&own.read_only_token, &file.http_read_only_token),
         max_row_limit: given(own.max_row_limit == default.max_row_limit)
             .map_or(file.max_row_limit.unwrap_or(own.max_row_limit), |()| {
                 own.max_row_limit
@@ -222,6 +241,7 @@ impl Plugin for HttpApi {
         let file: File = file::parse_without(&FOREIGN, text)?;
         file.check().map_err(|mistake| mistake.told(text))?;
         let settings = settings(&self.0.own, &file);
+        settings.check_tokens()?;
         let tls = self.0.tls.as_ref().map(|tls| tls.read_again());
         let identity = tls.transpose().map_err(|error| format!("TLS: {error}"))?;
         let listening = self.0.state.lock().listening;
@@ -258,6 +278,7 @@ impl Prepared for PreparedApi {
             "http_laddr": self.settings.address,
             "max_row_limit": self.settings.max_row_limit,
             "http_bearer_token": self.settings.token.as_ref().map(|_| "hidden"),
+            "http_read_only_token": self.settings.read_only_token.as_ref().map(|_| "hidden"),
         })
     }
 
@@ -326,7 +347,8 @@ mod tests {
     #[test]
     fn no_token_is_shown() {
         let (control, _) = HttpControl::new(&own(), None);
-        let prepared = HttpApi(control).prepare("http_bearer_token = \"secret\"");
+        let prepared = HttpApi(control)
+            .prepare("http_bearer_token = 'secret'\nhttp_read_only_token = 'secret-2'");
         let shown = prepared.expect("good settings").config().to_string();
         assert!(!shown.contains("secret"), "{shown}");
     }
