@@ -4,6 +4,7 @@
 //! rotates it. Panics are logged as events too, so that a log collector sees them in the same format.
 
 mod escaped;
+mod live_filter;
 mod renamed;
 
 use std::io::{self, IsTerminal};
@@ -18,6 +19,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::{LogConfig, LogFormat};
 use escaped::{EscapedFields, JsonLines};
+pub use live_filter::reload;
+pub(crate) use live_filter::{ask, checked_override};
 
 /// Why the log could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -36,8 +39,7 @@ pub enum StartError {
 ///
 /// The log is already started, or the filter is invalid.
 pub fn start(config: &LogConfig) -> Result<(), StartError> {
-    let filter = EnvFilter::try_new(renamed::with_present_paths(config.filter.as_str()))
-        .map_err(|error| StartError::Filter(error.to_string()))?;
+    let filter = live_filter::install(config.filter.as_str())?;
     tracing_subscriber::registry()
         .with(
             lines(

@@ -69,6 +69,7 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
         };
         let reloading = async {
             while hang_up.recv().await.is_some() {
+                logging::reload(&serve.sources).await;
                 node.reload().await;
             }
             std::future::pending::<()>().await;

@@ -31,6 +31,8 @@ killed=0
 readonly left_out=(
     --exclude-path /api/v1/tail --exclude-operation-id drain_node
     --exclude-operation-id put_cluster_node --exclude-operation-id delete_cluster_node
+    # A generated filter could switch off the log, which this script searches for panics.
+    --exclude-operation-id set_log --exclude-operation-id set_node_log
 )
 
 say() { printf '\n== %s (%d s)\n' "$*" "$SECONDS"; }

@@ -32,7 +32,8 @@ pub const VERSIONS: [Version; 2] = [
         number: 2,
         since: "0.2.0",
         changes: "each message says which versions its sender speaks; a large command has several log entries; \
-                  nodes report running elections, their TLS settings, and the topics of large retained messages",
+                  nodes report running elections, their TLS settings, and the topics of large retained messages; \
+                  a node reads and changes the log filter of another",
     },
 ];
 

@@ -25,7 +25,7 @@ pub use raftmq_proto::v1::{
 };
 pub use raftmq_proto::v1::{
     AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply, LinkVitals,
-    Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
+    LogChange, LogReply, Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
 };
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;
@@ -115,6 +115,12 @@ pub trait Node: Send + Sync + 'static {
     /// [`NodeError::UnknownPlugin`]; [`NodeError::Refused`] when it is immutable or its file is wrong,
     /// and nothing has changed.
     fn command_plugin(&self, plugin: String, command: PluginCommand) -> Answer<'_, bool>;
+
+    /// Applies the change, if there is one, and returns the filter of the node's log.
+    ///
+    /// # Errors
+    /// [`NodeError::Refused`] when the filter is invalid, and nothing has changed.
+    fn log(&self, change: Option<LogChange>) -> Answer<'_, LogReply>;
 
     /// The events of this node's clients, starting when the call completes.
     ///

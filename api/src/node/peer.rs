@@ -307,6 +307,14 @@ impl Node for PeerNode {
         Box::pin(of_plugin(self.ask(ask, |reply| reply.changed)))
     }
 
+    fn log(&self, change: Option<v1::LogChange>) -> Answer<'_, v1::LogReply> {
+        let ask = |mut client: NodeQueryClient<_>, origin| async move {
+            let origin = Some(origin);
+            client.log(v1::LogRequest { origin, change }).await
+        };
+        Box::pin(self.ask(ask, |reply| reply))
+    }
+
     fn events(&self, filter: EventFilter) -> Answer<'_, EventFeed> {
         Box::pin(async move {
             let request = v1::EventsRequest {

@@ -291,6 +291,13 @@ impl NodeQuery for QueryService {
         Ok(Response::new(v1::CommandPluginReply { changed }))
     }
 
+    async fn log(&self, r: Request<v1::LogRequest>) -> Result<Response<v1::LogReply>, Status> {
+        let r = r.into_inner();
+        self.admit(r.origin)?;
+        let reply = self.node.log(r.change).await;
+        reply.map(Response::new).map_err(status)
+    }
+
     type EventsStream = BoxStream<'static, Result<v1::EventsReply, Status>>;
 
     async fn events(

@@ -16,6 +16,7 @@ mod health_check;
 mod history;
 mod index;
 mod listing;
+mod log;
 mod membership;
 mod metrics;
 mod mqtt;
@@ -56,7 +57,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = flapping::endpoints(delayed::endpoints(endpoints));
     let endpoints = features::endpoints(health_check::endpoints(endpoints));
     let endpoints = prometheus::endpoints(history::endpoints(endpoints));
-    tail::endpoints(plugins::endpoints(endpoints))
+    tail::endpoints(log::endpoints(plugins::endpoints(endpoints)))
 }
 
 /// The array element for a node that did not answer.

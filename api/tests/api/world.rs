@@ -528,6 +528,16 @@ impl Node for TestNode {
         }
     }
 
+    fn log(&self, change: Option<LogChange>) -> Answer<'_, LogReply> {
+        let change = change.unwrap_or_default();
+        let end_ms = |seconds: u32| CONNECTED_AT_MS + u64::from(seconds) * 1_000;
+        now(Ok(LogReply {
+            filter: change.filter.unwrap_or_else(|| "info".into()),
+            configured: "info".into(),
+            until_ms: change.duration_seconds.map(end_ms),
+        }))
+    }
+
     fn events(&self, filter: EventFilter) -> Answer<'_, EventFeed> {
         let heard = BroadcastStream::new(self.events.listen()).filter_map(move |told| {
             let wanted = match told {

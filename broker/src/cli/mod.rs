@@ -53,6 +53,8 @@ pub enum Job {
 pub struct Serve {
     /// The checked configuration and the origin of its values.
     pub loaded: Loaded,
+    /// The layers of the configuration, which SIGHUP reads again for `log.filter`.
+    pub sources: Sources,
     /// Whether the node lives as long as the process that started it; see [`dev::parent_gone`].
     pub lifetime: Lifetime,
 }
@@ -236,13 +238,18 @@ pub fn parse(
 }
 
 fn serve(run: RunArgs, environment: Environment) -> Result<Job, Refusal> {
-    let loaded = config::load(&run.config.sources(environment)?)?;
+    let sources = run.config.sources(environment)?;
+    let loaded = config::load(&sources)?;
     let lifetime = if run.exit_with_parent {
         Lifetime::Parent
     } else {
         Lifetime::Own
     };
-    Ok(Job::Serve(Box::new(Serve { loaded, lifetime })))
+    Ok(Job::Serve(Box::new(Serve {
+        loaded,
+        sources,
+        lifetime,
+    })))
 }
 
 /// Validates the nodes' configuration first, so that a mistake is reported once and not by every node.

@@ -31,7 +31,7 @@ impl fmt::Debug for FlagValue {
     }
 }
 
-/// The layers above the defaults. Not `Debug`: the environment has secrets, and not only ours.
+/// The layers above the defaults. `Debug` leaves out the environment, which has secrets, and not only ours.
 #[derive(Clone, Default)]
 pub struct Sources {
     /// The TOML file that the command line names; without one, [`FILE_VARIABLE`] may name it.
@@ -40,6 +40,15 @@ pub struct Sources {
     pub environment: Vec<(OsString, OsString)>,
     /// The settings of the command line.
     pub flags: Vec<FlagValue>,
+}
+
+impl fmt::Debug for Sources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sources")
+            .field("file", &self.file)
+            .field("flags", &self.flags)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A validated configuration, with the origin of each value.

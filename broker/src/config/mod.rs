@@ -9,7 +9,7 @@
 //! meaning. The structs, the parser, `raftmq config`, the example file and the reference in
 //! `docs/configuration.md` all come from that description.
 //!
-//! Nothing here touches the network, and no setting changes while the node runs.
+//! Nothing here touches the network, and only `log.filter` changes while the node runs.
 
 mod check;
 mod check_listeners;

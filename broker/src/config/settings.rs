@@ -395,7 +395,7 @@ settings! {
     /// The log, which is written to standard error.
     log: LogConfig {
         /// Log filter: a level (`error`, `warn`, `info`, `debug`, `trace`, `off`), optionally with other levels
-        /// for single modules, as in `info,raftmq=debug`.
+        /// for single modules, as in `info,raftmq=debug`. SIGHUP reads it again, and `raftmq ctl log` overrides it.
         filter: LogFilter = LogFilter("info,openraft=off".to_owned());
         /// `text`, or `json` with one object per line.
         format: LogFormat = LogFormat::Text;

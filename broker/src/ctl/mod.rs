@@ -17,6 +17,7 @@ mod encoding;
 mod explain;
 mod failure;
 mod kick;
+mod log;
 mod membership;
 mod missing_nodes;
 mod nodes;
@@ -32,8 +33,8 @@ mod top;
 
 pub use failure::Failure;
 pub use plan::{
-    Ban, Banned, Command, Consent, Detail, DrainWish, Extent, Format, Frames, MemberWish,
-    Parameters, Plan, PluginAction, PluginOrder, Publication, Watch,
+    Ban, Banned, Command, Consent, Detail, DrainWish, Extent, Format, Frames, LogAction,
+    MemberWish, Parameters, Plan, PluginAction, PluginOrder, Publication, Watch,
 };
 
 use request::Server;
@@ -72,6 +73,7 @@ async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Doctor(detail) => doctor::doctor(server, detail).await,
         Command::Plugins => plugins::list(server).await,
         Command::Plugin(order) => plugins::order(server, &order).await,
+        Command::Log(node, action) => log::log(server, node, &action).await,
         Command::Clients(parameters, extent) => clients::list(server, &parameters, extent).await,
         Command::Kick { client_id, consent } => kick::kick(server, &client_id, consent).await,
         Command::Bans(parameters, extent) => bans::list(server, &parameters, extent).await,

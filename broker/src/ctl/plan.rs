@@ -50,6 +50,17 @@ pub enum Consent {
     Given,
 }
 
+/// An operation on the log filter.
+#[derive(Debug, PartialEq, Eq)]
+pub enum LogAction {
+    /// Prints the filter.
+    Show,
+    /// Overrides the configured filter, with or without a time limit.
+    Set(String, Option<Duration>),
+    /// Returns to the configured filter.
+    Reset,
+}
+
 /// The parameters of a query string, in order.
 pub type Parameters = Vec<(&'static str, String)>;
 
@@ -66,6 +77,8 @@ pub enum Command {
     Plugins,
     /// Loads, unloads or reloads a plugin, or shows its settings.
     Plugin(PluginOrder),
+    /// Shows or changes the log filter of one node, or of all.
+    Log(Option<u64>, LogAction),
     /// Clients and sessions.
     Clients(Parameters, Extent),
     /// Disconnects a client and ends its session.

@@ -17,7 +17,7 @@ use raftmq_api::{
     machine,
     node::{
         AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, FeaturesReply,
-        HistoryQuery, NodeReply, PluginCommand, PluginRow, VitalsReply,
+        HistoryQuery, LogChange, LogReply, NodeReply, PluginCommand, PluginRow, VitalsReply,
     },
 };
 use raftmq_mqtt::codec::QoS;
@@ -208,6 +208,10 @@ impl Node for LocalNode {
 
     fn command_plugin(&self, plugin: String, command: PluginCommand) -> Answer<'_, bool> {
         Box::pin(async move { self.engine.plugins.command(&plugin, command).await })
+    }
+
+    fn log(&self, change: Option<LogChange>) -> Answer<'_, LogReply> {
+        Box::pin(async move { crate::logging::ask(change).map_err(NodeError::Refused) })
     }
 
     fn events(&self, filter: EventFilter) -> Answer<'_, EventFeed> {

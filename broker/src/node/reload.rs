@@ -11,7 +11,7 @@ impl Node {
     /// logged and changes nothing; the other files are still applied.
     pub async fn reload(&self) {
         tracing::info!(
-            "SIGHUP: reading the plugins' files and the certificates again; the main configuration needs a restart"
+            "SIGHUP: reading the plugins' files and the certificates again; the main configuration needs a restart, except log.filter"
         );
         let plugins = self.engine.plugins.rows().await;
         let changeable = plugins.iter().filter(|row| row.active && !row.immutable);

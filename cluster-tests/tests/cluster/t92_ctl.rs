@@ -1,6 +1,7 @@
 //! The output of `raftmq ctl` against a real cluster, for people and for scripts.
 
 mod changes;
+mod log_filter;
 mod outage;
 mod streams;
 mod terminal;

@@ -227,6 +227,16 @@ pub const CASES: &[Case] = &[
         "node_plugin_unload.refused",
         "PUT /api/v1/plugins/1/rmqtt-counter/unload",
     ),
+    ask("get_log", "GET /api/v1/log"),
+    send(
+        "set_log",
+        "PUT /api/v1/log",
+        r#"{"filter": "debug", "duration_seconds": 600}"#,
+    ),
+    ask("reset_log", "DELETE /api/v1/log"),
+    ask("get_node_log", "GET /api/v1/log/2"),
+    send("set_node_log", "PUT /api/v1/log/2", r#"{"filter": "warn"}"#),
+    ask("reset_node_log", "DELETE /api/v1/log/2"),
     ask("tail", "GET /api/v1/tail?node=1"),
     ask("tail.unknown_event", "GET /api/v1/tail?event=none"),
 ];

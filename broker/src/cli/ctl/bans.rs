@@ -67,7 +67,7 @@ pub(super) struct BanArgs {
 /// Maximum length of a temporary ban.
 const SECONDS_MAX: u64 = 100 * 366 * 86_400;
 
-fn time(text: &str) -> Result<Duration, String> {
+pub(super) fn time(text: &str) -> Result<Duration, String> {
     let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
     let found = units.iter().find_map(|(unit, seconds)| {
         let number: u64 = text.strip_suffix(unit)?.parse().ok()?;

@@ -2,6 +2,7 @@
 
 mod bans;
 mod lists;
+mod log;
 mod messages;
 mod nodes;
 mod plugin;
@@ -96,6 +97,8 @@ enum CtlCommand {
     /// Load, unload or reload a plugin, or show its settings
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
+    /// Show or change the log level of running nodes
+    Log(log::LogArgs),
     /// Move the clients of a node to the other nodes, for example before maintenance
     Drain(nodes::DrainArgs),
     /// Let a drained node take clients again
@@ -200,6 +203,7 @@ impl CtlCommand {
             Self::Unban(args) => args.command(),
             Self::Plugins => Command::Plugins,
             Self::Plugin(command) => command.command(),
+            Self::Log(args) => args.command(),
             Self::Drain(args) => args.command(),
             Self::Undrain(args) => args.command(),
             Self::Join(args) => args.command(),
