@@ -26,6 +26,7 @@ mod listener;
 mod log_limit;
 pub mod logging;
 mod metrics;
+mod mqtt_client;
 pub mod node;
 pub mod passwords;
 mod plugin;

@@ -5,16 +5,16 @@
 
 use super::{
     last_will::CheckedWill,
-    relay::{Broken, Target},
+    relay::Target,
     remote::Remote,
     settings::{Direction, Entry},
-    wire::{Stream, Wire},
 };
 use crate::{
     connect_request::BRIDGE_PROPERTY,
     engine::Engine,
     engine_settings::EXPIRY_NEVER,
     listener::Listener,
+    mqtt_client::{Broken, Wire, reach},
     shard::{AcceptedSocket, event_loop::mailbox::Mail},
     transport::{Transport, tls::Named},
 };
@@ -28,8 +28,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsConnector;
+use tokio::net::UnixStream;
 
 /// Listener name of the local clients.
 const LISTENER: &str = "bridge";
@@ -117,7 +116,7 @@ pub(super) async fn remote(entry: Arc<Entry>, cluster_id: String) -> Result<Acce
     let limit = entry.remote.connect_timeout;
     let connecting = async {
         let remote = &entry.remote;
-        let stream = reach(remote).await?;
+        let stream = reach(&remote.host, remote.port, remote.tls.as_ref()).await?;
         let is_source = entry.direction == Direction::Ingress;
         let client_id = entry.remote_client_id(&cluster_id);
         let own = [(BRIDGE_PROPERTY, &*cluster_id)];
@@ -159,20 +158,6 @@ fn properties<'a>(
         user_properties,
         ..ConnectProperties::default()
     }
-}
-
-async fn reach(remote: &Remote) -> Result<Box<dyn Stream>, Broken> {
-    let socket = TcpStream::connect((&*remote.host, remote.port))
-        .await
-        .map_err(|error| Broken(error.to_string()))?;
-    let _ = socket.set_nodelay(true);
-    let Some((config, name)) = &remote.tls else {
-        return Ok(Box::new(socket));
-    };
-    let connector = TlsConnector::from(config.clone());
-    let stream = connector.connect(name.clone(), socket).await;
-    let stream = stream.map_err(|error| Broken(format!("TLS: {error}")))?;
-    Ok(Box::new(stream))
 }
 
 /// Sends CONNECT and waits for CONNACK.

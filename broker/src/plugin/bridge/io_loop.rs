@@ -7,13 +7,13 @@ use super::{
     connecting::{self, Accepted},
     election,
     mapping::Ends,
-    relay::{Broken, Relay},
+    relay::Relay,
     runner::Order,
     settings::{Direction, Entry},
     tally::Tally,
-    wire::{Incoming, Outgoing, Wire},
 };
 use crate::engine::Engine;
+use crate::mqtt_client::{Broken, Incoming, Outgoing, Wire};
 use futures::future::BoxFuture;
 use std::{
     future::pending,

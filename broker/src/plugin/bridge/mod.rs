@@ -21,7 +21,7 @@
 //! | [`loop_check`] | detects configurations that loop |
 //! | [`mapping`] | maps topic, QoS and RETAIN, and adds marks against loops |
 //! | [`relay`] | messages in flight and their acknowledgements, without socket or clock |
-//! | [`wire`], [`connecting`] | packet I/O, CONNECT and CONNACK |
+//! | [`connecting`] | CONNECT and CONNACK |
 //! | [`election`] | elects the node that runs an entry |
 //! | [`runner`], [`io_loop`] | the task of an entry |
 //! | [`service`] | runs all tasks on a dedicated thread |
@@ -44,7 +44,6 @@ mod settings;
 mod tally;
 #[cfg(test)]
 mod tests;
-mod wire;
 
 use super::{Extensions, Plugin, Prepared, host::engine_handle::EngineHandle};
 use crate::config::Compatibility;

@@ -19,6 +19,7 @@ use super::{
     settings::Entry,
     tally::Tally,
 };
+use crate::mqtt_client::Broken;
 use raftmq_mqtt::codec::{
     Ack, AckType, EncodeError, OutgoingPublish, Packet, PacketId, Publish, QoS, ReasonCode,
     RetainHandling, Subscribe, SubscribeFilter, SubscribeFilters, SubscriptionOptions, Version,
@@ -42,10 +43,6 @@ pub(super) struct Target {
     pub qos_max: QoS,
     pub retain_available: bool,
 }
-
-/// The reason why a connection must be closed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Broken(pub String);
 
 struct Pending {
     /// The acknowledgement to send to the source, if one is needed.

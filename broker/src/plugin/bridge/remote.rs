@@ -1,7 +1,7 @@
 //! The remote broker of a bridge: its address, TLS settings and CONNECT parameters.
 
 use super::last_will::{CheckedWill, LastWill};
-use crate::plugin::host::file;
+use crate::{mqtt_client::Address, plugin::host::file};
 use raftmq_api::{TlsFiles, client::tls_config};
 use raftmq_mqtt::codec::Version;
 use rustls::{ClientConfig, pki_types::ServerName};
@@ -114,7 +114,7 @@ impl Link<'_> {
     /// # Errors
     /// A setting or a certificate is invalid.
     pub fn read(&self) -> Result<Remote, String> {
-        let address = Address::read(self.server)?;
+        let address = Address::read(self.server).map_err(|why| format!("server: {why}"))?;
         let (tls, seen) = self.tls(&address)?;
         let (clean_start, will) = match self.mqtt_ver {
             ProtocolVersion::V3 | ProtocolVersion::V4 => {
@@ -281,48 +281,6 @@ impl Link<'_> {
     }
 }
 
-/// `[scheme://]host[:port]`.
-struct Address {
-    host: String,
-    port: u16,
-    is_encrypted: bool,
-}
-
-impl Address {
-    fn read(text: &str) -> Result<Address, String> {
-        let wrong = || {
-            "server: write host:port, tcp://host:port or tls://host:port (mqtt:// and mqtts:// mean \
-             the same)"
-                .to_owned()
-        };
-        let (scheme, place) = text.split_once("://").unwrap_or(("tcp", text));
-        let is_encrypted = match &*scheme.to_ascii_lowercase() {
-            "tcp" | "mqtt" => false,
-            "tls" | "ssl" | "mqtts" => true,
-            _ => return Err(wrong()),
-        };
-        let (host, port) = match place.strip_prefix('[') {
-            Some(rest) => rest.split_once(']').ok_or_else(wrong)?,
-            None => place.split_at(place.find(':').unwrap_or(place.len())),
-        };
-        let port = match (port.strip_prefix(':'), is_encrypted) {
-            (Some(port), _) => port.parse().ok().filter(|port| *port > 0),
-            (None, true) if port.is_empty() => Some(8_883),
-            (None, false) if port.is_empty() => Some(1_883),
-            _ => None,
-        };
-        let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.:%".contains(c);
-        match port {
-            Some(port) if !host.is_empty() && host.chars().all(is_name) => Ok(Address {
-                host: host.to_ascii_lowercase(),
-                port,
-                is_encrypted,
-            }),
-            _ => Err(wrong()),
-        }
-    }
-}
-
 fn within(name: &str, text: &str, min: &str, max: &str) -> Result<Duration, String> {
     let found = file::duration(text).map_err(|problem| format!("{name}: {problem}"))?;
     let bounds = (file::duration(min)?, file::duration(max)?);
@@ -340,44 +298,5 @@ fn of_environment(text: &str) -> Result<String, String> {
     match name {
         None => Ok(text.to_owned()),
         Some(name) => std::env::var(name).map_err(|_| format!("the environment has no {name:?}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn address(text: &str) -> Option<(String, u16, bool)> {
-        let found = Address::read(text).ok()?;
-        Some((found.host, found.port, found.is_encrypted))
-    }
-
-    #[test]
-    fn a_server_is_a_host_with_or_without_scheme_and_port() {
-        for (text, host, port, is_encrypted) in [
-            ("127.0.0.1:1883", "127.0.0.1", 1883, false),
-            ("TCP://Broker", "broker", 1883, false),
-            ("tls://broker", "broker", 8883, true),
-            ("mqtts://broker:1", "broker", 1, true),
-            ("ssl://[::1]:2", "::1", 2, true),
-        ] {
-            assert_eq!(
-                address(text),
-                Some((host.into(), port, is_encrypted)),
-                "{text}"
-            );
-        }
-        for text in [
-            "",
-            "http://broker",
-            "broker:x",
-            "broker:0",
-            "a b",
-            "u@broker",
-            "b/x",
-            "[::1",
-        ] {
-            assert_eq!(address(text), None, "{text}");
-        }
     }
 }

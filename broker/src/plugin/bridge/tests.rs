@@ -3,11 +3,11 @@
 use super::{
     loop_check::LoopCheck,
     mapping::{Ends, HOPS_MAX, MARK, Retain, Unforwarded},
-    relay::{Broken, Relay, Target},
+    relay::{Relay, Target},
     settings::{BridgeSettings, Direction, Entry},
     tally::Tally,
 };
-use crate::config::Compatibility;
+use crate::{config::Compatibility, mqtt_client::Broken};
 use raftmq_mqtt::codec::{
     self, Ack, OutgoingPublish, Packet, PacketId, Property, QoS, ReasonCode, SubAck, Version,
 };

@@ -1,6 +1,6 @@
 //! Packet I/O for one connection: a read buffer, a write buffer and the keep alive. Reads and writes are cancel safe.
 
-use super::relay::Broken;
+use super::Broken;
 use bytes::{Buf, BytesMut};
 use raftmq_mqtt::codec::{self, Disconnect, Packet, ReasonCode, Version, pingreq};
 use std::{
@@ -15,12 +15,12 @@ const READ_BYTES: usize = 16 << 10;
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A byte stream over any transport.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// One connection.
-pub(super) struct Wire {
+pub(crate) struct Wire {
     pub incoming: Incoming,
     pub outgoing: Outgoing,
     version: Version,
@@ -30,7 +30,7 @@ pub(super) struct Wire {
 }
 
 /// The read half.
-pub(super) struct Incoming {
+pub(crate) struct Incoming {
     stream: ReadHalf<Box<dyn Stream>>,
     bytes: BytesMut,
     packet_bytes_max: u32,
@@ -38,7 +38,7 @@ pub(super) struct Incoming {
 }
 
 /// The write half.
-pub(super) struct Outgoing {
+pub(crate) struct Outgoing {
     stream: WriteHalf<Box<dyn Stream>>,
     bytes: BytesMut,
     is_flushed: bool,
