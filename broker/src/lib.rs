@@ -37,3 +37,4 @@ mod shard;
 pub mod startup;
 mod table_observer;
 mod transport;
+pub mod verify;

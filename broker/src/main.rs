@@ -5,7 +5,7 @@ use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
     config, ctl, dev, health, logging,
     node::{self, Node},
-    passwords, startup,
+    passwords, startup, verify,
 };
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -22,6 +22,7 @@ fn main() -> ExitCode {
         Ok(Job::Develop(plan)) => report(dev::run(&plan)),
         Ok(Job::Health(question)) => report(health::run(&question)),
         Ok(Job::Control(plan)) => report(ctl::run(*plan)),
+        Ok(Job::Verify(plan)) => report(verify::run(*plan)),
         Ok(Job::Passwd(change)) => report(passwords::change(&change)),
         Ok(Job::ClusterCa(request)) => match raftmq::cluster_ca::run(&request) {
             Ok(text) => cli::show(&text),

@@ -9,6 +9,7 @@ mod ctl;
 mod flags;
 mod refusal;
 mod scram;
+mod verify;
 
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,8 @@ pub enum Job {
     Health(health::Question),
     /// Inspect or control a running cluster.
     Control(Box<crate::ctl::Plan>),
+    /// Check the guarantees against a running cluster.
+    Verify(Box<crate::verify::Plan>),
     /// Change a file of passwords.
     Passwd(passwords::Change),
     /// Make certificates for TLS between nodes.
@@ -107,6 +110,8 @@ enum Command {
     Health(ConfigArgs),
     /// Inspect and control a running cluster
     Ctl(ctl::CtlArgs),
+    /// Check RaftMQ's guarantees against a running cluster
+    Verify(verify::VerifyArgs),
     /// Set or delete a user's password in a file for the plugin rmqtt-auth-file
     Passwd(PasswdArgs),
     /// Print a user's entry for the file of the plugin raftmq-auth-scram
@@ -230,6 +235,7 @@ pub fn parse(
         Command::Config(args) => print(args, environment),
         Command::Health(args) => health(args, environment),
         Command::Ctl(args) => Ok(Job::Control(Box::new(args.plan(&environment)?))),
+        Command::Verify(args) => args.job(&environment).map_err(Refusal::Usage),
         Command::Scram(args) => args.job(),
         Command::Passwd(args) => Ok(Job::Passwd(args.change())),
         Command::ClusterCa(request) => Ok(Job::ClusterCa(request)),

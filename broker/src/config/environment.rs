@@ -17,6 +17,9 @@ const LISTENER_PREFIX: &str = "RAFTMQ_LISTENER_";
 /// environment.
 pub const CTL_VARIABLES: [&str; 3] = ["RAFTMQ_URL", "RAFTMQ_TOKEN", "RAFTMQ_CA"];
 
+/// The MQTT password of `raftmq verify`. It may also be set in a node's environment.
+pub const PASSWORD_VARIABLE: &str = "RAFTMQ_VERIFY_PASSWORD";
+
 /// Reads every variable that begins with `RAFTMQ_`, and settings in other letter cases (`raftmq_mqtt_addr`). An empty
 /// variable counts as unset, because container tools pass unset variables as empty strings.
 pub(super) fn read(environment: &[(OsString, OsString)], layers: &mut Layers) {
@@ -32,7 +35,8 @@ pub(super) fn read(environment: &[(OsString, OsString)], layers: &mut Layers) {
         }
     }
     for (name, value) in exact {
-        let is_other = name == FILE_VARIABLE || CTL_VARIABLES.contains(&&*name);
+        let is_other =
+            name == FILE_VARIABLE || name == PASSWORD_VARIABLE || CTL_VARIABLES.contains(&&*name);
         if !is_other && !is_service_link(&name, value) {
             read_variable(&name, value, layers);
         }

@@ -33,7 +33,7 @@ mod value;
 mod tests;
 
 pub(crate) use check::why_not_members;
-pub(crate) use environment::CTL_VARIABLES;
+pub(crate) use environment::{CTL_VARIABLES, PASSWORD_VARIABLE};
 pub use ipnet::IpNet;
 pub use limits::{OpenFiles, raise_open_files};
 pub use listener::{ListenerConfig, Listeners};
@@ -51,3 +51,4 @@ pub use types::{
     LogFilter, LogFormat, MQTT_LISTENER, PartitionPolicy, Peer, ProxyProtocol, QueueDrop, Secret,
     SocketKind, TransportKind, UrlPaths, WebOrigins,
 };
+pub(crate) use value::parse_duration;

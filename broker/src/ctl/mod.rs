@@ -21,7 +21,7 @@ mod log;
 mod membership;
 mod missing_nodes;
 mod nodes;
-mod output;
+pub(crate) mod output;
 mod plan;
 mod plugins;
 mod publish;

@@ -56,6 +56,7 @@ mod t89_api_security;
 mod t90_startup_errors;
 mod t91_dev;
 mod t92_ctl;
+mod t92_verify;
 mod t93_dashboard;
 mod t94_drain;
 mod t95_membership;

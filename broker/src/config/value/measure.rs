@@ -38,6 +38,11 @@ fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     number.checked_mul(*scale)
 }
 
+/// Reads a duration that is written as in a setting, for flags that are no settings.
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    scaled(text, &DURATION_UNITS).map(Duration::from_millis)
+}
+
 fn show_duration(milliseconds: u64) -> String {
     let (unit, scale) = DURATION_UNITS
         .into_iter()

@@ -9,6 +9,8 @@ mod peers;
 mod text;
 mod web;
 
+pub(crate) use measure::parse_duration;
+
 use super::origin::{Origin, Problem};
 use super::settings::Range;
 
