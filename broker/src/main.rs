@@ -19,6 +19,7 @@ fn main() -> ExitCode {
     match cli::parse(std::env::args_os(), std::env::vars_os().collect()) {
         Err(refusal) => refusal.report(),
         Ok(Job::Print(text)) => cli::show(&text),
+        Ok(Job::Manual(manual)) => report(manual.write()),
         Ok(Job::Develop(plan)) => report(dev::run(&plan)),
         Ok(Job::Health(question)) => report(health::run(&question)),
         Ok(Job::Control(plan)) => report(ctl::run(*plan)),
@@ -83,6 +84,7 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
             reason = node.failed() => Some(reason),
             never = startup::narrate(&node, config, serve.lifetime) => match never {},
         };
+        startup::announce_stop(config);
         node.stop().await;
         failure.map_or(Ok(()), |reason| Err(reason.into()))
     })

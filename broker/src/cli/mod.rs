@@ -7,6 +7,7 @@
 mod completions;
 mod ctl;
 mod flags;
+mod manual;
 mod refusal;
 mod scram;
 mod verify;
@@ -26,6 +27,7 @@ use crate::config::{self, Loaded, Sources};
 use crate::passwords;
 use crate::{dev, health};
 pub use flags::ConfigArgs;
+pub use manual::Manual;
 pub use refusal::Refusal;
 
 /// The action that the command line requests.
@@ -49,6 +51,8 @@ pub enum Job {
     ClusterCa(cluster_ca::Request),
     /// Print this text, which ends with a newline, to standard output and end.
     Print(String),
+    /// Write the manual pages.
+    Manual(Manual),
 }
 
 /// The parameters for running a node.
@@ -120,6 +124,8 @@ enum Command {
     ClusterCa(cluster_ca::Request),
     /// Print the completions of the command line for a shell
     Completions(completions::CompletionsArgs),
+    /// Write the manual pages of all commands to a directory
+    Man(Manual),
 }
 
 /// Help text of the commands that take a password.
@@ -240,6 +246,7 @@ pub fn parse(
         Command::Passwd(args) => Ok(Job::Passwd(args.change())),
         Command::ClusterCa(request) => Ok(Job::ClusterCa(request)),
         Command::Completions(args) => Ok(args.job()),
+        Command::Man(manual) => Ok(Job::Manual(manual)),
     }
 }
 

@@ -38,7 +38,8 @@ pub(super) fn read(path: &Path, layers: &mut Layers) {
     }
 }
 
-fn text_of(path: &Path) -> Result<String, String> {
+/// The text of a small file, or the reason why it cannot be read.
+pub(super) fn text_of(path: &Path) -> Result<String, String> {
     let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
     let length = std::fs::metadata(path).map_err(unreadable)?.len();
     if length > FILE_BYTES_MAX {

@@ -9,7 +9,7 @@ use super::origin::{Origin, Problem, Problems};
 use super::settings::{Config, Setting};
 use super::suggest::hint;
 use super::value::Input;
-use super::{RmqttVariable, SETTINGS, check, environment, file, listener, rmqtt};
+use super::{RmqttVariable, SETTINGS, check, credentials, environment, file, listener, rmqtt};
 
 /// The environment variable that names the file when no flag does.
 pub const FILE_VARIABLE: &str = "RAFTMQ_CONFIG";
@@ -36,7 +36,7 @@ impl fmt::Debug for FlagValue {
 pub struct Sources {
     /// The TOML file that the command line names; without one, [`FILE_VARIABLE`] may name it.
     pub file: Option<PathBuf>,
-    /// The environment of the process. Only names that begin with `RAFTMQ_` or `RMQTT_` are read.
+    /// The environment of the process. Only `RAFTMQ_*`, `RMQTT_*` and `CREDENTIALS_DIRECTORY` are read.
     pub environment: Vec<(OsString, OsString)>,
     /// The settings of the command line.
     pub flags: Vec<FlagValue>,
@@ -113,6 +113,7 @@ impl Layers {
         if let Some(path) = file::path(sources) {
             file::read(&path, &mut layers);
         }
+        credentials::read(&sources.environment, &mut layers);
         environment::read(&sources.environment, &mut layers);
         layers.rmqtt_variables = rmqtt::variables(&sources.environment);
         layers.read_flags(&sources.flags);

@@ -1,6 +1,6 @@
 //! The static configuration, which a node reads once before it opens a port.
 //!
-//! The layers are the defaults, the TOML file, the environment (`RAFTMQ_<GROUP>_<NAME>`) and the command line. Later
+//! The layers are the defaults, the TOML file, systemd's credentials, the environment and the command line. Later
 //! layers win. A cluster member with a partly applied configuration is worse than one that does not start. So every
 //! layer is read completely and *all* problems are reported together: unknown names, wrong types, values out of range,
 //! and contradictions. Each problem names its file, line and column, its variable or its flag.
@@ -14,6 +14,7 @@
 mod check;
 mod check_listeners;
 mod check_rpc;
+mod credentials;
 mod environment;
 mod file;
 mod limits;

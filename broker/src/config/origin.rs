@@ -19,6 +19,8 @@ pub enum Origin {
         /// Starts at 1, and counts characters.
         column: usize,
     },
+    /// A credential of systemd.
+    Credential(String),
     /// An environment variable.
     Variable(String),
     /// A flag of the command line, with its dashes.
@@ -31,6 +33,7 @@ impl fmt::Display for Origin {
             Self::Default => write!(f, "default"),
             Self::WholeFile(path) => write!(f, "{path}"),
             Self::File { path, line, column } => write!(f, "{path}:{line}:{column}"),
+            Self::Credential(name) => write!(f, "credential {}", name.escape_debug()),
             Self::Variable(name) | Self::Flag(name) => write!(f, "{name}"),
         }
     }

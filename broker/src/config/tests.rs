@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::*;
 
 mod contradictions;
+mod credentials;
 mod environment;
 mod listeners;
 mod mistakes;

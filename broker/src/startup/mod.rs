@@ -30,6 +30,8 @@ const WHILE_SERVING: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Minimum time between two printed reasons. They can alternate, as when two nodes do not answer.
 const BETWEEN_REASONS: Duration = Duration::from_secs(10);
+/// Time for the process to end after `node.stop_timeout`.
+const EXIT_MARGIN: Duration = Duration::from_secs(5);
 
 /// Reports the progress of this node's startup. Never returns.
 pub async fn narrate(node: &Node, config: &Config, lifetime: Lifetime) -> Infallible {
@@ -55,6 +57,14 @@ pub async fn narrate(node: &Node, config: &Config, lifetime: Lifetime) -> Infall
         sleep(WHILE_SERVING).await;
     }
     std::future::pending().await
+}
+
+/// Tells the service manager that the node stops, and how long that can take. So `node.stop_timeout` may exceed the
+/// unit's own limit.
+pub fn announce_stop(config: &Config) {
+    let limit_us = (config.node.stop_timeout + EXIT_MARGIN).as_micros();
+    let assignments = format!("STOPPING=1\nSTATUS=Stopping\nEXTEND_TIMEOUT_USEC={limit_us}");
+    ServiceManager::of_this_process().tell(&assignments);
 }
 
 /// Ignores write errors, so that the node survives a broken pipe (`raftmq run | head`).

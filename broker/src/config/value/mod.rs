@@ -97,6 +97,11 @@ pub(super) trait Value {
     /// The name of the type, for the reference.
     fn kind(&self) -> String;
 
+    /// Whether the value is a secret, which a credential can set.
+    fn is_secret(&self) -> bool {
+        false
+    }
+
     /// A bound of the range, in the unit in which the value is written.
     fn bound(&self, bound: u64) -> String {
         bound.to_string()

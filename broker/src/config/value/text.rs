@@ -146,6 +146,10 @@ impl Value for Option<Secret> {
         "secret string".to_owned()
     }
 
+    fn is_secret(&self) -> bool {
+        true
+    }
+
     fn range_unit(&self) -> &'static str {
         " bytes"
     }
