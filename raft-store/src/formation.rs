@@ -169,6 +169,9 @@ impl Forming {
         };
         let reply = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
         let reply = reply.map_err(|_| silent("no answer in time"))?;
+        if !matches!(&reply, Ok(reply) if reply.get_ref().node_id == peer.id) {
+            self.pool.redial(&peer.address, Purpose::Raft);
+        }
         let versions = &self.local.peer_versions;
         let failed = |status| match versions.refusal(peer.id, &status) {
             Some(reason) => Finding::Refused(reason),

@@ -61,6 +61,7 @@ pub use log::{FlushTimes, LogOpenError};
 pub use membership::{MembershipChange, MembershipError, Mode};
 pub use network::cause::{NAME_UNRESOLVED, cause};
 pub use network::dialer::Dialer;
+pub use network::peer_channel::PeerChannel;
 pub use network::peer_versions::PeerVersions;
 pub use network::service::RaftService;
 pub use settled::Pledge;

@@ -79,10 +79,15 @@ impl ProgressLinks {
     async fn read(&self, id: u64, member: &Member) -> Result<(), tonic::Status> {
         let mut client = self.pool.client_of(member, Purpose::Raft)?;
         let header = Some(self.local.header(id, &member.disk_id));
-        let mut reports = client
-            .progress(proto::ProgressRequest { header })
-            .await?
-            .into_inner();
+        let opened = client.progress(proto::ProgressRequest { header }).await;
+        // Every node opens this stream to every member, so it watches the connection for all of Raft's requests.
+        if let Err(status) = &opened
+            && status.code() == tonic::Code::FailedPrecondition
+        {
+            let address = self.pool.address_of(member);
+            self.pool.redial(&address, Purpose::Raft);
+        }
+        let mut reports = opened?.into_inner();
         let _reporting = Reporting(&self.settled, member.node_id);
         while let Some(report) = reports.message().await? {
             let reach = Reach {

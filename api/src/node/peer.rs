@@ -2,10 +2,11 @@
 //! so it can be created before the peer's name resolves.
 
 use std::future::Future;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use raftmq_proto::v1::{self, QueryOrigin, node_query_client::NodeQueryClient};
+use raftmq_store::PeerChannel;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
@@ -29,7 +30,9 @@ pub struct PeerNode {
     address: String,
     identity: Arc<Identity>,
     deadline: Duration,
-    client: NodeQueryClient<Channel>,
+    channel: PeerChannel,
+    /// The start of the first query after the latest answer.
+    unanswered_since: Mutex<Option<Instant>>,
 }
 
 impl PeerNode {
@@ -47,14 +50,14 @@ impl PeerNode {
         let bad = |e| NodeError::Failed(format!("'{address}' is not the address of a peer: {e}"));
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(bad)?;
         let endpoint = endpoint.connect_timeout(deadline).tcp_nodelay(true);
-        let channel = identity.dialer.channel(endpoint);
-        let client = NodeQueryClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let channel = PeerChannel::new(identity.dialer.clone(), endpoint);
         Ok(Self {
             id,
             address: address.to_owned(),
             identity,
             deadline,
-            client,
+            channel,
+            unanswered_since: Mutex::default(),
         })
     }
 
@@ -66,6 +69,21 @@ impl PeerNode {
     /// The peer's rpc address as it was given.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    fn unanswered_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        let since = self.unanswered_since.lock();
+        since.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Leaves a silent connection first. If the peer's machine is gone, TCP needs minutes to give up, while the peer
+    /// may be back at another address.
+    fn query_client(&self) -> NodeQueryClient<Channel> {
+        let mut since = self.unanswered_since();
+        if since.get_or_insert_with(Instant::now).elapsed() >= self.deadline {
+            self.channel.redial();
+        }
+        NodeQueryClient::new(self.channel.current()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     fn origin(&self) -> Result<QueryOrigin, NodeError> {
@@ -88,7 +106,7 @@ impl PeerNode {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let call = question(self.client.clone(), self.origin()?);
+        let call = question(self.query_client(), self.origin()?);
         let answer = self.within_deadline(call).await?;
         answer
             .map(|response| read(response.into_inner()))
@@ -98,6 +116,7 @@ impl PeerNode {
     async fn within_deadline<T>(&self, call: impl Future<Output = T>) -> Result<T, NodeError> {
         tokio::time::timeout(self.deadline, call)
             .await
+            .inspect(|_| *self.unanswered_since() = None)
             .map_err(|_| {
                 let (id, address) = (self.id, &self.address);
                 let after = self.deadline;
@@ -108,6 +127,10 @@ impl PeerNode {
     }
 
     fn error(&self, status: &Status) -> NodeError {
+        if matches!(status.code(), Code::PermissionDenied | Code::Unavailable) {
+            // An outdated name may have led to another node.
+            self.channel.redial();
+        }
         let message = status.message().to_owned();
         if let Some(reason) = self.identity.speaker().refused_by(self.id, &message) {
             return NodeError::Unreachable(reason);
@@ -128,7 +151,7 @@ impl PeerNode {
     }
 
     async fn stream_clients(&self, request: v1::ClientsRequest) -> Result<ClientPage, Status> {
-        let mut client = self.client.clone();
+        let mut client = self.query_client();
         let sort = request.sort.clone();
         let mut stream = client.clients(Request::new(request)).await?.into_inner();
         let mut page = ClientPage::default();
@@ -321,7 +344,7 @@ impl Node for PeerNode {
                 origin: Some(self.origin()?),
                 filter: Some((&filter).into()),
             };
-            let mut client = self.client.clone();
+            let mut client = self.query_client();
             let answer = self.within_deadline(client.events(request)).await?;
             let replies = answer.map_err(|status| self.error(&status))?.into_inner();
             let peer = format!("node {} at {}", self.id, self.address);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_mqtt::publication::Sending;
 use raftmq_proto::v1;
+use raftmq_store::PeerChannel;
 use std::{
     collections::VecDeque,
     sync::{
@@ -113,7 +114,7 @@ struct Queues {
 pub struct Link {
     peer: u64,
     /// The peer's address and the connection to it. `None` until first use.
-    way: Mutex<Option<(String, Channel)>>,
+    way: Mutex<Option<(String, PeerChannel)>>,
     /// The peer is not a member (any more).
     rests: AtomicBool,
     /// The peer's disk is too full to store messages for its sessions.
@@ -169,13 +170,20 @@ impl Link {
     pub(super) fn channel_to(
         &self,
         address: &str,
-        make: impl FnOnce(&str) -> Result<Channel, tonic::transport::Error>,
+        make: impl FnOnce(&str) -> Result<PeerChannel, tonic::transport::Error>,
     ) -> Option<Channel> {
         let mut way = self.way.lock();
         if way.as_ref().is_none_or(|(at, _)| at != address) {
             *way = Some((address.to_owned(), make(address).ok()?));
         }
-        way.as_ref().map(|(_, channel)| channel.clone())
+        way.as_ref().map(|(_, channel)| channel.current())
+    }
+
+    /// Resolves the peer's name again, because the wrong node may have answered.
+    pub(super) fn redial(&self) {
+        if let Some((_, channel)) = &*self.way.lock() {
+            channel.redial();
+        }
     }
 
     /// Whether the peer is not a member.

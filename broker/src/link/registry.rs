@@ -6,6 +6,7 @@
 use super::{Link, cluster_log::ClusterLog, sender};
 use crate::{engine::Engine, shard::event_loop::mailbox::Mailbox};
 use parking_lot::RwLock;
+use raftmq_store::PeerChannel;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -129,7 +130,8 @@ impl Links {
         // The connection belongs to the node, not to the shard that happens to need it first.
         let _entered = runtime.enter();
         link.channel_to(known?, |address| {
-            Ok(engine.cluster_port.dialer().channel(endpoint(address)?))
+            let dialer = engine.cluster_port.dialer();
+            Ok(PeerChannel::new(dialer, endpoint(address)?))
         })
     }
 

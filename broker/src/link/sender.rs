@@ -34,6 +34,9 @@ pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
             let ended = stream(&engine, &link, channel).await;
             link.set_up(false);
             if let Err(status) = ended {
+                if status.code() == tonic::Code::FailedPrecondition {
+                    link.redial();
+                }
                 let versions = engine.store.peer_versions();
                 let refusal = versions.refusal(link.peer(), &status);
                 link.set_trouble(refusal.unwrap_or_else(|| cause(&status)));

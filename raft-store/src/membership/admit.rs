@@ -81,6 +81,9 @@ impl Members {
         };
         let reply = tokio::time::timeout(STEP_TIMEOUT, asked).await;
         let reply = reply.map_err(|_| silent("no answer in time"))?;
+        if !matches!(&reply, Ok(reply) if reply.get_ref().node_id == node_id) {
+            self.leader.pool.redial(address, Purpose::Raft);
+        }
         let failed =
             |status: tonic::Status| match self.local.peer_versions.refusal(node_id, &status) {
                 Some(reason) => refused("other_protocol", reason),

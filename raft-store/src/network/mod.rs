@@ -3,6 +3,7 @@
 //! * `pool`: one connection per peer for Raft's small requests, one for snapshots, so that heartbeats
 //!   never queue behind a gigabyte.
 //! * `dialer`: plain TCP, or the transport that the program supplies.
+//! * `peer_channel`: connects anew when an outdated name may have led to the wrong node.
 //! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries.
 //! * `snapshot_stream`: a snapshot file as a stream, both ends.
 //! * `service`: the RPC handlers.
@@ -15,6 +16,7 @@ pub(crate) mod admission;
 mod append_size;
 pub(crate) mod cause;
 pub(crate) mod dialer;
+pub(crate) mod peer_channel;
 pub(crate) mod peer_versions;
 pub(crate) mod pool;
 pub(crate) mod process_exits;

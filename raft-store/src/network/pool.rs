@@ -9,6 +9,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::MESSAGE_BYTES_MAX;
 use super::dialer::Dialer;
+use super::peer_channel::PeerChannel;
 use crate::config::Peer;
 use crate::raft_types::Member;
 
@@ -31,7 +32,7 @@ pub(crate) enum Purpose {
 pub(crate) struct PeerPool {
     /// The configured address of each node.
     configured: BTreeMap<u64, String>,
-    channels: Mutex<HashMap<(String, Purpose), Channel>>,
+    channels: Mutex<HashMap<(String, Purpose), PeerChannel>>,
     dialer: Dialer,
 }
 
@@ -77,16 +78,22 @@ impl PeerPool {
         let mut channels = self.channels.lock();
         let key = (address.to_owned(), purpose);
         let channel = match channels.get(&key) {
-            Some(channel) => channel.clone(),
+            Some(channel) => channel.current(),
             None => {
-                let channel = self.dialer.channel(endpoint(address)?);
-                channels.insert(key, channel.clone());
-                channel
+                let channel = PeerChannel::new(self.dialer.clone(), endpoint(address)?);
+                channels.entry(key).or_insert(channel).current()
             }
         };
         Ok(RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    /// Resolves the name again, because the wrong node may have answered. See [`PeerChannel::redial`].
+    pub(crate) fn redial(&self, address: &str, purpose: Purpose) {
+        if let Some(channel) = self.channels.lock().get(&(address.to_owned(), purpose)) {
+            channel.redial();
+        }
     }
 }
 

@@ -185,6 +185,8 @@ impl RaftNetwork<TypeConfig> for PeerClient {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(reason) => {
                     tracing::warn!(to = self.member.name, reason, "a snapshot was not delivered");
+                    let pool = &self.network.pool;
+                    pool.redial(&pool.address_of(&self.member), Purpose::Snapshot);
                     Err(StreamingError::Unreachable(Unreachable::new(&Described(reason))))
                 }
             },
