@@ -1,0 +1,57 @@
+{{/* The settings that the chart decides, as the variables of a container. */}}
+{{- define "raftmq.environment" -}}
+{{- $name := include "raftmq.name" . }}
+{{- $peers := list }}
+{{- range untilStep 1 (int (add1 .Values.replicas)) 1 }}
+{{- $peers = append $peers (printf "%d@%s-%d.%s-nodes.$(NAMESPACE).svc.%s:5363" . $name . $name $.Values.cluster.domain) }}
+{{- end -}}
+- name: NAMESPACE
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.namespace
+- name: RAFTMQ_NODE_ID
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+- name: RAFTMQ_NODE_NAME
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+- name: RAFTMQ_CLUSTER_PEERS
+  value: {{ join "," $peers | quote }}
+- {name: RAFTMQ_CONFIG, value: /etc/raftmq/config/raftmq.toml}
+- {name: RAFTMQ_PLUGINS_DIR, value: /etc/raftmq/plugins}
+- {name: RAFTMQ_NODE_DATA_DIR, value: /var/lib/raftmq}
+- {name: RAFTMQ_MQTT_ADDR, value: "{{ ternary .Values.bindAddress "127.0.0.1" .Values.mqtt.plain }}:1883"}
+- {name: RAFTMQ_HTTP_ADDR, value: "{{ .Values.bindAddress }}:6060"}
+- {name: RAFTMQ_RPC_ADDR, value: "{{ .Values.bindAddress }}:5363"}
+{{- if .Values.cluster.tlsSecret }}
+- {name: RAFTMQ_RPC_TLS_CA, value: /etc/raftmq/tls/cluster/ca.crt}
+- {name: RAFTMQ_RPC_TLS_CERTIFICATE, value: /etc/raftmq/tls/cluster/tls.crt}
+- {name: RAFTMQ_RPC_TLS_KEY, value: /etc/raftmq/tls/cluster/tls.key}
+- {name: RAFTMQ_RPC_TLS_REQUIRED, value: {{ quote .Values.cluster.tlsRequired }}}
+{{- end }}
+{{- if .Values.mqtt.tlsSecret }}
+- {name: RAFTMQ_LISTENER_MQTTS_TRANSPORT, value: tls}
+- {name: RAFTMQ_LISTENER_MQTTS_ADDR, value: "{{ .Values.bindAddress }}:8883"}
+- {name: RAFTMQ_LISTENER_MQTTS_TLS_CERTIFICATE, value: /etc/raftmq/tls/mqtt/tls.crt}
+- {name: RAFTMQ_LISTENER_MQTTS_TLS_KEY, value: /etc/raftmq/tls/mqtt/tls.key}
+{{- end }}
+{{- if .Values.http.tlsSecret }}
+- {name: RAFTMQ_HTTP_TLS_CERTIFICATE, value: /etc/raftmq/tls/http/tls.crt}
+- {name: RAFTMQ_HTTP_TLS_KEY, value: /etc/raftmq/tls/http/tls.key}
+{{- end }}
+{{- with .Values.http.tokenSecret }}
+- name: RAFTMQ_HTTP_BEARER_TOKEN
+  valueFrom:
+    secretKeyRef: {name: {{ quote . }}, key: token}
+- name: RAFTMQ_HTTP_READ_ONLY_TOKEN
+  valueFrom:
+    secretKeyRef: {name: {{ quote . }}, key: read-only-token, optional: true}
+# For `raftmq ctl` inside the pod.
+- {name: RAFTMQ_TOKEN, value: $(RAFTMQ_HTTP_BEARER_TOKEN)}
+{{- end }}
+{{- with .Values.env }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}

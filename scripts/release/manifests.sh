@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# Writes the plain manifests for Kubernetes from the Helm chart, so that the two cannot differ:
+#
+#   scripts/release/manifests.sh DIR
+set -euo pipefail
+
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+readonly root out=${1:?the directory for the manifests is missing}
+. "$root/scripts/tools.sh"
+
+# The manifests belong to no namespace and are not managed by Helm.
+render() { # <description> <option of helm>...
+    printf '# %s\n# scripts/release/manifests.sh writes this file from the Helm chart. docs/kubernetes.md explains it.\n' "$1"
+    helm template raftmq "$root/deploy/helm/raftmq" --kube-version 1.28.0 "${@:2}" |
+        grep -vE '^(# Source:|$|  namespace:| *(app.kubernetes.io/managed-by|helm.sh/chart|checksum/config):)'
+}
+
+render 'Three RaftMQ nodes.' >"$out/raftmq.yaml"
+render 'Three RaftMQ nodes with TLS and a token, from the secrets raftmq-cluster-tls, raftmq-tls and raftmq-token.' \
+    --set cluster.tlsSecret=raftmq-cluster-tls,mqtt.tlsSecret=raftmq-tls,http.tlsSecret=raftmq-tls,http.tokenSecret=raftmq-token \
+    >"$out/raftmq-tls.yaml"
