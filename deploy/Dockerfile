@@ -35,6 +35,9 @@ RUN groupadd --system --gid 1883 raftmq \
  && useradd --system --uid 1883 --gid raftmq --home-dir /var/lib/raftmq --no-create-home --shell /usr/sbin/nologin raftmq \
  && install -d -o raftmq -g raftmq -m 0750 /var/lib/raftmq
 COPY --from=build /out/raftmq /usr/local/bin/raftmq
+# Bridges, web hooks and login servers verify their servers with these authorities.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY LICENSE-* /usr/share/doc/raftmq/
 USER raftmq
 WORKDIR /var/lib/raftmq
 # A named volume takes over owner and mode of this folder when it is first mounted.
