@@ -2,7 +2,7 @@
 # Detects and installs the programs that tests and linters need. Other scripts source this file.
 
 # The only list of packages. Each line has a tool, the way to install it, and its packages.
-#   apt: Debian packages    rustup: components of the Rust toolchain    cargo: crates with programs
+#   apt: Debian packages    rustup: components of the Rust toolchain    cargo: crates with programs    conda: conda-forge
 tool_list='
 c++            apt     g++
 ca-certificates apt   ca-certificates
@@ -12,14 +12,18 @@ curl           apt     curl
 debootstrap    apt     debootstrap
 docker         apt     docker.io
 docker-compose apt     docker-compose
+dpkg-deb       apt     dpkg
 eslint         apt     eslint
 haproxy        apt     haproxy
 iptables       apt     iptables
 jq             apt     jq
+mandoc         apt     mandoc
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
 promtool       apt     prometheus
 python3-venv   apt     python3 python3-venv
+readelf        apt     binutils
+rpmbuild       apt     rpm
 shellcheck     apt     shellcheck
 ss             apt     iproute2
 tsc            apt     node-typescript
@@ -28,6 +32,8 @@ cargo-clippy   rustup  clippy
 cargo-fmt      rustup  rustfmt
 cargo-deny     cargo   cargo-deny
 cargo-nextest  cargo   cargo-nextest
+actionlint     conda   actionlint
+helm           conda   kubernetes-helm
 '
 readonly tool_list
 
@@ -57,6 +63,8 @@ has() { # <tool>
         docker) docker version ;;
         docker-compose) docker compose version || command -v docker-compose ;;
         eslint) command -v node && [ -e "$eslint_program" ] ;;
+        # A program that was linked with a newer C library does not start in the containers, which have Debian 12.
+        glibc-2.36) printf '%s\nglibc 2.36\n' "$(getconf GNU_LIBC_VERSION)" | sort -V -C ;;
         python3-venv) python3 -c 'import ensurepip, venv' ;;
         tsc) command -v node && [ -e "$tsc_program" ] ;;
         *) command -v "$1" ;;
@@ -73,6 +81,7 @@ why_missing() { # <tool>
     case "$1" in
         cargo-1.90) printf 'cargo is older than 1.90' ;;
         docker) if command -v docker >/dev/null; then printf 'the docker daemon does not answer this user'; else printf 'docker is not installed'; fi ;;
+        glibc-2.36) printf 'the C library is newer than that of Debian 12, so the containers cannot run the program' ;;
         *) printf '%s is not installed' "$1" ;;
     esac
 }
@@ -149,30 +158,32 @@ install_debian_packages() { # <package>...
     done
 }
 
+conda_client() { command -v micromamba || command -v mamba || command -v conda; }
+
+install_prebuilt() { # <package of conda-forge>
+    local client
+    client=$(conda_client) && "$client" create -q -y -p "$prebuilt/$1" --override-channels -c conda-forge "$1"
+}
+
 # conda-forge has these programs ready to run. Without a client for it, cargo compiles them, which takes minutes.
 install_crates() { # <crate>...
-    local crate client
-    for crate; do
-        for client in micromamba mamba conda; do
-            if command -v "$client" >/dev/null && "$client" create -q -y -p "$prebuilt/$crate" -c conda-forge "$crate"; then
-                continue 2
-            fi
-        done
-        cargo install --locked "$crate" || true
-    done
+    local crate
+    for crate; do install_prebuilt "$crate" || cargo install --locked "$crate" || true; done
 }
 
 # Installs as many of the tools as possible. On a terminal it lists the packages and asks first.
 install_tools() { # <tool>...
-    local debian=() components crates answer
+    local debian=() components crates forge package answer
     if may_install_packages; then mapfile -t debian < <(packages apt "$@"); fi
     mapfile -t components < <(command -v rustup >/dev/null && packages rustup "$@")
     mapfile -t crates < <(packages cargo "$@")
-    if [ "$((${#debian[@]} + ${#components[@]} + ${#crates[@]}))" = 0 ]; then return; fi
+    mapfile -t forge < <(conda_client >/dev/null && packages conda "$@")
+    if [ "$((${#debian[@]} + ${#components[@]} + ${#crates[@]} + ${#forge[@]}))" = 0 ]; then return; fi
     printf 'The tests need programs that this machine lacks:\n'
     if [ "${#debian[@]}" != 0 ]; then printf '  apt-get install %s\n' "${debian[*]}"; fi
     if [ "${#components[@]}" != 0 ]; then printf '  rustup component add %s\n' "${components[*]}"; fi
     if [ "${#crates[@]}" != 0 ]; then printf '  cargo install %s\n' "${crates[*]}"; fi
+    if [ "${#forge[@]}" != 0 ]; then printf '  from conda-forge: %s\n' "${forge[*]}"; fi
     if has_terminal && [ -z "${CI:-}" ]; then
         read -r -p 'Install them now? Without them, some tests are left out. [Y/n] ' answer || answer=no
         if [[ "$answer" == [nN]* ]]; then return; fi
@@ -181,6 +192,7 @@ install_tools() { # <tool>...
     if [ "${#components[@]}" != 0 ]; then rustup component add "${components[@]}" || true; fi
     find_new_programs
     if [ "${#crates[@]}" != 0 ]; then install_crates "${crates[@]}"; fi
+    for package in "${forge[@]}"; do install_prebuilt "$package" || true; done
     find_new_programs
 }
 

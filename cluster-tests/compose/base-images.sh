@@ -7,6 +7,7 @@
 # raftmq.base-image=debootstrap and are for tests only, because they get no security updates.
 #
 #   base-images.sh             provide the images
+#   base-images.sh debian      provide only this image
 #   base-images.sh --remove    remove only the images that this script built
 #
 # Environment: DEBIAN_MIRROR (default http://deb.debian.org/debian), DEBIAN_SUITE (default bookworm).
@@ -144,5 +145,6 @@ remove() { # <program>
 
 docker version >/dev/null 2>&1 || fail "the docker daemon does not answer"
 action=provide
-if [ "${1:-}" = --remove ]; then action=remove; fi
-for program in debian rust haproxy; do "$action" "$program"; done
+if [ "${1:-}" = --remove ]; then action=remove; shift; fi
+if [ "$#" = 0 ]; then set -- debian rust haproxy; fi
+for program; do "$action" "$program"; done

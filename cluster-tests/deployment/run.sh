@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Tests the ways to install RaftMQ. Further arguments go to pytest.
+#
+#   run.sh chart       the Helm chart and the manifests, against the schemas of Kubernetes
+#   run.sh pods        the chart's pods as containers, with late names and changing addresses
+#   run.sh archives    the contents of the .deb, the .rpm, the .tar.gz and the SBOM
+#   run.sh systemd     the packages in Debian containers: install, start, reload, upgrade, remove
+#
+# Environment: PYTHON (python3), RAFTMQ_BIN (the program; it is built when not set).
+set -euo pipefail
+
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+readonly here
+. "$here/../prepare.sh"
+
+case "${1:-}" in
+    chart) need helm python3-venv ;;
+    pods) need docker helm mosquitto_sub python3-venv readelf ;;
+    archives) need dpkg-deb mandoc python3-venv readelf rpmbuild ;;
+    systemd) need docker dpkg-deb python3-venv readelf rpmbuild ;;
+    *) sed -n '2,9s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+esac
+environment=$(python_environment "$here")
+if [ "$1" != chart ]; then RAFTMQ_BIN=$(program); fi
+export RAFTMQ_BIN PYTHONDONTWRITEBYTECODE=1
+exec "$environment/bin/python" -m pytest -p no:cacheprovider -o tmp_path_retention_policy=none -q --no-header --tb=short \
+    "$here/test_$1.py" "${@:2}"
