@@ -5,7 +5,7 @@ use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
     config, ctl, dev, health, logging,
     node::{self, Node},
-    passwords, startup,
+    passwords, startup, verify,
 };
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -19,10 +19,16 @@ fn main() -> ExitCode {
     match cli::parse(std::env::args_os(), std::env::vars_os().collect()) {
         Err(refusal) => refusal.report(),
         Ok(Job::Print(text)) => cli::show(&text),
+        Ok(Job::Manual(manual)) => report(manual.write()),
         Ok(Job::Develop(plan)) => report(dev::run(&plan)),
         Ok(Job::Health(question)) => report(health::run(&question)),
         Ok(Job::Control(plan)) => report(ctl::run(*plan)),
+        Ok(Job::Verify(plan)) => report(verify::run(*plan)),
         Ok(Job::Passwd(change)) => report(passwords::change(&change)),
+        Ok(Job::ClusterCa(request)) => match raftmq::cluster_ca::run(&request) {
+            Ok(text) => cli::show(&text),
+            Err(error) => report(Err(error)),
+        },
         Ok(Job::Serve(serve)) => report(run(*serve)),
         Ok(Job::Check(loaded)) => match node::check(&loaded) {
             Err(error) => Refusal::Start(error).report(),
@@ -65,6 +71,7 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
         };
         let reloading = async {
             while hang_up.recv().await.is_some() {
+                logging::reload(&serve.sources).await;
                 node.reload().await;
             }
             std::future::pending::<()>().await;
@@ -77,6 +84,7 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
             reason = node.failed() => Some(reason),
             never = startup::narrate(&node, config, serve.lifetime) => match never {},
         };
+        startup::announce_stop(config);
         node.stop().await;
         failure.map_or(Ok(()), |reason| Err(reason.into()))
     })

@@ -7,6 +7,7 @@
 mod client_order;
 mod feed;
 mod history;
+mod layered_dialer;
 mod order;
 mod page;
 mod peer;
@@ -24,12 +25,14 @@ pub use raftmq_proto::v1::{
 };
 pub use raftmq_proto::v1::{
     AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply, LinkVitals,
-    Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
+    LogChange, LogReply, Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
 };
 use raftmq_proto::versions::{Speaker, Spoken};
+use raftmq_store::Dialer;
 
 pub use client_order::{ClientField, ClientOrder};
 pub use history::{HistoryQuery, decode_samples, encode_next_sample, encode_samples};
+pub use layered_dialer::{DialError, TcpTarget, layered_dialer};
 pub use order::{Direction, Order, OrderField};
 pub(crate) use page::merge;
 pub use page::{ClientPage, PageBuilder};
@@ -113,6 +116,12 @@ pub trait Node: Send + Sync + 'static {
     /// and nothing has changed.
     fn command_plugin(&self, plugin: String, command: PluginCommand) -> Answer<'_, bool>;
 
+    /// Applies the change, if there is one, and returns the filter of the node's log.
+    ///
+    /// # Errors
+    /// [`NodeError::Refused`] when the filter is invalid, and nothing has changed.
+    fn log(&self, change: Option<LogChange>) -> Answer<'_, LogReply>;
+
     /// The events of this node's clients, starting when the call completes.
     ///
     /// # Errors
@@ -193,6 +202,7 @@ pub enum NodeError {
 pub struct Identity {
     speaker: Speaker,
     cluster_id: std::sync::OnceLock<String>,
+    dialer: Dialer,
 }
 
 impl Identity {
@@ -205,7 +215,15 @@ impl Identity {
                 program: env!("CARGO_PKG_VERSION").to_owned(),
             },
             cluster_id: std::sync::OnceLock::new(),
+            dialer: Dialer::default(),
         }
+    }
+
+    /// Sets the source of the channels to peers, which holds this node's certificate.
+    #[must_use]
+    pub fn dialing(mut self, dialer: Dialer) -> Self {
+        self.dialer = dialer;
+        self
     }
 
     /// Overrides the supported versions of the protocol between nodes, for tests.

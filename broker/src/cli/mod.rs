@@ -7,8 +7,10 @@
 mod completions;
 mod ctl;
 mod flags;
+mod manual;
 mod refusal;
 mod scram;
+mod verify;
 
 #[cfg(test)]
 mod tests;
@@ -20,10 +22,12 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::cluster_ca;
 use crate::config::{self, Loaded, Sources};
 use crate::passwords;
 use crate::{dev, health};
 pub use flags::ConfigArgs;
+pub use manual::Manual;
 pub use refusal::Refusal;
 
 /// The action that the command line requests.
@@ -39,10 +43,16 @@ pub enum Job {
     Health(health::Question),
     /// Inspect or control a running cluster.
     Control(Box<crate::ctl::Plan>),
+    /// Check the guarantees against a running cluster.
+    Verify(Box<crate::verify::Plan>),
     /// Change a file of passwords.
     Passwd(passwords::Change),
+    /// Make certificates for TLS between nodes.
+    ClusterCa(cluster_ca::Request),
     /// Print this text, which ends with a newline, to standard output and end.
     Print(String),
+    /// Write the manual pages.
+    Manual(Manual),
 }
 
 /// The parameters for running a node.
@@ -50,6 +60,8 @@ pub enum Job {
 pub struct Serve {
     /// The checked configuration and the origin of its values.
     pub loaded: Loaded,
+    /// The layers of the configuration, which SIGHUP reads again for `log.filter`.
+    pub sources: Sources,
     /// Whether the node lives as long as the process that started it; see [`dev::parent_gone`].
     pub lifetime: Lifetime,
 }
@@ -102,12 +114,18 @@ enum Command {
     Health(ConfigArgs),
     /// Inspect and control a running cluster
     Ctl(ctl::CtlArgs),
+    /// Check RaftMQ's guarantees against a running cluster
+    Verify(verify::VerifyArgs),
     /// Set or delete a user's password in a file for the plugin rmqtt-auth-file
     Passwd(PasswdArgs),
     /// Print a user's entry for the file of the plugin raftmq-auth-scram
     Scram(scram::ScramArgs),
+    /// Make the certificates for TLS between the nodes of a cluster
+    ClusterCa(cluster_ca::Request),
     /// Print the completions of the command line for a shell
     Completions(completions::CompletionsArgs),
+    /// Write the manual pages of all commands to a directory
+    Man(Manual),
 }
 
 /// Help text of the commands that take a password.
@@ -223,20 +241,28 @@ pub fn parse(
         Command::Config(args) => print(args, environment),
         Command::Health(args) => health(args, environment),
         Command::Ctl(args) => Ok(Job::Control(Box::new(args.plan(&environment)?))),
+        Command::Verify(args) => args.job(&environment).map_err(Refusal::Usage),
         Command::Scram(args) => args.job(),
         Command::Passwd(args) => Ok(Job::Passwd(args.change())),
+        Command::ClusterCa(request) => Ok(Job::ClusterCa(request)),
         Command::Completions(args) => Ok(args.job()),
+        Command::Man(manual) => Ok(Job::Manual(manual)),
     }
 }
 
 fn serve(run: RunArgs, environment: Environment) -> Result<Job, Refusal> {
-    let loaded = config::load(&run.config.sources(environment)?)?;
+    let sources = run.config.sources(environment)?;
+    let loaded = config::load(&sources)?;
     let lifetime = if run.exit_with_parent {
         Lifetime::Parent
     } else {
         Lifetime::Own
     };
-    Ok(Job::Serve(Box::new(Serve { loaded, lifetime })))
+    Ok(Job::Serve(Box::new(Serve {
+        loaded,
+        sources,
+        lifetime,
+    })))
 }
 
 /// Validates the nodes' configuration first, so that a mistake is reported once and not by every node.

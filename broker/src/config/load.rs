@@ -9,7 +9,7 @@ use super::origin::{Origin, Problem, Problems};
 use super::settings::{Config, Setting};
 use super::suggest::hint;
 use super::value::Input;
-use super::{RmqttVariable, SETTINGS, check, environment, file, listener, rmqtt};
+use super::{RmqttVariable, SETTINGS, check, credentials, environment, file, listener, rmqtt};
 
 /// The environment variable that names the file when no flag does.
 pub const FILE_VARIABLE: &str = "RAFTMQ_CONFIG";
@@ -31,15 +31,24 @@ impl fmt::Debug for FlagValue {
     }
 }
 
-/// The layers above the defaults. Not `Debug`: the environment has secrets, and not only ours.
+/// The layers above the defaults. `Debug` leaves out the environment, which has secrets, and not only ours.
 #[derive(Clone, Default)]
 pub struct Sources {
     /// The TOML file that the command line names; without one, [`FILE_VARIABLE`] may name it.
     pub file: Option<PathBuf>,
-    /// The environment of the process. Only names that begin with `RAFTMQ_` or `RMQTT_` are read.
+    /// The environment of the process. Only `RAFTMQ_*`, `RMQTT_*` and `CREDENTIALS_DIRECTORY` are read.
     pub environment: Vec<(OsString, OsString)>,
     /// The settings of the command line.
     pub flags: Vec<FlagValue>,
+}
+
+impl fmt::Debug for Sources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sources")
+            .field("file", &self.file)
+            .field("flags", &self.flags)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A validated configuration, with the origin of each value.
@@ -104,6 +113,7 @@ impl Layers {
         if let Some(path) = file::path(sources) {
             file::read(&path, &mut layers);
         }
+        credentials::read(&sources.environment, &mut layers);
         environment::read(&sources.environment, &mut layers);
         layers.rmqtt_variables = rmqtt::variables(&sources.environment);
         layers.read_flags(&sources.flags);

@@ -1,6 +1,6 @@
 //! The static configuration, which a node reads once before it opens a port.
 //!
-//! The layers are the defaults, the TOML file, the environment (`RAFTMQ_<GROUP>_<NAME>`) and the command line. Later
+//! The layers are the defaults, the TOML file, systemd's credentials, the environment and the command line. Later
 //! layers win. A cluster member with a partly applied configuration is worse than one that does not start. So every
 //! layer is read completely and *all* problems are reported together: unknown names, wrong types, values out of range,
 //! and contradictions. Each problem names its file, line and column, its variable or its flag.
@@ -9,10 +9,12 @@
 //! meaning. The structs, the parser, `raftmq config`, the example file and the reference in
 //! `docs/configuration.md` all come from that description.
 //!
-//! Nothing here touches the network, and no setting changes while the node runs.
+//! Nothing here touches the network, and only `log.filter` changes while the node runs.
 
 mod check;
 mod check_listeners;
+mod check_rpc;
+mod credentials;
 mod environment;
 mod file;
 mod limits;
@@ -32,7 +34,7 @@ mod value;
 mod tests;
 
 pub(crate) use check::why_not_members;
-pub(crate) use environment::CTL_VARIABLES;
+pub(crate) use environment::{CTL_VARIABLES, PASSWORD_VARIABLE};
 pub use ipnet::IpNet;
 pub use limits::{OpenFiles, raise_open_files};
 pub use listener::{ListenerConfig, Listeners};
@@ -50,3 +52,4 @@ pub use types::{
     LogFilter, LogFormat, MQTT_LISTENER, PartitionPolicy, Peer, ProxyProtocol, QueueDrop, Secret,
     SocketKind, TransportKind, UrlPaths, WebOrigins,
 };
+pub(crate) use value::parse_duration;

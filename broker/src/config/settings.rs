@@ -282,6 +282,9 @@ settings! {
         /// token is needed. Set it in the environment or in a file, because other users of the machine can see
         /// command-line flags.
         bearer_token: Option<Secret> = None, 1 => 4_096;
+        /// Second token, for monitoring. It can change nothing, and it cannot read the settings of plugins. It needs
+        /// `bearer_token`, and must differ from it.
+        read_only_token: Option<Secret> = None, 1 => 4_096;
         /// Maximum number of rows in one answer.
         max_row_limit: usize = 10_000, 1 => 1_000_000;
         /// Time limit for another node to answer its part of a request.
@@ -321,6 +324,19 @@ settings! {
         /// node, the node uses the port of its own entry in `cluster.peers`. It listens on all IPv4 addresses of the
         /// machine, or only on the loopback address if its own entry is one.
         addr: SocketAddr = loopback(5363);
+        /// PEM file with this node's certificate, followed by its intermediate certificates. With `tls_key` and `tls_ca`
+        /// it turns on mutual TLS. `raftmq cluster-ca` makes all three. Changed files are loaded within seconds.
+        tls_certificate: Option<PathBuf> = None;
+        /// PEM file with the private key of the certificate, not encrypted.
+        tls_key: Option<PathBuf> = None;
+        /// PEM file with the CAs that sign the certificates of the nodes.
+        tls_ca: Option<PathBuf> = None;
+        /// Whether the node refuses connections without TLS. If the setting is not given, a node with a certificate
+        /// does. Use `false` only while you turn TLS on in a running cluster: it leaves the port open to everybody.
+        tls_required: Option<bool> = None;
+        /// DNS names or IP addresses. A certificate counts as that of a node only if it is valid for one of them. An
+        /// empty list means `raftmq-node` and the hosts in `cluster.peers`.
+        tls_names: Vec<String> = Vec::new();
     }
 
     /// The members of the cluster, and its timing.
@@ -379,7 +395,7 @@ settings! {
     /// The log, which is written to standard error.
     log: LogConfig {
         /// Log filter: a level (`error`, `warn`, `info`, `debug`, `trace`, `off`), optionally with other levels
-        /// for single modules, as in `info,raftmq=debug`.
+        /// for single modules, as in `info,raftmq=debug`. SIGHUP reads it again, and `raftmq ctl log` overrides it.
         filter: LogFilter = LogFilter("info,openraft=off".to_owned());
         /// `text`, or `json` with one object per line.
         format: LogFormat = LogFormat::Text;

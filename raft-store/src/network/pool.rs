@@ -8,6 +8,8 @@ use raftmq_proto::v1::raft_client::RaftClient;
 use tonic::transport::{Channel, Endpoint};
 
 use super::MESSAGE_BYTES_MAX;
+use super::dialer::Dialer;
+use super::peer_channel::PeerChannel;
 use crate::config::Peer;
 use crate::raft_types::Member;
 
@@ -30,7 +32,8 @@ pub(crate) enum Purpose {
 pub(crate) struct PeerPool {
     /// The configured address of each node.
     configured: BTreeMap<u64, String>,
-    channels: Mutex<HashMap<(String, Purpose), Channel>>,
+    channels: Mutex<HashMap<(String, Purpose), PeerChannel>>,
+    dialer: Dialer,
 }
 
 impl PeerPool {
@@ -39,7 +42,12 @@ impl PeerPool {
         Self {
             configured: configured.collect(),
             channels: Mutex::default(),
+            dialer: Dialer::default(),
         }
+    }
+
+    pub(crate) fn dialing(self, dialer: Dialer) -> Self {
+        Self { dialer, ..self }
     }
 
     /// A member's address. In order of precedence: the address that an operator set at run time, the address in this
@@ -70,16 +78,22 @@ impl PeerPool {
         let mut channels = self.channels.lock();
         let key = (address.to_owned(), purpose);
         let channel = match channels.get(&key) {
-            Some(channel) => channel.clone(),
+            Some(channel) => channel.current(),
             None => {
-                let channel = endpoint(address)?.connect_lazy();
-                channels.insert(key, channel.clone());
-                channel
+                let channel = PeerChannel::new(self.dialer.clone(), endpoint(address)?);
+                channels.entry(key).or_insert(channel).current()
             }
         };
         Ok(RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    /// Resolves the name again, because the wrong node may have answered. See [`PeerChannel::redial`].
+    pub(crate) fn redial(&self, address: &str, purpose: Purpose) {
+        if let Some(channel) = self.channels.lock().get(&(address.to_owned(), purpose)) {
+            channel.redial();
+        }
     }
 }
 
