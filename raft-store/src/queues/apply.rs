@@ -1,0 +1,232 @@
+//! The effect of each record.
+
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+use super::messages::Slot;
+use super::packet_ids::IdCounter;
+use super::queue::Presence;
+use super::reader::{Malformed, Reader};
+use super::{
+    Claim, Delivery, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record, SessionId, Source, Stage, Target,
+};
+
+type Sessions = FxHashMap<SessionId, Arc<Queue>>;
+
+/// Why a record changed nothing.
+enum Refusal {
+    /// The session has ended, or has a later claim.
+    Stale(Claim),
+    Malformed,
+}
+
+impl From<Malformed> for Refusal {
+    fn from(_: Malformed) -> Self {
+        Refusal::Malformed
+    }
+}
+
+impl Queues {
+    /// Applies encoded [`Records`](super::Records). Returns the claims that were stale for a record that a packet waits
+    /// for. The proposer must close their connections without sending that packet.
+    ///
+    /// # Errors
+    /// The bytes are not records. Some records may have been applied, so the node must stop.
+    pub fn apply(&mut self, records: &[u8], effects: &mut dyn Effects) -> Result<Vec<Claim>, Malformed> {
+        let (mut from, mut stale) = (Reader(records), Vec::new());
+        while !from.is_empty() {
+            match self.apply_one(Record::read(&mut from)?, effects) {
+                Err(Refusal::Malformed) => return Err(Malformed),
+                Err(Refusal::Stale(claim)) if stale.last() != Some(&claim) => stale.push(claim),
+                _ => {}
+            }
+        }
+        Ok(stale)
+    }
+
+    fn apply_one(&mut self, record: Record<'_>, effects: &mut dyn Effects) -> Result<(), Refusal> {
+        match record {
+            Record::Claimed(owner) => self.claim(&owner, effects)?,
+            Record::Disconnected { claim, sent_upto } => {
+                if let Ok(queue) = owned(&mut self.sessions, claim) {
+                    queue.disconnect(sent_upto, &mut self.messages, self.id_space);
+                }
+            }
+            Record::Published { source, at_ms, frame, targets } => {
+                if self.admit(source)? && !targets.is_empty() {
+                    let slot = self.messages.insert(frame, at_ms);
+                    self.distribute(slot, targets, effects)?;
+                    self.messages.release(slot);
+                }
+            }
+            Record::Released { claim, packet_id } => {
+                owned(&mut self.sessions, claim)?.unreleased.remove(&packet_id);
+            }
+            Record::Received { claim, number } => owned(&mut self.sessions, claim)?.received(number),
+            Record::Done { claim, first, last } => {
+                if let Ok(queue) = owned(&mut self.sessions, claim) {
+                    queue.done(first, last, &mut self.messages);
+                    if queue.assign_ids(self.id_space) && queue.is_connected() {
+                        effects.sendable(claim.session, queue);
+                    }
+                }
+            }
+            Record::Ended(session) => self.end(session, effects),
+            Record::Reassigned { number, targets } => {
+                let at = self.orphans.binary_search_by_key(&number, |d| d.number);
+                if let Some(orphan) = at.ok().and_then(|at| self.orphans.remove(at)) {
+                    self.distribute(orphan.slot, targets, effects)?;
+                    self.messages.finish(orphan);
+                }
+            }
+            Record::Imported { owner, unreleased, deliveries } => self.import(&owner, unreleased, deliveries, effects)?,
+        }
+        Ok(())
+    }
+
+    fn claim(&mut self, owner: &Owner<'_>, effects: &mut dyn Effects) -> Result<(), Refusal> {
+        let queue = created(&mut self.sessions, owner.claim.session, owner.client_id, effects);
+        if owner.claim.epoch <= queue.epoch() {
+            return Err(Refusal::Stale(owner.claim));
+        }
+        queue.disconnect(None, &mut self.messages, self.id_space);
+        queue.set_owner(owner);
+        queue.presence = Presence::Connected;
+        Ok(())
+    }
+
+    /// Registers a message with its source. Returns `false` for a duplicate [MQTT-4.3.3-10].
+    fn admit(&mut self, source: Source) -> Result<bool, Refusal> {
+        Ok(match source {
+            Source::Unchecked => true,
+            Source::Session { claim, packet_id } => {
+                let queue = owned(&mut self.sessions, claim)?;
+                packet_id == 0 || queue.unreleased.insert(packet_id)
+            }
+            Source::Carried { log, place } => {
+                let last = self.carried.entry(log).or_default();
+                let is_new = place > *last;
+                *last = place.max(*last);
+                is_new
+            }
+        })
+    }
+
+    fn distribute(&mut self, slot: Slot, mut targets: &[u8], effects: &mut dyn Effects) -> Result<(), Malformed> {
+        while !targets.is_empty() {
+            let target = Target::take(&mut targets)?;
+            match target.path {
+                Path::Queue => self.enqueue(slot, target, effects),
+                Path::InheritedQueue(client_id) => {
+                    created(&mut self.sessions, target.session, client_id, effects);
+                    self.enqueue(slot, target, effects);
+                }
+                Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
+            }
+        }
+        Ok(())
+    }
+
+    fn enqueue(&mut self, slot: Slot, Target { session, options, .. }: Target<'_>, effects: &mut dyn Effects) {
+        let messages = &mut self.messages;
+        let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) else {
+            // The session has ended since the message was routed.
+            if !options.group.is_empty() {
+                let delivery = messages.delivery(slot, options);
+                self.orphan(delivery, effects);
+            }
+            return;
+        };
+        if queue.is_full(messages.get(slot).at_ms, messages) {
+            let Some(displaced) = queue.displace(options.qos) else {
+                return effects.lost(queue, messages.get(slot), Loss::QueueFull);
+            };
+            effects.lost(queue, messages.get(displaced.slot), Loss::QueueFull);
+            messages.finish(displaced);
+        }
+        queue.push(messages.delivery(slot, options));
+        effects.queued(queue, messages.get(slot), options);
+        if queue.assign_ids(self.id_space) && queue.is_connected() {
+            effects.sendable(session, queue);
+        }
+    }
+
+    fn orphan(&mut self, mut delivery: Delivery, effects: &mut dyn Effects) {
+        self.last_orphan += 1;
+        delivery.number = self.last_orphan;
+        self.orphans.push_back(delivery);
+        effects.orphaned();
+    }
+
+    /// Messages of share groups go to other members, except QoS 2 messages that the client may have [MQTT-4.8.2-5].
+    fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
+        let Some(mut queue) = self.sessions.remove(&session).map(Arc::unwrap_or_clone) else {
+            return;
+        };
+        queue.disconnect(None, &mut self.messages, self.id_space);
+        for delivery in queue.take_all() {
+            let is_waiting = delivery.stage == Stage::Waiting;
+            if !delivery.options().group.is_empty() && (is_waiting || delivery.qos == 1) {
+                self.orphan(delivery, effects);
+                continue;
+            }
+            if is_waiting {
+                effects.lost(&queue, self.messages.get(delivery.slot), Loss::SessionEnded);
+            }
+            self.messages.finish(delivery);
+        }
+    }
+
+    /// Puts the imported deliveries before those that have arrived meanwhile. No connection has seen these, so their
+    /// numbers and packet identifiers can change.
+    fn import(
+        &mut self,
+        owner: &Owner<'_>,
+        unreleased: &[[u8; 2]],
+        deliveries: &[u8],
+        effects: &mut dyn Effects,
+    ) -> Result<(), Malformed> {
+        let queue = created(&mut self.sessions, owner.claim.session, owner.client_id, effects);
+        if queue.epoch() != 0 {
+            return Ok(());
+        }
+        queue.set_owner(owner);
+        queue.unreleased.extend(unreleased.iter().map(|id| u16::from_le_bytes(*id)));
+        let (mut from, mut all) = (Reader(deliveries), Vec::new());
+        while !from.is_empty() {
+            let imported = ImportedDelivery::read(&mut from)?;
+            let slot = self.messages.insert(imported.frame, imported.at_ms);
+            let mut delivery = self.messages.delivery(slot, imported.options);
+            self.messages.release(slot);
+            if imported.packet_id != 0 {
+                (delivery.stage, delivery.packet_id) = (imported.stage, imported.packet_id);
+            }
+            all.push(delivery);
+        }
+        all.sort_by_key(|delivery| delivery.stage == Stage::Waiting);
+        for mut delivery in all.into_iter().chain(queue.take_all()) {
+            match delivery.stage {
+                Stage::Waiting => delivery.packet_id = 0,
+                _ => queue.ids = IdCounter::after(delivery.packet_id),
+            }
+            queue.push(delivery);
+        }
+        queue.assign_ids(self.id_space);
+        Ok(())
+    }
+}
+
+fn owned(sessions: &mut Sessions, claim: Claim) -> Result<&mut Queue, Refusal> {
+    let queue = sessions.get_mut(&claim.session);
+    let queue = queue.filter(|queue| queue.epoch() == claim.epoch);
+    queue.map(Arc::make_mut).ok_or(Refusal::Stale(claim))
+}
+
+/// The queue of a session, created if there is none.
+fn created<'q>(sessions: &'q mut Sessions, session: SessionId, client_id: &str, effects: &mut dyn Effects) -> &'q mut Queue {
+    Arc::make_mut(sessions.entry(session).or_insert_with(|| {
+        effects.created(session);
+        Arc::new(Queue::unclaimed(client_id))
+    }))
+}

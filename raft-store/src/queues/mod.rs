@@ -1,0 +1,122 @@
+//! The queues and QoS 2 packet identifiers of all persistent sessions: the state of Raft group 1.
+//!
+//! Pure, like the table: the same records give the same state on every node. A message is opaque bytes here.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `record`, `target`, `reader` | the records and their encoding |
+//! | `apply` | the effect of each record |
+//! | `queue` | one session: its claim, its limit, and the deliveries that its client may have seen |
+//! | `packet_ids` | packet identifiers, equal on all nodes |
+//! | `messages` | message bodies, stored once for all their deliveries |
+//! | `snapshot` | the state as bytes |
+
+mod apply;
+mod messages;
+mod packet_ids;
+mod queue;
+mod reader;
+mod record;
+mod snapshot;
+mod target;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+use self::messages::Messages;
+pub use self::messages::{Delivery, Message, Stage};
+pub use self::packet_ids::IdSpace;
+pub use self::queue::{DropPolicy, Queue, QueueLimits};
+pub use self::reader::Malformed;
+pub use self::record::{Claim, ImportedDelivery, Owner, Record, Records, Source};
+pub use self::snapshot::QUEUES_FORMAT;
+pub use self::target::{Options, Path, Target};
+pub use crate::table::SessionId;
+
+/// The `log` of [`Source::Carried`] for wills and delayed messages.
+pub const TABLE_LOG: u64 = 0;
+
+/// The state. A clone shares the queues and the message bodies until they change.
+#[derive(Clone, Debug, Default)]
+pub struct Queues {
+    sessions: FxHashMap<SessionId, Arc<Queue>>,
+    messages: Messages,
+    /// Deliveries of share groups whose chosen member has ended, by ascending number.
+    orphans: VecDeque<Delivery>,
+    last_orphan: u64,
+    /// The last place that was carried from each log.
+    carried: BTreeMap<u64, u64>,
+    id_space: IdSpace,
+}
+
+/// Why a queue lost a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The queue was at its limit.
+    QueueFull,
+    /// The session ended before the message was sent.
+    SessionEnded,
+}
+
+/// Receives the effects of records while they are applied. It cannot influence the state.
+pub trait Effects {
+    /// A queue was created. Its session may have ended in the table already.
+    fn created(&mut self, _session: SessionId) {}
+    /// A message was added to a queue.
+    fn queued(&mut self, _queue: &Queue, _message: &Message, _options: Options<'_>) {}
+    /// The connected client of this queue can be sent more.
+    fn sendable(&mut self, _session: SessionId, _queue: &Queue) {}
+    /// A message will never reach this queue's client.
+    fn lost(&mut self, _queue: &Queue, _message: &Message, _loss: Loss) {}
+    /// A new message is for a target with [`Path::Direct`].
+    fn passed(&mut self, _target: Target<'_>, _message: &Message) {}
+    /// A delivery was added to [`Queues::orphans`].
+    fn orphaned(&mut self) {}
+}
+
+impl Effects for () {}
+
+impl Queues {
+    /// An empty state. Simulations use few packet identifiers, so that these are soon reused.
+    pub fn with_id_space(id_space: IdSpace) -> Queues {
+        Queues { id_space, ..Queues::default() }
+    }
+
+    /// The queue of a session.
+    pub fn queue(&self, session: SessionId) -> Option<&Queue> {
+        self.sessions.get(&session).map(Arc::as_ref)
+    }
+
+    /// The queue of a session, if the connection of this claim may be served from it.
+    pub fn served(&self, claim: Claim) -> Option<&Queue> {
+        let queue = self.queue(claim.session)?;
+        (queue.epoch() == claim.epoch && queue.is_connected()).then_some(queue)
+    }
+
+    /// All queues, in an order that differs between nodes.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Queue)> {
+        self.sessions.iter().map(|(id, queue)| (*id, &**queue))
+    }
+
+    /// The message of a delivery of this state.
+    pub fn message(&self, delivery: &Delivery) -> &Message {
+        self.messages.get(delivery.slot)
+    }
+
+    /// Deliveries of share groups that need another member: see [`Record::Reassigned`].
+    pub fn orphans(&self) -> impl Iterator<Item = &Delivery> {
+        self.orphans.iter()
+    }
+
+    /// The last place that was carried from a log; 0: none.
+    pub fn carried(&self, log: u64) -> u64 {
+        self.carried.get(&log).copied().unwrap_or(0)
+    }
+
+    /// The memory of all messages and deliveries. Equal on all nodes.
+    pub fn bytes(&self) -> u64 {
+        self.messages.bytes()
+    }
+}

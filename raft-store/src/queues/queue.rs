@@ -1,0 +1,258 @@
+//! The replicated state of one persistent session.
+//!
+//! One invariant protects QoS 2. A message that the client may have seen stays until it is complete, or the client would
+//! take a later message with the same packet identifier for a duplicate. The serving node sends in order, and at most
+//! `window` QoS 2 messages whose PUBREC is not recorded. So the state knows which messages these can be.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::messages::Messages;
+use super::packet_ids::IdCounter;
+use super::{Delivery, IdSpace, Owner, Stage};
+
+/// The queue of a client that keeps up may grow to this multiple of its limit. Messages arrive by the commit, and those
+/// of a whole election arrive at once.
+const BURST_FACTOR: usize = 8;
+
+/// A client keeps up while its oldest message is younger than this.
+const BURST_MS: u64 = 3_000;
+
+/// The capacity that an empty queue keeps while its client is connected.
+const CAPACITY_KEPT: usize = 256;
+
+/// The message that a full queue drops, after all QoS 0 messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DropPolicy {
+    /// The arriving message.
+    Newest = 0,
+    /// The oldest message that is not in flight.
+    Oldest = 1,
+}
+
+/// The limits of one queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueLimits {
+    /// The most messages that wait behind those in flight.
+    pub waiting_max: u32,
+    /// The most messages in flight on the connection.
+    pub window: u16,
+    /// The policy of a full queue.
+    pub policy: DropPolicy,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    Offline = 0,
+    Connected = 1,
+    /// Connected, and the connection has completed a delivery.
+    Acknowledging = 2,
+}
+
+/// The deliveries and the QoS 2 packet identifiers of one session.
+#[derive(Clone, Debug)]
+pub struct Queue {
+    client_id: Arc<str>,
+    node: u64,
+    epoch: u64,
+    limits: QueueLimits,
+    pub(super) presence: Presence,
+    pub(super) unreleased: BTreeSet<u16>,
+    /// By ascending number. While the client is offline, those with `Stage::Waiting` come last.
+    deliveries: VecDeque<Delivery>,
+    qos_0_count: usize,
+    pub(super) last_number: u64,
+    pub(super) ids: IdCounter,
+}
+
+impl Queue {
+    /// A queue that has no limit until its first owner sets one.
+    pub(super) fn unclaimed(client_id: &str) -> Queue {
+        Queue {
+            client_id: client_id.into(),
+            node: 0,
+            epoch: 0,
+            limits: QueueLimits { waiting_max: u32::MAX, window: 0, policy: DropPolicy::Newest },
+            presence: Presence::Offline,
+            unreleased: BTreeSet::new(),
+            deliveries: VecDeque::new(),
+            qos_0_count: 0,
+            last_number: 0,
+            ids: IdCounter::default(),
+        }
+    }
+
+    /// Client identifier.
+    pub fn client_id(&self) -> &Arc<str> {
+        &self.client_id
+    }
+
+    /// The node of the latest claim; 0 while the queue awaits its import.
+    pub fn node(&self) -> u64 {
+        self.node
+    }
+
+    /// The epoch of the latest claim; 0 while the queue awaits its import.
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// The limits that the latest claim set.
+    pub fn limits(&self) -> QueueLimits {
+        self.limits
+    }
+
+    /// Whether no record has ended the latest connection.
+    pub fn is_connected(&self) -> bool {
+        self.presence != Presence::Offline
+    }
+
+    /// The identifiers of the client's QoS 2 messages between PUBLISH and PUBREL, ascending.
+    pub fn unreleased(&self) -> impl ExactSizeIterator<Item = u16> {
+        self.unreleased.iter().copied()
+    }
+
+    /// The deliveries with numbers above `number`, in order.
+    pub fn after(&self, number: u64) -> impl ExactSizeIterator<Item = &Delivery> {
+        self.deliveries.range(self.count_upto(number)..)
+    }
+
+    /// The number of the last QoS 0 delivery.
+    pub fn last_qos_0(&self) -> Option<u64> {
+        let mut newest_first = self.deliveries.iter().rev().take_while(|_| self.qos_0_count > 0);
+        newest_first.find(|d| d.qos == 0).map(|d| d.number)
+    }
+
+    /// The number of deliveries that were in flight when an offline client disconnected.
+    pub fn begun(&self) -> usize {
+        self.deliveries.partition_point(|d| d.stage != Stage::Waiting)
+    }
+
+    fn count_upto(&self, number: u64) -> usize {
+        self.deliveries.partition_point(|d| d.number <= number)
+    }
+
+    pub(super) fn set_owner(&mut self, owner: &Owner<'_>) {
+        (self.node, self.epoch, self.limits) = (owner.node, owner.claim.epoch, owner.limits);
+    }
+
+    /// Ends the connection, and marks the deliveries that it was sent, or may have been sent.
+    pub(super) fn disconnect(&mut self, sent_upto: Option<u64>, messages: &mut Messages, space: IdSpace) {
+        if std::mem::replace(&mut self.presence, Presence::Offline) == Presence::Offline {
+            return;
+        }
+        let (count, stage) = match sent_upto {
+            Some(number) => (self.count_upto(number), Stage::Sent),
+            None => (self.reach().min(space.front), Stage::MaybeSent),
+        };
+        let sent = self.deliveries.range_mut(..count);
+        sent.filter(|d| d.stage == Stage::Waiting).for_each(|d| d.stage = stage);
+        if self.qos_0_count > 0 {
+            // A QoS 0 message must not come twice.
+            for delivery in self.take_all() {
+                match delivery.qos == 0 && delivery.stage != Stage::Waiting {
+                    true => messages.finish(delivery),
+                    false => self.restore(delivery),
+                }
+            }
+            self.assign_ids(space);
+        }
+        self.deliveries.shrink_to_fit();
+    }
+
+    /// The number of deliveries at the front that the connection may have been sent.
+    fn reach(&self) -> usize {
+        let all = self.deliveries.iter().enumerate();
+        let mut open = all.filter(|(_, d)| d.qos == 2 && d.stage != Stage::Received);
+        let beyond = open.nth(self.limits.window.into());
+        beyond.map_or(self.deliveries.len(), |(at, _)| at)
+    }
+
+    /// The number of deliveries that count as in flight, and not against the limit.
+    fn in_flight(&self) -> usize {
+        let window = usize::from(self.limits.window);
+        if self.is_connected() { window } else { self.begun().min(window) }
+    }
+
+    /// Whether a message that arrives at `now_ms` exceeds the limit.
+    pub(super) fn is_full(&self, now_ms: u64, messages: &Messages) -> bool {
+        let (len, waiting_max) = (self.deliveries.len(), self.limits.waiting_max as usize);
+        if len < waiting_max {
+            return false;
+        }
+        let is_recent = |d: &Delivery| now_ms.saturating_sub(messages.get(d.slot).at_ms) < BURST_MS;
+        let keeps_up = self.presence == Presence::Acknowledging && self.deliveries.front().is_some_and(is_recent);
+        len >= (waiting_max + self.in_flight()) * if keeps_up { BURST_FACTOR } else { 1 }
+    }
+
+    /// Removes the delivery that gives way to a new one with this QoS. `None`: the new one is dropped.
+    pub(super) fn displace(&mut self, qos: u8) -> Option<Delivery> {
+        let at = match self.limits.policy {
+            _ if qos > 0 && self.qos_0_count > 0 => self.deliveries.iter().position(|d| d.qos == 0),
+            DropPolicy::Newest => None,
+            DropPolicy::Oldest => self.oldest().filter(|at| qos > 0 || self.deliveries[*at].qos == 0),
+        };
+        let displaced = self.deliveries.remove(at?)?;
+        self.qos_0_count -= usize::from(displaced.qos == 0);
+        Some(displaced)
+    }
+
+    /// The position of the oldest delivery that may be dropped.
+    fn oldest(&self) -> Option<usize> {
+        let reach = std::cell::LazyCell::new(|| if self.is_connected() { self.reach() } else { 0 });
+        (self.in_flight()..self.deliveries.len()).find(|at| {
+            let delivery = &self.deliveries[*at];
+            delivery.qos < 2 || (delivery.stage == Stage::Waiting && *at >= *reach)
+        })
+    }
+
+    /// Appends a delivery under the next number.
+    pub(super) fn push(&mut self, mut delivery: Delivery) {
+        self.last_number += 1;
+        delivery.number = self.last_number;
+        self.restore(delivery);
+    }
+
+    /// Appends a delivery that has its number.
+    pub(super) fn restore(&mut self, delivery: Delivery) {
+        self.qos_0_count += usize::from(delivery.qos == 0);
+        self.deliveries.push_back(delivery);
+    }
+
+    pub(super) fn take_all(&mut self) -> VecDeque<Delivery> {
+        self.qos_0_count = 0;
+        std::mem::take(&mut self.deliveries)
+    }
+
+    /// Gives packet identifiers to the deliveries that have reached the front. Returns whether there were any.
+    pub(super) fn assign_ids(&mut self, space: IdSpace) -> bool {
+        let end = self.deliveries.len().min(space.front);
+        let front = self.deliveries.range(..end);
+        let lacking = front.rev().take_while(|d| d.packet_id == 0).count();
+        for at in end - lacking..end {
+            self.deliveries[at].packet_id = self.ids.next(&self.deliveries, space);
+        }
+        lacking > 0
+    }
+
+    pub(super) fn received(&mut self, number: u64) {
+        if let Ok(at) = self.deliveries.binary_search_by_key(&number, |d| d.number) {
+            self.deliveries[at].stage = Stage::Received;
+        }
+    }
+
+    pub(super) fn done(&mut self, first: u64, last: u64, messages: &mut Messages) {
+        let end = self.count_upto(last);
+        let start = self.count_upto(first.saturating_sub(1)).min(end);
+        for delivery in self.deliveries.drain(start..end) {
+            self.qos_0_count -= usize::from(delivery.qos == 0);
+            messages.finish(delivery);
+        }
+        if self.is_connected() {
+            self.presence = Presence::Acknowledging;
+        }
+        if self.deliveries.is_empty() {
+            self.deliveries.shrink_to(CAPACITY_KEPT);
+        }
+    }
+}

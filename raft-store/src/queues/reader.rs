@@ -1,0 +1,69 @@
+//! The fields of records and snapshots: numbers in little endian, and bytes behind a 32-bit length.
+
+/// The bytes are not records of this version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a record of the queues is damaged, or comes from a newer version")]
+pub struct Malformed;
+
+/// The bytes that are not read yet.
+pub(super) struct Reader<'a>(pub &'a [u8]);
+
+impl<'a> Reader<'a> {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
+        let (first, rest) = self.0.split_first_chunk().ok_or(Malformed)?;
+        self.0 = rest;
+        Ok(*first)
+    }
+
+    pub fn u8(&mut self) -> Result<u8, Malformed> {
+        self.array().map(u8::from_le_bytes)
+    }
+
+    pub fn u16(&mut self) -> Result<u16, Malformed> {
+        self.array().map(u16::from_le_bytes)
+    }
+
+    pub fn u32(&mut self) -> Result<u32, Malformed> {
+        self.array().map(u32::from_le_bytes)
+    }
+
+    pub fn u64(&mut self) -> Result<u64, Malformed> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    pub fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
+        let length = self.u32()? as usize;
+        self.0.split_off(..length).ok_or(Malformed)
+    }
+
+    pub fn text(&mut self) -> Result<&'a str, Malformed> {
+        std::str::from_utf8(self.bytes()?).map_err(|_| Malformed)
+    }
+
+    /// Numbers of `N` bytes each, still encoded.
+    pub fn packed<const N: usize>(&mut self) -> Result<&'a [[u8; N]], Malformed> {
+        match self.bytes()?.as_chunks() {
+            (numbers, []) => Ok(numbers),
+            _ => Err(Malformed),
+        }
+    }
+}
+
+/// Appends the field that [`Reader::bytes`] reads.
+pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    assert!(u32::try_from(bytes.len()).is_ok(), "a field has less than 4 GiB");
+    out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
+    out.extend_from_slice(bytes);
+}
+
+pub(super) fn put_u64(out: &mut Vec<u8>, number: u64) {
+    out.extend_from_slice(&number.to_le_bytes());
+}
+
+pub(super) fn put_u16(out: &mut Vec<u8>, number: u16) {
+    out.extend_from_slice(&number.to_le_bytes());
+}

@@ -1,0 +1,319 @@
+//! The changes of the queues. Each is a tag byte and its fields in order, and is applied from its encoding in place.
+
+use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
+use super::{DropPolicy, Options, QueueLimits, SessionId, Stage};
+
+/// One connection's right to a session. A later claim invalidates it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Claim {
+    /// The session.
+    pub session: SessionId,
+    /// The table's epoch of the claim.
+    pub epoch: u64,
+}
+
+/// A claim, with the facts that its queue stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner<'a> {
+    /// The claim.
+    pub claim: Claim,
+    /// Client identifier.
+    pub client_id: &'a str,
+    /// The node of the claim.
+    pub node: u64,
+    /// The limits are part of the state, so nodes with different settings still drop the same messages.
+    pub limits: QueueLimits,
+}
+
+/// The origin of a message, which decides whether the message counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// An ordinary session or the broker. Always counts.
+    Unchecked,
+    /// A persistent session. Counts while the claim is the latest, which keeps the order across reconnects.
+    Session {
+        /// The publisher.
+        claim: Claim,
+        /// The identifier of a QoS 2 message, which counts once until its release; 0 for QoS 1.
+        packet_id: u16,
+    },
+    /// Another log, read in its order. Each place counts once.
+    Carried {
+        /// [`TABLE_LOG`](super::TABLE_LOG), or the number of a journal.
+        log: u64,
+        /// The position in that log, from 1.
+        place: u64,
+    },
+}
+
+/// One change of the queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
+pub enum Record<'a> {
+    /// A connection begins. CONNACK waits for this record.
+    Claimed(Owner<'a>),
+    /// A connection has ended. It was sent the deliveries up to the number `sent_upto`; `None`: unknown.
+    Disconnected { claim: Claim, sent_upto: Option<u64> },
+    /// A message that arrived at `at_ms`, for the encoded [`Target`](super::Target)s. PUBACK and PUBREC wait for it.
+    Published { source: Source, at_ms: u64, frame: &'a [u8], targets: &'a [u8] },
+    /// The publisher sent PUBREL. PUBCOMP waits for this record.
+    Released { claim: Claim, packet_id: u16 },
+    /// The subscriber sent PUBREC. PUBREL waits for this record.
+    Received { claim: Claim, number: u64 },
+    /// The deliveries with the numbers `first` to `last` are complete, or will not be sent.
+    Done { claim: Claim, first: u64, last: u64 },
+    /// The table no longer has the session.
+    Ended(SessionId),
+    /// The orphan with this number goes to the encoded targets: one other member of its share group, or none.
+    Reassigned { number: u64, targets: &'a [u8] },
+    /// The earlier state of a session that no connection has claimed in this group: its client's unreleased packet
+    /// identifiers in little endian, and encoded [`ImportedDelivery`]s. Counts once.
+    Imported { owner: Owner<'a>, unreleased: &'a [[u8; 2]], deliveries: &'a [u8] },
+}
+
+/// A delivery in [`Record::Imported`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ImportedDelivery<'a> {
+    /// How far it has come.
+    pub stage: Stage,
+    /// Its packet identifier, unique in the session. Ignored for [`Stage::Waiting`].
+    pub packet_id: u16,
+    /// The options of the delivery.
+    pub options: Options<'a>,
+    /// When the message arrived, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The message. May be empty for [`Stage::Received`].
+    pub frame: &'a [u8],
+}
+
+/// Encoded records that are applied together, in order.
+#[derive(Debug, Default)]
+pub struct Records {
+    bytes: Vec<u8>,
+    /// The claim and the `last` of the final record, if that is a `Done`.
+    open_done: Option<(Claim, u64)>,
+}
+
+impl Records {
+    /// No records, with space for `bytes`.
+    pub fn with_capacity(bytes: usize) -> Records {
+        Records { bytes: Vec::with_capacity(bytes), open_done: None }
+    }
+
+    /// Appends a record. A `Done` that continues the previous one extends it.
+    pub fn push(&mut self, record: &Record<'_>) {
+        let open_done = self.open_done.take();
+        if let Record::Done { claim, first, last } = *record {
+            self.open_done = Some((claim, last));
+            if open_done == Some((claim, first.wrapping_sub(1)))
+                && let Some(end) = self.bytes.last_chunk_mut()
+            {
+                *end = last.to_le_bytes();
+                return;
+            }
+        }
+        record.append_to(&mut self.bytes);
+    }
+
+    /// Appends other records.
+    pub fn append(&mut self, other: &Records) {
+        self.open_done = None;
+        self.bytes.extend_from_slice(&other.bytes);
+    }
+
+    /// The encoding. The concatenation of two encodings is one, too.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// See [`Records::as_bytes`].
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
+    /// Whether there is no record.
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+}
+
+const CLAIMED: u8 = 1;
+const DISCONNECTED: u8 = 2;
+const PUBLISHED: u8 = 3;
+const RELEASED: u8 = 4;
+const RECEIVED: u8 = 5;
+const DONE: u8 = 6;
+const ENDED: u8 = 7;
+const REASSIGNED: u8 = 8;
+const IMPORTED: u8 = 9;
+
+/// The encoding of an unknown `sent_upto`.
+const UNKNOWN: u64 = u64::MAX;
+
+impl<'a> Record<'a> {
+    fn append_to(&self, out: &mut Vec<u8>) {
+        match *self {
+            Record::Claimed(owner) => {
+                out.push(CLAIMED);
+                owner.append_to(out);
+            }
+            Record::Disconnected { claim, sent_upto } => {
+                out.push(DISCONNECTED);
+                claim.append_to(out);
+                put_u64(out, sent_upto.unwrap_or(UNKNOWN));
+            }
+            Record::Published { source, at_ms, frame, targets } => {
+                out.push(PUBLISHED);
+                source.append_to(out);
+                put_u64(out, at_ms);
+                put_bytes(out, frame);
+                put_bytes(out, targets);
+            }
+            Record::Released { claim, packet_id } => {
+                out.push(RELEASED);
+                claim.append_to(out);
+                put_u16(out, packet_id);
+            }
+            Record::Received { claim, number } => {
+                out.push(RECEIVED);
+                claim.append_to(out);
+                put_u64(out, number);
+            }
+            Record::Done { claim, first, last } => {
+                out.push(DONE);
+                claim.append_to(out);
+                put_u64(out, first);
+                put_u64(out, last);
+            }
+            Record::Ended(session) => {
+                out.push(ENDED);
+                put_u64(out, session.0);
+            }
+            Record::Reassigned { number, targets } => {
+                out.push(REASSIGNED);
+                put_u64(out, number);
+                put_bytes(out, targets);
+            }
+            Record::Imported { owner, unreleased, deliveries } => {
+                out.push(IMPORTED);
+                owner.append_to(out);
+                put_bytes(out, unreleased.as_flattened());
+                put_bytes(out, deliveries);
+            }
+        }
+    }
+
+    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
+        Ok(match from.u8()? {
+            CLAIMED => Record::Claimed(Owner::read(from)?),
+            DISCONNECTED => Record::Disconnected {
+                claim: Claim::read(from)?,
+                sent_upto: Some(from.u64()?).filter(|number| *number != UNKNOWN),
+            },
+            PUBLISHED => Record::Published {
+                source: Source::read(from)?,
+                at_ms: from.u64()?,
+                frame: from.bytes()?,
+                targets: from.bytes()?,
+            },
+            RELEASED => Record::Released { claim: Claim::read(from)?, packet_id: from.u16()? },
+            RECEIVED => Record::Received { claim: Claim::read(from)?, number: from.u64()? },
+            DONE => Record::Done { claim: Claim::read(from)?, first: from.u64()?, last: from.u64()? },
+            ENDED => Record::Ended(SessionId(from.u64()?)),
+            REASSIGNED => Record::Reassigned { number: from.u64()?, targets: from.bytes()? },
+            IMPORTED => Record::Imported {
+                owner: Owner::read(from)?,
+                unreleased: from.packed()?,
+                deliveries: from.bytes()?,
+            },
+            _ => return Err(Malformed),
+        })
+    }
+}
+
+impl Claim {
+    fn append_to(self, out: &mut Vec<u8>) {
+        put_u64(out, self.session.0);
+        put_u64(out, self.epoch);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Claim { session: SessionId(from.u64()?), epoch: from.u64()? })
+    }
+}
+
+impl<'a> Owner<'a> {
+    pub(super) fn append_to(&self, out: &mut Vec<u8>) {
+        self.claim.append_to(out);
+        put_bytes(out, self.client_id.as_bytes());
+        put_u64(out, self.node);
+        out.extend_from_slice(&self.limits.waiting_max.to_le_bytes());
+        put_u16(out, self.limits.window);
+        out.push(self.limits.policy as u8);
+    }
+
+    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
+        Ok(Owner {
+            claim: Claim::read(from)?,
+            client_id: from.text()?,
+            node: from.u64()?,
+            limits: QueueLimits {
+                waiting_max: from.u32()?,
+                window: from.u16()?,
+                policy: match from.u8()? {
+                    0 => DropPolicy::Newest,
+                    1 => DropPolicy::Oldest,
+                    _ => return Err(Malformed),
+                },
+            },
+        })
+    }
+}
+
+impl Source {
+    fn append_to(self, out: &mut Vec<u8>) {
+        match self {
+            Source::Unchecked => out.push(0),
+            Source::Session { claim, packet_id } => {
+                out.push(1);
+                claim.append_to(out);
+                put_u16(out, packet_id);
+            }
+            Source::Carried { log, place } => {
+                out.push(2);
+                put_u64(out, log);
+                put_u64(out, place);
+            }
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match from.u8()? {
+            0 => Source::Unchecked,
+            1 => Source::Session { claim: Claim::read(from)?, packet_id: from.u16()? },
+            2 => Source::Carried { log: from.u64()?, place: from.u64()? },
+            _ => return Err(Malformed),
+        })
+    }
+}
+
+impl<'a> ImportedDelivery<'a> {
+    /// Appends the delivery to the `deliveries` of a record.
+    pub fn append_to(&self, out: &mut Vec<u8>) {
+        out.push(self.stage as u8);
+        put_u16(out, self.packet_id);
+        self.options.append_to(out);
+        put_u64(out, self.at_ms);
+        put_bytes(out, self.frame);
+    }
+
+    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
+        Ok(ImportedDelivery {
+            stage: Stage::read(from)?,
+            packet_id: from.u16()?,
+            options: Options::read(from)?,
+            at_ms: from.u64()?,
+            frame: from.bytes()?,
+        })
+    }
+}
