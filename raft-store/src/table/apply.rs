@@ -4,6 +4,7 @@ mod bans;
 mod delayed;
 mod nodes;
 mod parts;
+mod queues;
 mod subscriptions;
 
 use std::sync::Arc;
@@ -11,11 +12,10 @@ use std::sync::Arc;
 use raftmq_proto::v1::{self, Batch, Entry, Message, Op, Will, op::Kind};
 
 use super::attributes::Attributes;
-use super::migration::stays::Moves;
 use super::sessions::SessionWill;
 use super::{
     Applied, Countable, EndReason, Ended, Epoch, NodeId, Outcome, Previous, Refusal, Session,
-    Table, TableEvent,
+    SessionId, Table, TableEvent,
 };
 
 /// Applies one log entry and collects the results.
@@ -33,6 +33,7 @@ struct Run<'t> {
 impl Table {
     /// Applies one log entry. Deterministic, and never panics, regardless of the entry's contents.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
+        let last_outgoing = self.outbox.last_place();
         let mut run = Run {
             table: self,
             index,
@@ -45,7 +46,10 @@ impl Table {
             let outcomes = run.batch(index, &mut place, batch);
             run.applied.outcomes.push(outcomes);
         }
-        let applied = run.applied;
+        let mut applied = run.applied;
+        if self.outbox.last_place() != last_outgoing {
+            applied.events.push(TableEvent::Outgoing);
+        }
         self.applied_index = index;
         applied
     }
@@ -93,7 +97,7 @@ impl Run<'_> {
                 return Admission::Skip;
             }
             node.last_seq = seq;
-            if node.is_up {
+            if node.is_up || matches!(op.kind, Some(Kind::FormQueues(_))) {
                 return Admission::Apply;
             }
             return Admission::Refuse(Refusal::NodeNotUp);
@@ -104,6 +108,8 @@ impl Run<'_> {
             {
                 Admission::Apply
             }
+            // No node begins a life before the group of the queues exists.
+            Some(Kind::FormQueues(_)) => Admission::Apply,
             _ => Admission::Refuse(Refusal::NodeNotUp),
         }
     }
@@ -124,6 +130,8 @@ impl Run<'_> {
             Some(Kind::LiftBan(op)) => self.lift_ban(op),
             Some(Kind::DelayPublish(op)) => self.delay_publish(epoch, op),
             Some(Kind::EndDelayed(op)) => self.end_delayed(proposer, op),
+            Some(Kind::FormQueues(op)) => self.form_queues(epoch, op),
+            Some(Kind::ForgetOutgoing(op)) => self.forget_outgoing(op),
             Some(Kind::Part(op)) => self.keep_part(proposer, op),
             Some(Kind::LastPart(op)) => self.apply_parts(epoch, proposer, op),
             Some(Kind::DropParts(_)) => {
@@ -160,7 +168,7 @@ impl Run<'_> {
         if session_present && let Some(known) = self.table.sessions.get_mut(&op.client_id) {
             session.subscriptions = std::mem::take(&mut known.subscriptions);
         }
-        let id_range = session.id_range();
+        let (id, is_persistent) = (session.id, session.is_persistent);
         let session = self.table.sessions.insert(session);
         self.counted(
             node,
@@ -173,7 +181,8 @@ impl Run<'_> {
             epoch,
             session_present,
             previous,
-            id_range,
+            session: id,
+            is_persistent,
         }
     }
 
@@ -230,19 +239,14 @@ impl Run<'_> {
             None => Attributes::new(&v1::ClientAttributes::default(), &mut sessions.kinds),
         };
         let known = self.table.sessions.get(&op.client_id);
-        let stays = known.filter(|session| session.node == node);
-        let moves = known.and_then(|session| {
-            let left = session.left_for(node, op.now_ms);
-            let is_up = |node| self.table.is_node_up(node);
-            let id_ranges = session.next_id_ranges(node, &left, is_up);
-            Moves { left, id_ranges }.boxed()
-        });
+        // Ids and kinds are not fixed before `FormQueues`: see `persistence`.
+        let fixed = known.filter(|_| self.table.queues_formed.is_some());
         Session {
+            id: fixed.map_or(SessionId(epoch.0), |session| session.id),
+            is_persistent: fixed.map_or(op.expiry_seconds > 0, |session| session.is_persistent),
             client_id: known.map_or_else(|| op.client_id.as_str().into(), |s| s.client_id.clone()),
             node,
             epoch,
-            since: stays.map_or(epoch, |session| session.since),
-            moves,
             connected: true,
             clean_start: op.clean_start,
             session_present: false,
@@ -273,6 +277,7 @@ impl Run<'_> {
         })
     }
 
+    /// Also invalidates the routes of a session that stays on its node, because they depend on its latest claim.
     fn move_routes(&mut self, client_id: &str, from: NodeId, to: NodeId) {
         let Some(session) = self.table.sessions.get(client_id) else {
             return;
@@ -301,8 +306,14 @@ impl Run<'_> {
             self.applied.events.push(broken);
         }
         let reason = op.reason.as_str();
+        let is_kind_fixed = self.table.queues_formed.is_some();
         self.table.sessions.update(&op.client_id, |session| {
-            session.expiry_seconds = op.expiry_seconds.unwrap_or(session.expiry_seconds);
+            let expiry_seconds = op.expiry_seconds.unwrap_or(session.expiry_seconds);
+            session.is_persistent |= !is_kind_fixed && expiry_seconds > 0;
+            // An ordinary session has no queue, so it cannot outlive its connection.
+            if session.is_persistent {
+                session.expiry_seconds = expiry_seconds;
+            }
             session.disconnected_reason = reason.into();
             if op.discard_will {
                 session.will = None;
@@ -322,6 +333,9 @@ impl Run<'_> {
             self.end_session(client_id, now_ms, end);
             return;
         }
+        // Routes depend on whether a subscriber is connected.
+        let filters = session.subscriptions.iter().map(|s| s.filter.clone());
+        self.applied.changed.filters.extend(filters);
         let (will, claim) = (session.will().cloned(), (session.node, session.epoch));
         let delay_ms = will
             .as_ref()
@@ -442,7 +456,8 @@ impl Run<'_> {
         }
         // The number of earlier events distinguishes the wills of one entry.
         let turn = self.index.wrapping_add(self.applied.events.len() as u64);
-        let due = self.table.due_will(message.clone(), node, turn);
+        let mut due = self.table.due_will(message.clone(), turn);
+        self.send_out_will(&mut due);
         self.applied.events.push(TableEvent::WillDue(due));
         self.counted(node, Countable::WillPublished(message));
     }

@@ -42,6 +42,11 @@ id! {
     Epoch
 }
 
+id! {
+    /// Identifies a session for its whole life: the epoch of the claim that created it. No two sessions have the same.
+    SessionId
+}
+
 /// Bits of an epoch that hold the position in the entry; enough for the largest entry.
 const PLACE_BITS: u32 = 12;
 

@@ -7,8 +7,8 @@
 //! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
 //! | `parts` | large commands that are not complete |
 //! | `attributes` | compact client attributes |
-//! | `stays` | where sessions were at a log entry |
-//! | `id_ranges` | which packet identifiers a session's node gives |
+//! | `persistence` | which sessions have replicated queues, and since when |
+//! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
 //! | `wills` | the recipients of a will |
 //! | `query`, `listing` | routing and single rows; paginated lists |
 //! | `snapshot` | the state as a file |
@@ -26,9 +26,10 @@ mod hash;
 mod ids;
 mod limits;
 mod listing;
-mod migration;
+mod outbox;
 mod outcome;
 mod parts;
+mod persistence;
 mod query;
 mod retained;
 mod retained_search;
@@ -36,6 +37,7 @@ mod sessions;
 mod shared;
 mod snapshot;
 mod subscribers;
+mod targets;
 mod wills;
 
 #[cfg(test)]
@@ -47,14 +49,14 @@ use std::sync::Arc;
 pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
 pub use counts::Counts;
 pub use delayed::DelayedMessage;
-pub use ids::{Epoch, Incarnation, NodeId};
+pub use ids::{Epoch, Incarnation, NodeId, SessionId};
 pub use listing::{Listed, Piece, Place, Scope};
-pub use migration::id_ranges::ID_RANGES;
-pub use migration::stays::Stay;
+pub use outbox::{Outgoing, OutgoingKind};
 pub use outcome::{
     Applied, Countable, EndReason, Ended, LostClient, Outcome, Previous, Refusal, Subscribed,
     TableEvent,
 };
+pub use persistence::QueuesFormed;
 pub use query::{ShareMember, Subscriber, Visitor};
 pub use sessions::{Session, Subscription};
 pub use shared::{Newest, NodeLife, Overflowed, SharedTable, TableGuard};
@@ -116,6 +118,8 @@ pub struct Table {
     bans: Arc<bans::Bans>,
     delayed: delayed::Delayed,
     parts: parts::Parts,
+    queues_formed: Option<QueuesFormed>,
+    outbox: outbox::Outbox,
 }
 
 impl Table {

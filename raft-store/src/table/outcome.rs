@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use raftmq_proto::v1::{ClientAttributes, Message};
 
-use super::{DueWill, Epoch, NodeId, Session};
+use super::{DueWill, Epoch, NodeId, Session, SessionId};
 
 /// The results of applying one log entry.
 #[derive(Debug, Default)]
@@ -33,8 +33,10 @@ pub enum Outcome {
         session_present: bool,
         /// The previous owner of the client identifier.
         previous: Option<Previous>,
-        /// The range from which the client gets packet identifiers.
-        id_range: u8,
+        /// The new or resumed session.
+        session: SessionId,
+        /// Whether the session has a replicated queue.
+        is_persistent: bool,
     },
     /// The result for each subscription.
     Subscribed {
@@ -78,6 +80,10 @@ pub enum Outcome {
     PartKept,
     /// The proposer's stored parts were dropped.
     PartsDropped,
+    /// The group of the queues is formed, by this command or an earlier one.
+    QueuesFormed,
+    /// The messages have left the outbox.
+    OutgoingForgotten,
     /// The deadlines up to the tick's time were processed.
     Ticked,
     /// The tables are compared as they are after this entry.
@@ -210,10 +216,12 @@ pub enum TableEvent {
         node: NodeId,
     },
     /// A will is due. Each node delivers it to its own subscribers and to its own chosen members of share groups, so it
-    /// is published once cluster-wide.
+    /// is published once cluster-wide. Deliveries to queues go through the outbox instead.
     WillDue(DueWill),
     /// Delayed messages are to be published, by the nodes that the table names.
     DelayedDue,
+    /// The entry added messages to the outbox. Always its last event.
+    Outgoing,
     /// A node's new life began.
     NodeUp {
         /// The node.

@@ -20,7 +20,7 @@ pub struct Subscriber<'a> {
     pub subscription_id: u32,
 }
 
-/// A member of a share group, on any node that is up.
+/// A member of a share group, on any node.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareMember<'a> {
     /// Client identifier.
@@ -43,7 +43,7 @@ pub trait Visitor {
     fn local(&mut self, subscriber: Subscriber<'_>);
     /// Another node that is up and has subscribers. May be called more than once.
     fn remote(&mut self, node: NodeId);
-    /// A share group with its members on nodes that are up.
+    /// A share group with its members on nodes that are up, and its persistent members on the other nodes.
     fn group(&mut self, share: &str, members: &mut dyn Iterator<Item = ShareMember<'_>>);
 }
 
@@ -73,28 +73,32 @@ impl Table {
             let members = group
                 .members
                 .iter()
-                .filter(|m| m.node == me || self.is_node_up(m.node));
+                .filter(|m| m.node == me || self.can_receive(m));
             let mut members = members.map(|member| self.share_member(entry, member));
             visitor.group(&group.share, &mut members);
         }
     }
 
+    /// The queue of a persistent session takes messages while its node is down.
+    fn can_receive(&self, member: &Member) -> bool {
+        let session = || self.sessions.get(&member.client_id);
+        self.is_node_up(member.node) || session().is_some_and(|session| session.is_persistent)
+    }
+
     fn share_member<'a>(&'a self, entry: Entry<'a>, member: &'a Member) -> ShareMember<'a> {
+        let session = self.sessions.get(&member.client_id);
         ShareMember {
             client_id: &member.client_id,
             filter: entry.filter,
             node: member.node,
-            connected: self
-                .sessions
-                .get(&member.client_id)
-                .is_some_and(|s| s.connected),
+            // `NodeDown` publishes the first wills before it has ended all connections of the node.
+            connected: session.is_some_and(|s| s.connected) && self.is_node_up(member.node),
             options: member.granted.options,
             subscription_id: member.granted.id,
         }
     }
 
-    /// The share groups of a topic name, each with its members on nodes that are up, in order of client
-    /// identifier.
+    /// The share groups of a topic name, each with the members that can receive, in order of client identifier.
     pub(super) fn for_each_share_group(
         &self,
         topic: &str,
@@ -102,8 +106,8 @@ impl Table {
     ) {
         self.subscribers.for_each_match(topic, |entry| {
             for group in entry.groups() {
-                let up = group.members.iter().filter(|m| self.is_node_up(m.node));
-                let members: Vec<_> = up.map(|member| self.share_member(entry, member)).collect();
+                let able = group.members.iter().filter(|m| self.can_receive(m));
+                let members: Vec<_> = able.map(|m| self.share_member(entry, m)).collect();
                 visit(&group.share, &members);
             }
         });

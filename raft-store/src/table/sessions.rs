@@ -11,7 +11,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 
 use super::attributes::{Attributes, ConnectionKinds};
 use super::subscribers::{Granted, Route};
-use super::{Epoch, NodeId, migration::stays::Moves};
+use super::{Epoch, NodeId, SessionId};
 
 /// The Session Expiry Interval that means "never expires" (MQTT 5 §3.1.2.11.2).
 pub(super) const NEVER: u32 = u32::MAX;
@@ -87,6 +87,8 @@ pub(super) fn share_of(wanted: &v1::Subscription) -> Option<&str> {
 /// A session.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Session {
+    /// Its id, which a resuming claim keeps.
+    pub id: SessionId,
     /// Client identifier.
     pub client_id: Arc<str>,
     /// Node that owns it.
@@ -101,7 +103,9 @@ pub struct Session {
     pub session_present: bool,
     /// Lifetime after the connection in seconds; 0: none, 0xFFFFFFFF: for ever.
     pub expiry_seconds: u32,
-    /// Whether its pending messages are kept only in memory, and are lost when its node's process ends.
+    /// Whether it was created with an expiry interval above 0. It then has a replicated queue until it ends.
+    pub is_persistent: bool,
+    /// Whether packets are sent without waiting until its records are stored. Follows the latest claim.
     pub in_memory: bool,
     /// Unix milliseconds.
     pub created_at_ms: u64,
@@ -109,12 +113,8 @@ pub struct Session {
     pub disconnected_at_ms: u64,
     /// Why the last connection ended.
     pub disconnected_reason: Box<str>,
-    /// The claim by which it came to its node.
-    pub since: Epoch,
     pub(super) attributes: Attributes,
     pub(super) will: Option<Box<SessionWill>>,
-    /// `None`: it has always been with its node.
-    pub(super) moves: Option<Box<Moves>>,
     /// In order of (filter, share).
     pub(super) subscriptions: Vec<Subscription>,
 }
@@ -148,9 +148,9 @@ impl Session {
         self.will.as_ref().map(|will| &will.will)
     }
 
-    /// Whether its pending messages must survive a disconnect and a restart of its node.
+    /// Whether a message for it is acknowledged only when its queue has stored the message.
     pub fn is_durable(&self) -> bool {
-        self.expiry_seconds > 0 && !self.in_memory
+        self.is_persistent && !self.in_memory
     }
 
     /// When an offline session expires, Unix milliseconds.
@@ -200,6 +200,7 @@ pub(super) struct Sessions {
     order: BTreeSet<Arc<str>>,
     due: BTreeSet<(u64, Arc<str>)>,
     on_nodes: FxHashMap<NodeId, usize>,
+    persistent: usize,
     pub kinds: ConnectionKinds,
 }
 
@@ -210,6 +211,7 @@ impl Default for Sessions {
             order: BTreeSet::new(),
             due: BTreeSet::new(),
             on_nodes: FxHashMap::default(),
+            persistent: 0,
             kinds: ConnectionKinds::default(),
         }
     }
@@ -253,13 +255,15 @@ impl Sessions {
         change: impl FnOnce(&mut Session) -> T,
     ) -> Option<T> {
         let session = self.get_mut(client_id)?;
-        let before = (session.due_ms(), session.node);
+        let before = (session.due_ms(), session.node, session.is_persistent);
         let result = change(session);
-        let after = (session.due_ms(), session.node);
+        let after = (session.due_ms(), session.node, session.is_persistent);
         if after != before {
             let key = session.client_id.clone();
             self.count(Some(before.1), Some(after.1));
             self.move_due(before.0, after.0, &key);
+            self.persistent += usize::from(after.2);
+            self.persistent -= usize::from(before.2);
         }
         Some(result)
     }
@@ -282,7 +286,10 @@ impl Sessions {
         let before = old.as_ref().and_then(|old| old.due_ms());
         self.count(old.as_ref().map(|old| old.node), Some(node));
         self.move_due(before, after, &key);
-        if old.is_none() {
+        self.persistent += usize::from(session.is_persistent);
+        if let Some(old) = old {
+            self.persistent -= usize::from(old.is_persistent);
+        } else {
             self.order.insert(key);
         }
         session
@@ -295,6 +302,7 @@ impl Sessions {
         let found = shard.find_entry(hash, |session| *session.client_id == *client_id);
         let (session, _) = found.ok()?.remove();
         self.order.remove(client_id);
+        self.persistent -= usize::from(session.is_persistent);
         self.count(Some(session.node), None);
         self.move_due(session.due_ms(), None, &session.client_id);
         Some(session)
@@ -311,6 +319,11 @@ impl Sessions {
     /// Number of sessions of a node.
     pub fn on_node(&self, node: NodeId) -> usize {
         self.on_nodes.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Number of persistent sessions.
+    pub fn persistent(&self) -> usize {
+        self.persistent
     }
 
     fn count(&mut self, left: Option<NodeId>, joined: Option<NodeId>) {

@@ -8,6 +8,7 @@
 //!
 //! Integers are little endian. Indexes are not written; they are built again from the records.
 
+use std::collections::VecDeque;
 use std::hash::Hash;
 use std::io::{self, Read, Write};
 use std::ops::RangeInclusive;
@@ -16,23 +17,25 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 use prost::Message as _;
 use raftmq_proto::v1::{
-    self, Message, TableDelayed, TableHead, TableNode, TablePart, TableSession, TableStay,
+    self, Message, TableDelayed, TableHead, TableNode, TableOutgoing, TablePart, TableSession,
     TableSubscriptions,
 };
 use rustc_hash::FxHashMap;
 
 use super::{
-    DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Session, Stay, Table,
+    DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, SessionId,
+    Table,
     attributes::{Attributes, ConnectionKinds},
     bans::Bans,
-    migration::{id_ranges::IdRanges, stays::Moves},
+    outbox::Outbox,
     parts::Parts,
     sessions::SessionWill,
 };
 
 const MAGIC: &[u8; 8] = b"RAFTMQTB";
-/// The format that is written. Format 1 had no parts of commands.
-const FORMAT_VERSION: u32 = 2;
+/// The format that is written. Format 2 has no session ids and no outbox. Format 1 also has no parts of commands.
+const FORMAT_VERSION: u32 = 3;
+const FIRST_FORMAT_WITH_OUTBOX: u32 = 3;
 const READABLE: RangeInclusive<u32> = 1..=FORMAT_VERSION;
 const END_OF_SECTION: u32 = u32::MAX;
 /// Limit on the length of a record.
@@ -50,6 +53,7 @@ mod kind {
     pub const BANS: u8 = 10;
     pub const DELAYED: u8 = 11;
     pub const PARTS: u8 = 12;
+    pub const OUTBOX: u8 = 13;
 }
 
 /// A point-in-time view of a table. It shares unchanged data with the live table.
@@ -62,6 +66,9 @@ pub struct Frozen {
     bans: Arc<Bans>,
     delayed: Vec<Arc<FxHashMap<u64, Arc<DelayedMessage>>>>,
     parts: Parts,
+    queues_formed: Option<QueuesFormed>,
+    outbox_forgotten: u64,
+    outbox: Arc<VecDeque<Outgoing>>,
 }
 
 /// Why a snapshot cannot be read.
@@ -100,6 +107,9 @@ impl Table {
             bans: self.bans.clone(),
             delayed: self.delayed.shards(),
             parts: self.parts.clone(),
+            queues_formed: self.queues_formed.clone(),
+            outbox_forgotten: self.outbox.forgotten(),
+            outbox: self.outbox.shared(),
         }
     }
 
@@ -121,6 +131,12 @@ impl Table {
         loop {
             let mut kind = [0];
             input.read_exact(&mut kind)?;
+            // No checksum covers the version.
+            if kind[0] == kind::OUTBOX && version < FIRST_FORMAT_WITH_OUTBOX {
+                return Err(RestoreError::Record(format!(
+                    "format {version} has no outbox"
+                )));
+            }
             read_section(kind[0], input, |record| table.restore(kind[0], record))?;
             if kind[0] == kind::END {
                 return Ok(table);
@@ -131,11 +147,7 @@ impl Table {
     fn restore(&mut self, kind: u8, record: &[u8]) -> Result<(), RestoreError> {
         let damaged = |error: prost::DecodeError| RestoreError::Record(error.to_string());
         match kind {
-            kind::HEAD => {
-                let head = TableHead::decode(record).map_err(damaged)?;
-                self.applied_index = head.applied_index;
-                self.removed = head.removed_raft_ids.into_iter().collect();
-            }
+            kind::HEAD => self.restore_head(TableHead::decode(record).map_err(damaged)?),
             kind::NODES => self.restore_node(TableNode::decode(record).map_err(damaged)?),
             kind::SESSIONS => {
                 let session = TableSession::decode(record).map_err(damaged)?;
@@ -169,9 +181,23 @@ impl Table {
                 let kept = self.parts.keep(NodeId(part.node_id), part.content);
                 kept.map_err(|_| RestoreError::Record("too many parts of a command".into()))?;
             }
+            kind::OUTBOX => {
+                let stored = TableOutgoing::decode(record).map_err(damaged)?;
+                self.outbox.restore(stored)?;
+            }
             other => return Err(RestoreError::Record(format!("unknown section {other}"))),
         }
         Ok(())
+    }
+
+    fn restore_head(&mut self, head: TableHead) {
+        self.applied_index = head.applied_index;
+        self.removed = head.removed_raft_ids.into_iter().collect();
+        self.outbox = Outbox::empty_after(head.outbox_forgotten);
+        self.queues_formed = head.queues_epoch.map(|epoch| QueuesFormed {
+            epoch: Epoch(epoch),
+            membership: head.queues_membership,
+        });
     }
 
     fn restore_node(&mut self, node: TableNode) {
@@ -226,9 +252,13 @@ impl Frozen {
     }
 
     fn head(&self) -> TableHead {
+        let formed = self.queues_formed.as_ref();
         TableHead {
             applied_index: self.applied_index,
             removed_raft_ids: self.removed.clone(),
+            queues_epoch: formed.map(|formed| formed.epoch.0),
+            queues_membership: formed.map(|f| f.membership.clone()).unwrap_or_default(),
+            outbox_forgotten: self.outbox_forgotten,
         }
     }
 
@@ -253,6 +283,9 @@ impl Frozen {
         }
         for delayed in self.delayed.iter().flat_map(|shard| shard.values()) {
             visit(kind::DELAYED, &delayed.stored().encode_to_vec());
+        }
+        for outgoing in self.outbox.iter() {
+            visit(kind::OUTBOX, &outgoing.stored().encode_to_vec());
         }
         for part in self.parts() {
             visit(kind::PARTS, &part.encode_to_vec());
@@ -292,6 +325,7 @@ impl Frozen {
         let delayed = in_order(&self.delayed).map(DelayedMessage::stored);
         section(out, kind::DELAYED, delayed)?;
         section(out, kind::PARTS, self.parts())?;
+        section(out, kind::OUTBOX, self.outbox.iter().map(Outgoing::stored))?;
         section(out, kind::END, std::iter::empty::<TableHead>())
     }
 }
@@ -402,46 +436,22 @@ fn stored_session(session: &Session) -> TableSession {
         will: session.will().cloned(),
         will_due_ms: session.will_due_ms(),
         in_memory: session.in_memory,
-        since: session.since.0,
-        left: session.earlier().iter().map(stored_stay).collect(),
-        id_range: session.id_ranges().current.into(),
-        withheld_id_ranges: session.id_ranges().withheld.into(),
-    }
-}
-
-fn stored_stay(stay: &Stay) -> TableStay {
-    TableStay {
-        node_id: stay.node.0,
-        since: stay.since.0,
-        epoch: stay.epoch.0,
-        left_at_ms: stay.left_at_ms,
-        id_range: stay.id_range.into(),
-        in_memory: stay.in_memory,
-    }
-}
-
-fn stay_of(stored: TableStay) -> Stay {
-    Stay {
-        node: NodeId(stored.node_id),
-        since: Epoch(stored.since),
-        epoch: Epoch(stored.epoch),
-        left_at_ms: stored.left_at_ms,
-        id_range: stored.id_range as u8,
-        in_memory: stored.in_memory,
+        id: session.id.0,
+        is_persistent: session.is_persistent,
     }
 }
 
 fn session_of(stored: TableSession, kinds: &mut ConnectionKinds) -> Session {
     let due_ms = stored.will_due_ms;
     let will = |will| Box::new(SessionWill { will, due_ms });
-    let moves = Moves {
-        left: stored.left.into_iter().map(stay_of).collect(),
-        id_ranges: IdRanges {
-            current: stored.id_range as u8,
-            withheld: stored.withheld_id_ranges as u16,
-        },
+    let (id, is_persistent) = match stored.id {
+        // Formats 1 and 2 are older than `FormQueues`: see `persistence`.
+        0 => (stored.epoch, stored.expiry_seconds > 0),
+        id => (id, stored.is_persistent),
     };
     Session {
+        id: SessionId(id),
+        is_persistent,
         client_id: stored.client_id.into(),
         node: NodeId(stored.node_id),
         epoch: Epoch(stored.epoch),
@@ -455,8 +465,6 @@ fn session_of(stored: TableSession, kinds: &mut ConnectionKinds) -> Session {
         disconnected_reason: stored.disconnected_reason.into(),
         attributes: Attributes::new(&stored.attributes.unwrap_or_default(), kinds),
         will: stored.will.map(will),
-        since: Epoch(stored.since),
-        moves: moves.boxed(),
         subscriptions: Vec::new(),
     }
 }

@@ -10,17 +10,17 @@ mod bans;
 mod counted;
 mod delayed;
 mod drain;
-mod id_ranges;
 mod limited;
 mod listing;
 mod lost;
+mod outbox;
 mod parts;
+mod persistence;
 mod snapshots;
-mod stays;
 mod wills;
 
 /// A table with its log.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct World {
     table: Table,
     index: u64,
@@ -38,6 +38,11 @@ impl World {
     }
 
     fn run(&mut self, node: u64, kind: Kind) -> (Outcome, Vec<TableEvent>) {
+        let mut applied = self.apply(node, kind);
+        (applied.outcomes.remove(0).remove(0), applied.events)
+    }
+
+    fn apply(&mut self, node: u64, kind: Kind) -> Applied {
         let incarnation = match &kind {
             Kind::NodeUp(up) => up.incarnation,
             _ => self
@@ -56,13 +61,35 @@ impl World {
             first_seq: *seq,
             ops,
         };
-        let mut applied = self.table.apply(
-            self.index,
-            &Entry {
-                batches: vec![batch],
-            },
-        );
-        (applied.outcomes.remove(0).remove(0), applied.events)
+        let batches = vec![batch];
+        self.table.apply(self.index, &Entry { batches })
+    }
+
+    fn formed(nodes: &[u64]) -> World {
+        let mut world = World::with_nodes(nodes);
+        world.form_queues(nodes[0], "members");
+        world
+    }
+
+    fn form_queues(&mut self, node: u64, membership: &'static str) -> Vec<TableEvent> {
+        let membership = membership.into();
+        let (outcome, events) = self.run(node, Kind::FormQueues(v1::FormQueues { membership }));
+        assert_eq!(outcome, Outcome::QueuesFormed);
+        events
+    }
+
+    /// The same world, with its table read from a snapshot.
+    fn restored(&self) -> World {
+        let mut bytes = vec![];
+        self.table.freeze().write_to(&mut bytes).expect("memory");
+        World {
+            table: Table::read_from(&mut &bytes[..]).expect("a whole snapshot"),
+            ..self.clone()
+        }
+    }
+
+    fn session(&self, client: &str) -> &Session {
+        self.table.session(client).expect("a session")
     }
 
     fn up(&mut self, node: u64, incarnation: u64) -> Outcome {
@@ -568,7 +595,7 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
     let epoch = 0..40u64;
     (
         node,
-        0..11u32,
+        0..12u32,
         client,
         filter,
         epoch,
@@ -594,8 +621,11 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
                     clean_start: flag,
                     expiry_seconds: n,
                     will: (n == 2).then(|| Will {
-                        message: Some(message("w", "w")),
-                        delay_seconds: n,
+                        message: Some(Message {
+                            qos: 1,
+                            ..message("t/1", "w")
+                        }),
+                        delay_seconds: u32::from(flag),
                     }),
                     attributes: None,
                     now_ms,
@@ -605,6 +635,7 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
                     client_id,
                     epoch,
                     discard_will: flag,
+                    expiry_seconds: n.checked_sub(1),
                     now_ms,
                     ..Default::default()
                 }),
@@ -643,7 +674,8 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
                 9 => Kind::DelayPublish(v1::DelayPublish {
                     message: Some(Message {
                         client_id,
-                        ..message("later", "x")
+                        qos: n,
+                        ..message("t/1", "x")
                     }),
                     due_ms: now_ms + u64::from(n) * 9_000,
                     messages_max: 5,
@@ -652,6 +684,8 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
                 10 => Kind::EndDelayed(v1::EndDelayed {
                     ids: vec![epoch, epoch + (1 << 12)],
                 }),
+                11 if n == 0 => Kind::ForgetOutgoing(v1::ForgetOutgoing { upto: node }),
+                11 => Kind::FormQueues(v1::FormQueues::default()),
                 _ => Kind::Unsubscribe(v1::Unsubscribe {
                     client_id,
                     epoch,
@@ -714,6 +748,8 @@ fn check_against_sessions(table: &Table) -> Result<(), TestCaseError> {
         counts.iter().map(|c| c.sessions).sum::<usize>(),
         table.session_count()
     );
+    let persistent = table.sessions_from(None).filter(|s| s.is_persistent);
+    prop_assert_eq!(table.sessions.persistent(), persistent.count());
     Ok(())
 }
 

@@ -15,10 +15,8 @@ pub struct DueWill {
     /// The nodes that are up, which deliver the will to their own subscribers. A node that was just declared down is
     /// excluded, even if it is still running.
     pub nodes: Vec<NodeId>,
-    /// The chosen member of each matching share group.
+    /// The chosen member of each matching share group, unless that member gets the will through the outbox.
     pub chosen: Vec<ChosenMember>,
-    /// The node that stores the will for sessions whose nodes are down; `None` if no node is up.
-    pub keeper: Option<NodeId>,
 }
 
 /// The member of a share group that gets a message.
@@ -37,14 +35,11 @@ pub struct ChosenMember {
 }
 
 impl Table {
-    /// Chooses the recipients for the will of a session on `node`. `turn` differs for each will, which spreads wills
-    /// over the members of a group.
-    pub(super) fn due_will(&self, message: Arc<Message>, node: NodeId, turn: u64) -> DueWill {
+    /// Chooses the recipients of a will. `turn` differs for each will, which spreads wills over the members of a group.
+    pub(super) fn due_will(&self, message: Arc<Message>, turn: u64) -> DueWill {
         let up = self.nodes().filter(|(_, entry)| entry.is_up);
         let nodes: Vec<_> = up.map(|(id, _)| id).collect();
-        let keeper = nodes.iter().find(|up| **up == node).or(nodes.first());
         DueWill {
-            keeper: keeper.copied(),
             chosen: self.choose_members(&message.topic, turn),
             nodes,
             message,
@@ -53,7 +48,7 @@ impl Table {
 
     /// Chooses one member of each group: a connected member if there is one, otherwise an offline member.
     fn choose_members(&self, topic: &str, turn: u64) -> Vec<ChosenMember> {
-        let mut chosen = Vec::new();
+        let mut chosen: Vec<ChosenMember> = Vec::new();
         self.for_each_share_group(topic, |share, members| {
             let connected: Vec<_> = members.iter().filter(|member| member.connected).collect();
             let waiting: Vec<_> = members.iter().collect();
@@ -65,6 +60,8 @@ impl Table {
             let member = place.and_then(|place| candidates.get(place as usize));
             chosen.extend(member.map(|member| chosen_member(share, member)));
         });
+        // The routing index has the groups in another order after it was read from a snapshot.
+        chosen.sort_unstable_by(|one, other| one.group.cmp(&other.group));
         chosen
     }
 }

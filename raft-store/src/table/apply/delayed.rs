@@ -4,6 +4,8 @@
 //! stays in the table until that node confirms the publication. If the node dies first, `NodeDown` assigns another
 //! node. So no message is lost, but one that was in flight is published again. QoS 0 is the exception: it is removed
 //! from the table before it is published.
+//!
+//! Persistent subscribers outside share groups get QoS 1 and 2 through the outbox instead, and so only once.
 
 use std::sync::Arc;
 
@@ -51,6 +53,7 @@ impl Run<'_> {
             is_will: true,
             due: Due::Now(None),
         });
+        self.send_out_delayed(&[claim.0]);
     }
 
     pub(super) fn end_delayed(&mut self, proposer: NodeId, op: &v1::EndDelayed) -> Outcome {
@@ -66,6 +69,7 @@ impl Run<'_> {
     /// Assigns a node to each message that has become due.
     pub(super) fn delayed_come_due(&mut self, now_ms: u64) {
         let due = self.table.delayed.waiting_until(now_ms);
+        self.send_out_delayed(&due);
         self.assign(&due);
     }
 

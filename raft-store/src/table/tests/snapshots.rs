@@ -6,10 +6,10 @@ use super::*;
 
 /// The table of [`everything`], written by version 0.2.0 in format 1.
 const FORMAT_1: &[u8] = include_bytes!("snapshots/format-1");
-/// The hash that version 0.2.0 gives it.
-const HASH: u64 = 6_175_615_123_084_060_379;
+/// Its hash, over the records of format 3.
+const HASH: u64 = 14_585_789_242_609_611_735;
 
-/// A table in which each field of each record differs from its default at least once.
+/// A table without queues, in which each field of each record differs from its default at least once.
 fn everything() -> World {
     let mut world = World {
         now_ms: 1_700_000_000_000,
@@ -176,6 +176,37 @@ fn everything() -> World {
 fn a_snapshot_of_format_1_is_read_whole() {
     let table = Table::read_from(&mut &FORMAT_1[..]).expect("a whole snapshot");
     assert_eq!(table.hash(), HASH);
+}
+
+/// Format 2 is format 1 with one more section before the last.
+#[test]
+fn a_snapshot_of_format_2_is_read_whole() {
+    const PARTS: u8 = 12;
+    let mut empty_section = vec![PARTS];
+    empty_section.extend(u32::MAX.to_le_bytes());
+    empty_section.extend(crc32fast::hash(&[PARTS]).to_le_bytes());
+    let (front, last_section) = FORMAT_1.split_at(FORMAT_1.len() - empty_section.len());
+    let mut bytes = [front, &empty_section[..], last_section].concat();
+    bytes[8] = 2;
+    let table = Table::read_from(&mut &bytes[..]).expect("a whole snapshot");
+    assert_eq!(table.hash(), HASH);
+}
+
+#[test]
+fn an_old_snapshot_and_the_old_log_give_the_same_sessions_to_the_queues() {
+    let mut from_log = everything();
+    let mut from_snapshot = World {
+        table: Table::read_from(&mut &FORMAT_1[..]).expect("a whole snapshot"),
+        ..from_log.clone()
+    };
+    for world in [&mut from_log, &mut from_snapshot] {
+        world.form_queues(1, "members");
+        let moved = world.session("client-1");
+        assert_eq!(moved.id.0, moved.epoch.0);
+        assert!(world.table.is_inherited(moved));
+        assert!(!world.session("client-2").is_persistent);
+    }
+    assert_eq!(from_log.table.hash(), from_snapshot.table.hash());
 }
 
 #[test]

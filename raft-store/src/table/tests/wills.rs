@@ -83,7 +83,7 @@ fn the_will_of_a_group_member_goes_to_another_member() {
 }
 
 #[test]
-fn a_dead_nodes_members_are_not_chosen_and_another_node_keeps_the_will() {
+fn a_dead_nodes_members_are_not_chosen_while_another_member_is_connected() {
     let mut world = World::with_nodes(&[1, 2, 3]);
     joins(&mut world, 3, "dead", 60);
     joins(&mut world, 2, "alive", 0);
@@ -99,14 +99,12 @@ fn a_dead_nodes_members_are_not_chosen_and_another_node_keeps_the_will() {
     assert_eq!(wills.len(), 1);
     assert_eq!(names(&wills[0]), ["alive"]);
     assert_eq!(wills[0].nodes, [NodeId(1), NodeId(2)], "it hears too late");
-    assert_eq!(wills[0].keeper, Some(NodeId(1)));
 }
 
 #[test]
-fn the_node_of_the_session_keeps_its_will_while_it_is_up() {
+fn every_node_that_is_up_delivers_a_will() {
     let mut world = World::with_nodes(&[1, 2, 3]);
     let will = ends_on(&mut world, 2);
-    assert_eq!(will.keeper, Some(NodeId(2)));
     assert_eq!(will.nodes, [NodeId(1), NodeId(2), NodeId(3)]);
     assert!(will.chosen.is_empty());
 }

@@ -1,0 +1,148 @@
+//! Due wills and delayed messages on their way to the queues of persistent sessions.
+//!
+//! The leader of the queues carries them over in the order of their places, and then proposes `ForgetOutgoing`. The
+//! queues remember the last place, so each message arrives once, whichever node leads.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raftmq_proto::v1::{Message, TableOutgoing};
+
+use super::{RestoreError, Table};
+
+/// A message in the outbox.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Outgoing {
+    /// Its position: from 1, without gaps, and never reused.
+    pub place: u64,
+    /// The message.
+    pub message: Arc<Message>,
+    /// Where it came from.
+    pub kind: OutgoingKind,
+    /// One or more encoded [`Target`](crate::queues::Target)s, fixed by the entry that made the message due.
+    pub targets: Bytes,
+}
+
+/// The origin of a message in the outbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OutgoingKind {
+    /// A will.
+    Will,
+    /// A delayed message of a client.
+    Delayed,
+    /// A delayed message from the HTTP API.
+    DelayedByApi,
+}
+
+impl Table {
+    /// The messages of the outbox that follow `place`, in order.
+    pub fn outbox_after(&self, place: u64) -> impl Iterator<Item = &Outgoing> {
+        let messages = &self.outbox.messages;
+        let first = messages.partition_point(|outgoing| outgoing.place <= place);
+        messages.range(first..)
+    }
+
+    /// The place of a client's latest will, while that is in the outbox.
+    pub fn last_outgoing_will(&self, client_id: &str) -> Option<u64> {
+        self.outbox.wills.get(client_id).copied()
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Outbox {
+    /// The place before the first message.
+    forgotten: u64,
+    /// Shared with frozen tables until it is changed.
+    messages: Arc<VecDeque<Outgoing>>,
+    /// The place of each client's latest will.
+    wills: BTreeMap<String, u64>,
+}
+
+impl Outbox {
+    pub fn empty_after(forgotten: u64) -> Outbox {
+        Outbox {
+            forgotten,
+            ..Outbox::default()
+        }
+    }
+
+    /// Appends a message, unless it has no target.
+    pub fn push(&mut self, message: Arc<Message>, kind: OutgoingKind, targets: &[u8]) {
+        if targets.is_empty() {
+            return;
+        }
+        let place = self.last_place().saturating_add(1);
+        if kind == OutgoingKind::Will {
+            self.wills.insert(message.client_id.clone(), place);
+        }
+        // The many wills of a dead node mostly have the same targets, and then share them.
+        let targets = match self.messages.back() {
+            Some(last) if *last.targets == *targets => last.targets.clone(),
+            _ => Bytes::copy_from_slice(targets),
+        };
+        Arc::make_mut(&mut self.messages).push_back(Outgoing {
+            place,
+            message,
+            kind,
+            targets,
+        });
+    }
+
+    /// Removes the messages up to and including a place.
+    pub fn forget(&mut self, upto: u64) {
+        let messages = Arc::make_mut(&mut self.messages);
+        let count = messages.partition_point(|outgoing| outgoing.place <= upto);
+        for outgoing in messages.drain(..count) {
+            self.forgotten = outgoing.place;
+            let client_id = &outgoing.message.client_id;
+            if self.wills.get(client_id) == Some(&outgoing.place) {
+                self.wills.remove(client_id);
+            }
+        }
+        if messages.is_empty() {
+            messages.shrink_to_fit();
+        }
+    }
+
+    /// The last place that was given; 0: none.
+    pub fn last_place(&self) -> u64 {
+        self.forgotten.saturating_add(self.messages.len() as u64)
+    }
+
+    pub fn forgotten(&self) -> u64 {
+        self.forgotten
+    }
+
+    pub fn shared(&self) -> Arc<VecDeque<Outgoing>> {
+        self.messages.clone()
+    }
+
+    /// Appends the next message of a snapshot.
+    pub fn restore(&mut self, stored: TableOutgoing) -> Result<(), RestoreError> {
+        let kind = match (stored.is_will, stored.by_api) {
+            (true, _) => OutgoingKind::Will,
+            (false, false) => OutgoingKind::Delayed,
+            (false, true) => OutgoingKind::DelayedByApi,
+        };
+        if let Some(message) = stored.message {
+            self.push(Arc::new(message), kind, &stored.targets);
+        }
+        match self.last_place() == stored.place {
+            true => Ok(()),
+            false => Err(RestoreError::Record("a gap in the outbox".into())),
+        }
+    }
+}
+
+impl Outgoing {
+    pub(super) fn stored(&self) -> TableOutgoing {
+        TableOutgoing {
+            place: self.place,
+            message: Some((*self.message).clone()),
+            is_will: self.kind == OutgoingKind::Will,
+            by_api: self.kind == OutgoingKind::DelayedByApi,
+            targets: self.targets.clone(),
+        }
+    }
+}
