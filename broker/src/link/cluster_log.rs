@@ -16,10 +16,8 @@ const SILENT_AFTER: Duration = Duration::from_secs(1);
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
 /// Time without a lease after which this node logs that it is unavailable.
 const UNAVAILABLE_AFTER: Duration = Duration::from_secs(2);
-/// Interval of repeated lines about an unresolved host name, or about sessions without their state.
+/// Interval of repeated lines about an unresolved host name.
 const REPEATED_AFTER: Duration = Duration::from_secs(60);
-/// The clients of a dead node arrive in a burst. Sessions within this window share one line.
-const CROWD: Duration = Duration::from_secs(5);
 
 /// The state of the cluster at one moment.
 pub(super) struct Sight {
@@ -92,32 +90,6 @@ struct Peer {
     /// The peer had announced a clean stop when its link went down.
     has_left: bool,
     named_at: Option<Instant>,
-    sessions: Crowd,
-}
-
-/// Counts the sessions taken over from a node that did not supply their state.
-#[derive(Default)]
-struct Crowd {
-    count: u64,
-    since: Option<Instant>,
-    told_at: Option<Instant>,
-}
-
-impl Crowd {
-    /// Adds sessions, and returns the count if a log line is due.
-    fn add(&mut self, more: u64, now: Instant) -> Option<u64> {
-        self.count += more;
-        if self.count == 0 {
-            return None;
-        }
-        let since = *self.since.get_or_insert(now);
-        let is_recent = |at| now.saturating_duration_since(at) < REPEATED_AFTER;
-        if now.saturating_duration_since(since) < CROWD || self.told_at.is_some_and(is_recent) {
-            return None;
-        }
-        (self.since, self.told_at) = (None, Some(now));
-        Some(std::mem::take(&mut self.count))
-    }
 }
 
 /// The cluster state that this node has logged.
@@ -146,17 +118,6 @@ impl ClusterLog {
         let sight = sight(engine);
         for line in self.look(&sight, now) {
             write(engine, line, &sight);
-        }
-        for link in engine.links.at_work() {
-            let peer = self.peers.entry(link.peer()).or_default();
-            if let Some(sessions) = peer.sessions.add(link.take_sessions_without_state(), now) {
-                let node = link.peer();
-                tracing::info!(
-                    sessions,
-                    "sessions from node {node} continue here; messages that node {node} still has for them arrive when \
-                     it answers"
-                );
-            }
         }
     }
 
@@ -411,16 +372,5 @@ mod tests {
             (125, Line::Unresolved { node: 3 }),
         ];
         assert_eq!(told, expected);
-    }
-
-    #[test]
-    fn a_burst_of_sessions_logs_one_line_a_minute() {
-        let (mut crowd, start) = (Crowd::default(), Instant::now());
-        let told = (0..100).filter_map(|second| {
-            let more = u64::from(second < 50) * 10;
-            let count = crowd.add(more, start + Duration::from_secs(second))?;
-            Some((second, count))
-        });
-        assert_eq!(told.collect::<Vec<_>>(), [(5, 60), (65, 440)]);
     }
 }

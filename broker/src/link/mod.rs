@@ -9,26 +9,26 @@
 //! | [`outbox`] | unsent and unacknowledged batches for a peer |
 //! | [`sender`] | the stream to a peer |
 //! | [`receiver`] | the streams from peers, into the shards |
-//! | [`questions`] | requests to a peer |
+//! | [`requests`] | requests to a peer |
 //! | [`registry`] | the set of links |
 //! | [`vitals`] | the health of a link |
 //! | [`cluster_log`] | logs which nodes answer, and whether this one serves |
 
 mod cluster_log;
-mod migration;
 mod outbox;
 mod receiver;
 mod registry;
+mod requests;
 mod sender;
 mod vitals;
 
-pub use migration::{confirm_session, hear_out, settle, take_session};
-pub use outbox::{Chunk, Link, Returned};
+pub use outbox::{Chunk, Link};
 pub use receiver::{BatchGate, LinkService};
 pub use registry::{
     CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkList, Links, STREAM_WINDOW,
     channel, follow_members,
 };
+pub use requests::hear_out;
 pub use vitals::LinkStatus;
 
 /// Largest gRPC message of a link, in bytes: a batch and the largest MQTT packet.

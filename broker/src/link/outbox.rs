@@ -7,12 +7,11 @@ use crate::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raftmq_mqtt::publication::Sending;
 use raftmq_proto::v1;
 use std::{
     collections::VecDeque,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -22,8 +21,6 @@ use tonic::transport::Channel;
 
 /// A batch takes no more chunks once it has this size.
 const BATCH_BYTES: usize = 256 * 1024;
-/// Polling interval while waiting for all acknowledgements.
-const SETTLE_POLL: Duration = Duration::from_millis(1);
 
 /// Publications that one shard staged in one turn.
 pub struct Chunk {
@@ -37,46 +34,15 @@ pub struct Chunk {
     pub frames: Vec<u8>,
 }
 
-/// Publications that a peer had not acknowledged when it went down.
-pub struct Returned {
-    /// The peer.
-    pub peer: u64,
-    /// The publications as the shard staged them.
-    pub chunk: Chunk,
-    /// The batch that carried the chunk, once for each life of the peer to which it was sent. The peer may have stored
-    /// it.
-    pub sent_before: Vec<Sending>,
-}
-
 /// A batch in flight.
 struct Batch {
     seq: u64,
-    /// The streams on which the batch was sent, one for each life of the peer.
-    streams: Vec<Sending>,
     routed_at: u64,
     frames: Bytes,
-    /// The shards' parts of the frames, in order. The acknowledgement advances each shard to its part's position.
-    parts: Vec<Part>,
+    /// The shard and the `upto` of each chunk. The acknowledgement advances the shards to these positions.
+    parts: Vec<(ShardId, u64)>,
     /// The time at which the batch was last handed to the stream.
     sent_at: Instant,
-}
-
-/// One shard's part of a batch.
-#[derive(Clone, Copy)]
-struct Part {
-    shard: ShardId,
-    upto: u64,
-    bytes: usize,
-}
-
-impl Part {
-    fn of(chunk: &Chunk) -> Part {
-        Part {
-            shard: chunk.shard,
-            upto: chunk.upto,
-            bytes: chunk.frames.len(),
-        }
-    }
 }
 
 impl Batch {
@@ -102,10 +68,7 @@ struct Queues {
     waiting: VecDeque<Chunk>,
     unacknowledged: VecDeque<Batch>,
     last_seq: u64,
-    /// The current or most recent stream. Its `seq` is unused.
-    stream: Option<Sending>,
-    /// The log index at which the peer was last down. Late chunks that were routed before it are returned to their
-    /// shard.
+    /// The log index at which the peer was last down. Late chunks that were routed before it are dropped.
     down_at: u64,
 }
 
@@ -116,8 +79,7 @@ pub struct Link {
     way: Mutex<Option<(String, Channel)>>,
     /// The peer is not a member (any more).
     rests: AtomicBool,
-    /// The peer's disk is too full to store messages for its sessions.
-    out_of_room: AtomicBool,
+    numbered_since: OnceLock<u64>,
     window_bytes: usize,
     queues: Mutex<Queues>,
     /// Bytes waiting or not acknowledged.
@@ -140,7 +102,7 @@ impl Link {
             peer,
             way: Mutex::default(),
             rests: AtomicBool::new(false),
-            out_of_room: AtomicBool::new(false),
+            numbered_since: OnceLock::new(),
             window_bytes,
             queues: Mutex::default(),
             held_bytes: AtomicUsize::new(0),
@@ -187,15 +149,6 @@ impl Link {
         self.rests.store(rests, Ordering::Relaxed);
     }
 
-    /// Whether the peer has reported that its disk is nearly full.
-    pub fn is_disk_full(&self) -> bool {
-        self.out_of_room.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn set_out_of_room(&self, is_so: bool) {
-        self.out_of_room.store(is_so, Ordering::Relaxed);
-    }
-
     /// Whether the window is full. Then QoS 0 messages are dropped, and QoS 1 and 2 messages wait.
     pub fn is_full(&self) -> bool {
         self.held_bytes.load(Ordering::Relaxed) > self.window_bytes
@@ -232,13 +185,13 @@ impl Link {
         &self.acknowledged[shard.index()]
     }
 
-    /// Queues the publications of one turn of a shard. If the peer has gone down since they were routed, returns them
-    /// to the shard, because no stream would carry them.
+    /// Queues the publications of one turn of a shard. If the peer has gone down since they were routed, drops them,
+    /// because no stream would carry them.
     pub fn send(&self, chunk: Chunk) {
         self.sent[chunk.shard.index()].store(chunk.upto, Ordering::Release);
         let mut queues = self.queues.lock();
         if chunk.routed_at < queues.down_at {
-            self.give_back([(chunk, Vec::new())]);
+            self.give_up(&[(chunk.shard, chunk.upto)]);
             return;
         }
         self.held_bytes
@@ -248,31 +201,13 @@ impl Link {
         self.wake.notify_one();
     }
 
-    /// Waits until the peer has acknowledged everything sent so far.
-    pub async fn settled(&self) {
-        let sent: Vec<_> = self
-            .sent
-            .iter()
-            .map(|sent| sent.load(Ordering::Acquire))
-            .collect();
-        let is_settled = || {
-            let taken = self.acknowledged.iter().zip(&sent);
-            taken
-                .into_iter()
-                .all(|(taken, sent)| taken.load(Ordering::Acquire) >= *sent)
-        };
-        while !is_settled() {
-            tokio::time::sleep(SETTLE_POLL).await;
-        }
-    }
-
     /// Builds the next batch from queued chunks that were routed at the same log index, up to the size limit. `None` if
     /// the queue is empty.
     pub(super) fn next_batch(&self) -> Option<v1::LinkBatch> {
         let mut queues = self.queues.lock();
         let first = queues.waiting.pop_front()?;
         let routed_at = first.routed_at;
-        let mut parts = vec![Part::of(&first)];
+        let mut parts = vec![(first.shard, first.upto)];
         let mut frames = first.frames;
         while frames.len() < BATCH_BYTES {
             let next = queues.waiting.front();
@@ -283,12 +218,11 @@ impl Link {
                 break;
             };
             frames.extend_from_slice(&chunk.frames);
-            parts.push(Part::of(&chunk));
+            parts.push((chunk.shard, chunk.upto));
         }
         queues.last_seq += 1;
         let batch = Batch {
             seq: queues.last_seq,
-            streams: queues.stream.into_iter().collect(),
             routed_at,
             frames: Bytes::from(frames),
             parts,
@@ -308,7 +242,6 @@ impl Link {
         queues.last_seq += 1;
         let batch = Batch {
             seq: queues.last_seq,
-            streams: Vec::new(),
             routed_at: 0,
             frames: Bytes::new(),
             parts: Vec::new(),
@@ -346,13 +279,10 @@ impl Link {
     /// The batches to resend to a receiver that has received everything up to `last_seq`.
     pub(super) fn unacknowledged_after(&self, last_seq: u64) -> Vec<v1::LinkBatch> {
         let mut queues = self.queues.lock();
-        let (now, stream) = (Instant::now(), queues.stream);
+        let now = Instant::now();
         let batches = queues.unacknowledged.iter_mut();
         let again = batches.filter(|batch| batch.seq > last_seq).map(|batch| {
             batch.sent_at = now;
-            if batch.streams.last() != stream.as_ref() {
-                batch.streams.extend(stream);
-            }
             batch.message()
         });
         again.collect()
@@ -376,7 +306,7 @@ impl Link {
                 self.held_bytes
                     .fetch_sub(batch.frames.len(), Ordering::Relaxed);
                 latest = Some(batch.sent_at);
-                moved.extend(batch.parts.iter().map(|part| (part.shard, part.upto)));
+                moved.extend(batch.parts);
             }
         }
         self.advance(&moved);
@@ -387,65 +317,32 @@ impl Link {
     /// The incarnation of this node in which the sequence numbers began; `incarnation` is the current one. A node that
     /// was declared down while it was running resends its unacknowledged batches under the same numbers.
     pub(super) fn numbered_since(&self, incarnation: u64) -> u64 {
-        let queues = self.queues.lock();
-        let first = queues.stream.map(|stream| stream.from_incarnation);
-        first.unwrap_or(incarnation)
+        *self.numbered_since.get_or_init(|| incarnation)
     }
 
-    /// Records the newly opened stream.
-    pub(super) fn opened(&self, stream: Sending) {
-        self.queues.lock().stream = Some(stream);
-    }
-
-    /// Marks the peer as down after the log entry `index`, and returns its pending publications to the shards. They
-    /// store them for the peer's sessions and then call [`Link::give_up`].
+    /// Marks the peer as down after the log entry `index`, and drops its pending publications. Their subscribers have
+    /// lost their connections, and links carry no message that a persistent session has to keep.
     pub fn peer_is_down(&self, index: u64) {
         let mut queues = self.queues.lock();
         queues.down_at = queues.down_at.max(index);
-        // Hold the lock, so that chunks sent meanwhile are returned after these.
-        self.give_back(self.take_back(&mut queues));
-    }
-
-    fn give_back(&self, chunks: impl IntoIterator<Item = (Chunk, Vec<Sending>)>) {
-        for (chunk, sent_before) in chunks {
-            self.mailboxes[chunk.shard.index()].put(Mail::Returned(Box::new(Returned {
-                peer: self.peer,
-                chunk,
-                sent_before,
-            })));
-        }
-    }
-
-    /// Removes all unacknowledged chunks, as the shards staged them, each with the batches that carried it.
-    fn take_back(&self, queues: &mut Queues) -> Vec<(Chunk, Vec<Sending>)> {
-        let mut returned = Vec::new();
+        let (mut dropped, mut bytes) = (Vec::new(), 0);
         for batch in queues.unacknowledged.drain(..) {
-            let seq = batch.seq;
-            let streams = batch.streams.iter();
-            let sendings: Vec<_> = streams.map(|stream| Sending { seq, ..*stream }).collect();
-            let mut rest = &batch.frames[..];
-            for part in batch.parts {
-                let (frames, behind) = rest.split_at(part.bytes);
-                let chunk = Chunk {
-                    shard: part.shard,
-                    upto: part.upto,
-                    routed_at: batch.routed_at,
-                    frames: frames.to_vec(),
-                };
-                returned.push((chunk, sendings.clone()));
-                rest = behind;
-            }
+            bytes += batch.frames.len();
+            dropped.extend(batch.parts);
         }
-        returned.extend(queues.waiting.drain(..).map(|chunk| (chunk, Vec::new())));
-        let dropped = returned.iter().map(|(chunk, _)| chunk.frames.len()).sum();
-        self.held_bytes.fetch_sub(dropped, Ordering::Relaxed);
-        returned
+        for chunk in queues.waiting.drain(..) {
+            bytes += chunk.frames.len();
+            dropped.push((chunk.shard, chunk.upto));
+        }
+        self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.give_up(&dropped);
     }
 
-    /// Stops waiting for the acknowledgement of the shard's publications up to `upto`.
-    pub fn give_up(&self, shard: ShardId, upto: u64) {
-        let given_up = self.advance(&[(shard, upto)]);
-        self.given_up.fetch_add(given_up, Ordering::Relaxed);
+    /// Counts publications as dropped, and releases the publishers that wait for them.
+    fn give_up(&self, dropped: &[(ShardId, u64)]) {
+        let count = self.advance(dropped);
+        self.given_up.fetch_add(count, Ordering::Relaxed);
+        self.tell(dropped);
     }
 
     /// Advances the shards' acknowledged positions, and returns by how many publications.
@@ -491,17 +388,6 @@ mod tests {
         link.send(chunk(1, 2, 8));
         assert_eq!(link.next_batch().map(|batch| batch.routed_at), Some(7));
         assert_eq!(link.next_batch().map(|batch| batch.routed_at), Some(8));
-    }
-
-    #[tokio::test]
-    async fn a_link_is_settled_when_everything_sent_is_acknowledged() {
-        let link = link();
-        link.send(chunk(1, 1, 7));
-        let seq = link.next_batch().expect("a batch").seq;
-        let waiting = tokio::time::timeout(Duration::from_millis(5), link.settled());
-        assert!(waiting.await.is_err());
-        link.acknowledge(seq);
-        link.settled().await;
     }
 
     #[tokio::test]
@@ -580,76 +466,28 @@ mod tests {
 
     /// A shard may have routed a chunk, and not handed it over yet, when the peer goes down.
     #[tokio::test]
-    async fn a_chunk_routed_before_the_peer_went_down_is_returned_even_if_sent_later() {
+    async fn a_chunk_routed_before_the_peer_went_down_is_dropped_even_if_sent_later() {
         let link = link();
         link.send(chunk(1, 1, 7));
         link.peer_is_down(9);
         link.send(chunk(1, 2, 8));
-        let returned: Vec<_> = link.mailboxes[0]
-            .take()
-            .into_iter()
-            .map(|mail| match mail {
-                Mail::Returned(returned) => returned.chunk.upto,
-                _ => 0,
-            })
-            .collect();
-        assert_eq!(returned, [1, 2]);
+        assert_eq!(link.given_up(), 2);
         assert_eq!((link.held_bytes(), link.next_batch()), (0, None));
         // The peer is back.
         link.send(chunk(1, 3, 10));
         assert!(link.next_batch().is_some());
     }
 
-    fn stream(to_incarnation: u64) -> Sending {
-        Sending {
-            from: 1,
-            from_incarnation: 1,
-            to: 2,
-            to_incarnation,
-            seq: 0,
-        }
-    }
-
-    #[test]
-    fn a_returned_chunk_names_the_peer_incarnations_it_was_sent_to() {
-        let link = link();
-        link.opened(stream(1));
-        link.send(chunk(1, 1, 7));
-        let seq = link.next_batch().expect("a batch").seq;
-        for life in [1, 2] {
-            link.opened(stream(life));
-            assert_eq!(link.unacknowledged_after(0).len(), 1, "it is sent again");
-        }
-        link.send(chunk(1, 2, 7));
-        link.peer_is_down(9);
-        let returned = link.mailboxes[0].take().into_iter();
-        let returned: Vec<_> = returned
-            .map(|mail| match mail {
-                Mail::Returned(returned) => (returned.chunk.upto, returned.sent_before),
-                _ => (0, Vec::new()),
-            })
-            .collect();
-        let sent = |life| Sending {
-            seq,
-            ..stream(life)
-        };
-        assert_eq!(returned, [(1, vec![sent(1), sent(2)]), (2, Vec::new())]);
-    }
-
     #[tokio::test]
-    async fn unacknowledged_chunks_for_a_down_peer_are_returned_and_no_longer_awaited() {
+    async fn unacknowledged_chunks_for_a_down_peer_are_dropped_and_no_longer_awaited() {
         let link = link();
         link.send(chunk(200, 1, 7));
         link.next_batch();
         link.send(chunk(200, 2, 7));
-        let returned = link.take_back(&mut link.queues.lock());
-        let chunks: Vec<_> = returned
-            .iter()
-            .map(|(chunk, _)| (chunk.upto, chunk.frames.len()))
-            .collect();
-        assert_eq!(chunks, [(1, 200), (2, 200)]);
-        assert_eq!((link.held_bytes(), link.under_way()), (0, 2));
-        link.give_up(ShardId(0), 2);
+        link.peer_is_down(9);
+        assert_eq!(link.held_bytes(), 0);
+        let mail = link.mailboxes[0].take().into_iter().next();
+        assert!(matches!(mail, Some(Mail::LinksAcknowledged)));
         assert_eq!(link.acknowledged(ShardId(0)).load(Ordering::Relaxed), 2);
         assert_eq!((link.under_way(), link.given_up()), (0, 2));
     }

@@ -2,17 +2,16 @@
 
 use crate::{
     engine::Engine,
-    ids::{ShardId, shard_of},
-    journal::migration::received_batches::Inflow,
+    ids::shard_of,
     router::{ShardSet, TopicCache},
     shard::{
         event_loop::mailbox::{AckGate, Mail},
-        finish_old_connection, forget_session, hand_out_session,
+        finish_old_connection,
     },
 };
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
-use raftmq_mqtt::publication::{FRAME_VERSION, Frame, Sending};
+use raftmq_mqtt::publication::{FRAME_VERSION, Publication};
 use raftmq_proto::v1::{self, link_reply, link_request, link_server};
 use std::{
     collections::{BTreeSet, HashMap},
@@ -62,21 +61,16 @@ struct Taken {
 
 /// Waits for all shards that got a part of a batch.
 pub struct BatchGate {
-    batch: Sending,
+    seq: u64,
     parts: AtomicUsize,
     progress: Arc<Progress>,
 }
 
 impl BatchGate {
-    /// The identity of the batch.
-    pub fn batch(&self) -> Sending {
-        self.batch
-    }
-
     /// Reports that one shard's sessions have accepted its part.
     pub fn taken(&self) {
         if self.parts.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.progress.batch_taken(self.batch.seq);
+            self.progress.batch_taken(self.seq);
         }
     }
 }
@@ -192,7 +186,6 @@ impl LinkService {
     async fn receive(
         self,
         sender: Sender,
-        stream: Sending,
         progress: Arc<Progress>,
         mut requests: Streaming<v1::LinkRequest>,
     ) -> Result<(), Status> {
@@ -202,11 +195,6 @@ impl LinkService {
                 continue;
             };
             self.check_alive(sender)?;
-            // The journal records accepted batches per incarnation. The sender may have taken back the batches for an
-            // earlier incarnation, so they must not be accepted now.
-            if self.engine.store.incarnation() != stream.to_incarnation {
-                return Err(Status::unavailable("this node has begun another life"));
-            }
             let mut received = progress.received.lock().await;
             if batch.seq <= *received {
                 continue;
@@ -215,13 +203,13 @@ impl LinkService {
                 return Err(Status::data_loss("a batch is missing"));
             }
             self.catch_up(batch.routed_at).await;
-            self.distribute(&batch, stream, &progress, &mut topics)?;
+            self.distribute(&batch, &progress, &mut topics)?;
             *received = batch.seq;
         }
         Ok(())
     }
 
-    /// Waits until the table has applied `routed_at`. The sender may have seen a session move here before this node
+    /// Waits until the table has applied `routed_at`. The sender may have seen a subscription before this node
     /// has.
     async fn catch_up(&self, routed_at: u64) {
         while self.engine.store.table().read().applied_index() < routed_at {
@@ -233,31 +221,17 @@ impl LinkService {
     fn distribute(
         &self,
         batch: &v1::LinkBatch,
-        stream: Sending,
         progress: &Arc<Progress>,
         topics: &mut TopicCache<ShardSet>,
     ) -> Result<(), Status> {
-        let mut parts = self.sort(batch, topics)?;
-        // Drop the parts that this node stored before its restart. The sender missed their acknowledgement.
-        if let Some(journal) = &self.engine.journal {
-            let shards = parts.len();
-            for (shard, part) in parts.iter_mut().enumerate() {
-                let inflow = Inflow::of(&stream, ShardId(shard as u16), shards);
-                if journal.taken_before().has_passed(&inflow, batch.seq) {
-                    part.clear();
-                }
-            }
-        }
+        let parts = self.sort(batch, topics)?;
         let count = parts.iter().filter(|part| !part.is_empty()).count();
         if count == 0 {
             progress.batch_taken(batch.seq);
             return Ok(());
         }
         let gate = Arc::new(BatchGate {
-            batch: Sending {
-                seq: batch.seq,
-                ..stream
-            },
+            seq: batch.seq,
             parts: AtomicUsize::new(count),
             progress: progress.clone(),
         });
@@ -283,17 +257,10 @@ impl LinkService {
         let mut parts = vec![Vec::new(); shards];
         let mut rest = &batch.frames[..];
         while !rest.is_empty() {
-            let (parsed, behind) =
-                Frame::parse(rest).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let (publication, behind) = Publication::parse(rest)
+                .map_err(|error| Status::invalid_argument(error.to_string()))?;
             let frame = &rest[..rest.len() - behind.len()];
             rest = behind;
-            let Frame::Publication(publication) = parsed else {
-                // Send it to all shards, because only they know which of them had the message.
-                parts
-                    .iter_mut()
-                    .for_each(|part| part.extend_from_slice(frame));
-                continue;
-            };
             if let Some(target) = publication.target {
                 parts[shard_of(target.client_id, shards).index()].extend_from_slice(frame);
                 continue;
@@ -303,16 +270,8 @@ impl LinkService {
                 Some(wanted) => wanted,
                 None => topics.resolve(topic, |table| resolver.local_shards(table, topic)),
             };
-            if batch.routed_at < topics.routed_at() {
-                // The sender routed by an older table. A target session may have moved away since, and only its shard
-                // knows.
-                parts
-                    .iter_mut()
-                    .for_each(|part| part.extend_from_slice(frame));
-                continue;
-            }
-            for (ShardId(shard), _) in wanted.iter() {
-                parts[usize::from(shard)].extend_from_slice(frame);
+            for shard in wanted.iter() {
+                parts[shard.index()].extend_from_slice(frame);
             }
         }
         Ok(parts)
@@ -343,71 +302,12 @@ impl link_server::Link for LinkService {
             *received
         };
         let acked = progress.acked.subscribe();
-        let journal = self.engine.journal.as_ref();
-        let out_of_room = journal.map(|journal| journal.follow_room());
-        let incarnation = self.engine.store.identity().incarnation;
-        let stream = Sending {
-            from: hello.from_node_id,
-            from_incarnation: hello.numbered_since,
-            to: self.engine.node_id,
-            to_incarnation: incarnation,
-            seq: 0,
-        };
-        let receiving = self.clone().receive(sender, stream, progress, requests);
+        let receiving = self.clone().receive(sender, progress, requests);
         let welcome = v1::LinkWelcome {
-            incarnation,
             last_seq,
             speaker: Some(self.engine.store.peer_versions().own()),
         };
-        Ok(Response::new(replies(
-            welcome,
-            acked,
-            out_of_room,
-            receiving,
-        )))
-    }
-
-    async fn settle(
-        &self,
-        request: Request<v1::SettleRequest>,
-    ) -> Result<Response<v1::SettleReply>, Status> {
-        let request = request.into_inner();
-        self.admit(request.origin.as_ref(), request.from_node_id)?;
-        self.engine.flush_shards().await;
-        // Without a link nothing has been sent there yet.
-        if let Some(link) = self.engine.links.find(request.from_node_id) {
-            link.settled().await;
-        }
-        Ok(Response::new(v1::SettleReply {}))
-    }
-
-    async fn take_session(
-        &self,
-        request: Request<v1::TakeSessionRequest>,
-    ) -> Result<Response<v1::TakeSessionReply>, Status> {
-        let request = request.into_inner();
-        self.admit(request.origin.as_ref(), UNNAMED)?;
-        if request.new_epoch != 0 {
-            self.engine.settle_all().await;
-        }
-        let reply = hand_out_session(&self.engine, request).await;
-        reply
-            .map(Response::new)
-            .ok_or_else(|| Status::unavailable("this node cannot tell yet"))
-    }
-
-    async fn confirm_session(
-        &self,
-        request: Request<v1::ConfirmSessionRequest>,
-    ) -> Result<Response<v1::ConfirmSessionReply>, Status> {
-        let request = request.into_inner();
-        self.admit(request.origin.as_ref(), UNNAMED)?;
-        match forget_session(&self.engine, request).await {
-            true => Ok(Response::new(v1::ConfirmSessionReply {})),
-            false => Err(Status::unavailable(
-                "this node does not know its sessions yet",
-            )),
-        }
+        Ok(Response::new(replies(welcome, acked, receiving)))
     }
 
     async fn hear_out(
@@ -422,23 +322,20 @@ impl link_server::Link for LinkService {
 }
 
 /// The reply stream: the welcome, the current acknowledgement, then each later one, until `receiving` ends. Batches up
-/// to the welcome's `last_seq` have been received, but may not be on disk yet.
+/// to the welcome's `last_seq` have been received, but may not be delivered yet.
 fn replies(
     welcome: v1::LinkWelcome,
     acked: watch::Receiver<u64>,
-    out_of_room: Option<watch::Receiver<bool>>,
     receiving: impl Future<Output = Result<(), Status>> + Send + 'static,
 ) -> Replies {
     let reply = |kind| Ok(v1::LinkReply { kind: Some(kind) });
     let welcome = futures::stream::once(async move { reply(link_reply::Kind::Welcome(welcome)) });
     let acks = WatchStream::new(acked).map(move |seq| reply(link_reply::Kind::AckedSeq(seq)));
-    let rooms = futures::stream::iter(out_of_room).flat_map(WatchStream::new);
-    let rooms = rooms.map(move |is_so| reply(link_reply::Kind::OutOfRoom(is_so)));
     let (end, ended) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
         let _ = end.send(receiving.await);
     });
-    let until_end = futures::stream::select(acks, rooms).take_until(async move {
+    let until_end = acks.take_until(async move {
         // The end of the stream carries no status; the sender reopens it.
         if let Ok(Err(status)) = ended.await {
             tracing::debug!(%status, "a link from a peer ended");
@@ -462,12 +359,11 @@ mod tests {
         (1..=3).for_each(|seq| progress.batch_taken(seq));
         let receiving = std::future::pending();
         let welcome = v1::LinkWelcome {
-            incarnation: 7,
             last_seq: 5,
             speaker: None,
         };
         let acked = progress.acked.subscribe();
-        let mut replies = replies(welcome.clone(), acked, None, receiving);
+        let mut replies = replies(welcome.clone(), acked, receiving);
         assert_eq!(next(&mut replies).await, link_reply::Kind::Welcome(welcome));
         assert_eq!(next(&mut replies).await, link_reply::Kind::AckedSeq(3));
         progress.batch_taken(5);

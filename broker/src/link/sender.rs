@@ -2,7 +2,7 @@
 
 use super::Link;
 use crate::engine::Engine;
-use raftmq_mqtt::publication::{FRAME_VERSION, Sending};
+use raftmq_mqtt::publication::FRAME_VERSION;
 use raftmq_proto::v1::{self, link_client::LinkClient, link_reply, link_request};
 use raftmq_store::cause;
 use std::{sync::Arc, time::Duration};
@@ -26,7 +26,7 @@ pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
     let mut ended = engine.ended.clone();
     let forever = async {
         loop {
-            give_back_if_down(&engine, &link);
+            give_up_if_down(&engine, &link);
             let Some(channel) = engine.links.channel(&engine, &link) else {
                 tokio::time::sleep(REST).await;
                 continue;
@@ -47,9 +47,9 @@ pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
     }
 }
 
-/// Returns pending publications to the shards if the peer is down or removed. Usually the observer does this, but
+/// Drops the pending publications if the peer is down or removed. Usually the observer does this, but
 /// installing a snapshot produces no events.
-fn give_back_if_down(engine: &Engine, link: &Link) {
+fn give_up_if_down(engine: &Engine, link: &Link) {
     let down_at = {
         let table = engine.store.table().read();
         let is_up = table.is_node_up(link.peer().into());
@@ -105,15 +105,7 @@ async fn stream(engine: &Engine, link: &Link, channel: Channel) -> Result<(), St
         "the link is up"
     );
     link.set_up(true);
-    let lives = Sending {
-        from: engine.node_id,
-        from_incarnation: numbered_since,
-        to: link.peer(),
-        to_incarnation: welcome.incarnation,
-        seq: 0,
-    };
-    link.opened(lives);
-    // Skip the batches that the peer has received. Only the acknowledgements say whether it has stored them.
+    // Skip the batches that the peer has received. Only the acknowledgements say whether it has delivered them.
     let come_before = welcome.last_seq;
     for batch in link.unacknowledged_after(come_before) {
         send(&requests, link_request::Kind::Batch(batch)).await?;
@@ -143,7 +135,6 @@ async fn stream(engine: &Engine, link: &Link, channel: Channel) -> Result<(), St
                         link.measured(round_trip);
                     }
                 }
-                Some(link_reply::Kind::OutOfRoom(is_so)) => link.set_out_of_room(is_so),
                 Some(link_reply::Kind::Welcome(_)) | None => {}
             }
         }

@@ -19,8 +19,6 @@ pub(super) struct Vitals {
     dropped: AtomicU64,
     /// The reason why the last stream ended or could not be opened.
     trouble: Mutex<String>,
-    /// The count that has not been logged yet.
-    sessions_without_state: AtomicU64,
     steadiness: Mutex<Steadiness>,
 }
 
@@ -114,16 +112,6 @@ impl Link {
     /// The reason for the last failure of the stream. Empty if it has never failed.
     pub(super) fn trouble(&self) -> String {
         self.vitals.trouble.lock().clone()
-    }
-
-    /// Counts a session that was taken over from the peer without its state.
-    pub fn count_session_without_state(&self) {
-        self.vitals.sessions_without_state.fetch_add(1, Relaxed);
-    }
-
-    /// Returns and resets the count of sessions without state.
-    pub(super) fn take_sessions_without_state(&self) -> u64 {
-        self.vitals.sessions_without_state.swap(0, Relaxed)
     }
 
     /// Counts a QoS 0 publication that was dropped because the link is full.

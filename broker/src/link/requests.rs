@@ -1,0 +1,22 @@
+//! Requests to a peer over the connection of its link.
+
+use super::Link;
+use crate::engine::Engine;
+use raftmq_proto::v1::{self, link_client::LinkClient};
+use tonic::Status;
+
+/// Asks the peer to process the remaining packets of a client that has reconnected here. Returns when the table shows
+/// their effects.
+///
+/// # Errors
+/// The peer is not a member, or does not answer.
+pub async fn hear_out(
+    engine: &Engine,
+    link: &Link,
+    request: v1::HearOutRequest,
+) -> Result<(), Status> {
+    let Some(channel) = engine.links.channel(engine, link) else {
+        return Err(Status::not_found("the node is not a member of the cluster"));
+    };
+    LinkClient::new(channel).hear_out(request).await.map(drop)
+}
