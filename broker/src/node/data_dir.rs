@@ -1,7 +1,7 @@
 //! Creates the data directory and checks this process's access to it. The check changes nothing, so it is safe while
 //! another process uses the directory.
 
-use crate::plugin;
+use crate::{plugin, upgrade};
 use rustix::fs::{Access, access};
 use std::{
     fmt,
@@ -19,7 +19,7 @@ const OURS: [&str; 8] = [
     "log",
     plugin::COMMANDS_FILE,
     "raft",
-    "sessions",
+    upgrade::JOURNAL_DIR,
     "snapshots",
 ];
 /// The mode of a new data directory.

@@ -92,12 +92,6 @@ impl Node {
 
     /// Resolves, with the reason, when the node has a fatal error.
     pub async fn failed(&self) -> String {
-        match &self.engine.journal {
-            None => self.engine.store.failed().await,
-            Some(journal) => tokio::select! {
-                reason = self.engine.store.failed() => reason,
-                reason = journal.failed() => reason,
-            },
-        }
+        self.engine.store.failed().await
     }
 }

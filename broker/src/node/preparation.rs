@@ -9,10 +9,11 @@ use crate::{
     link,
     listener::{self, Listener},
     plugin::{self, Deployment, EngineHandle, HttpControl, Note, PluginHost},
+    upgrade,
 };
 use raftmq_api::Tls;
 use raftmq_proto::versions::Spoken;
-use raftmq_store::{Limits, Peer, Store, StoreConfig, Timing};
+use raftmq_store::{Identity, Limits, OpenError, Peer, Store, StoreConfig, Timing};
 use std::{net::SocketAddr, sync::Arc};
 use tokio::{net::TcpListener, sync::mpsc};
 
@@ -53,11 +54,16 @@ impl Preparation {
         });
         problems.extend(sockets(config));
         problems.extend(peers(config));
-        problems.extend(data_directory(config));
-        let (Ok((plugins, notes)), Ok(listeners), true) = (plugins, listeners, problems.is_empty())
+        let of_upgrade = data_directory(config).unwrap_or_else(|error| {
+            problems.push(error);
+            Vec::new()
+        });
+        let (Ok((plugins, mut notes)), Ok(listeners), true) =
+            (plugins, listeners, problems.is_empty())
         else {
             return Err(StartError::all(problems));
         };
+        notes.extend(of_upgrade);
         Ok(Preparation {
             tls,
             http_control,
@@ -136,12 +142,14 @@ fn peers(config: &Config) -> Vec<StartError> {
     others.filter_map(problem).collect()
 }
 
-fn data_directory(config: &Config) -> Option<StartError> {
-    if let Err(error) = data_dir::check(&config.node.data_dir) {
-        return Some(error.into());
+fn data_directory(config: &Config) -> Result<Vec<Note>, StartError> {
+    let data_dir = &config.node.data_dir;
+    data_dir::check(data_dir)?;
+    Store::check(&store_config(config, config.rpc_listen_addr()))?;
+    match Identity::look(data_dir, config.node.id).map_err(OpenError::from)? {
+        Some(identity) => Ok(upgrade::check(data_dir, &identity, config.members().len())?),
+        None => Ok(Vec::new()),
     }
-    let store = Store::check(&store_config(config, config.rpc_listen_addr()));
-    store.map_err(StartError::from).err()
 }
 
 /// The configuration of the replicated table. A node without peers is reached at `rpc_address`.

@@ -13,10 +13,10 @@ use crate::{
     config::{Config, Loaded},
     connection_limit::ConnectionLimit,
     delayed,
+    disk_watch::DiskWatch,
     drain::{self, Draining},
     engine::Engine,
     engine_settings::EngineSettings,
-    journal::{DiskWatch, Image, Journal, JournalError, Owner, Waker},
     link::{
         self, CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, Links,
         STREAM_WINDOW,
@@ -29,10 +29,12 @@ use crate::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
     plugin::{ExtensionsView, Note},
+    queues::{self, Duties},
     router::PendingSubscriptions,
     shard::{self, ListenSockets, event_loop::mailbox::Mailbox},
     table_observer::TableObserver,
     transport::quic,
+    upgrade,
 };
 use raftmq_api::{Identity, Phase};
 use raftmq_store::Store;
@@ -96,6 +98,7 @@ impl Node {
         let gauges = Gauges::default();
         let takeovers = Arc::new(Takeovers::default());
         let delayed_due = Arc::new(Notify::new());
+        let queue_duties = Arc::new(Duties::default());
         let observer = TableObserver {
             node_id: config.node.id,
             mailboxes: mailboxes.clone(),
@@ -104,16 +107,14 @@ impl Node {
             links: links.clone(),
             counters: counters.table(),
             delayed_due: delayed_due.clone(),
+            queue_duties: queue_duties.clone(),
             gauges: gauges.clone(),
             extensions: ExtensionsView::new(extensions.clone()),
         };
         data_dir::create(&config.node.data_dir)?;
         let store = Store::open(store_config(config, addresses.rpc), observer).await?;
         plugins.forget_overruled().map_err(StartError::Plugins)?;
-        let (journal, images) = match config.keeps_sessions_on_disk() {
-            true => open_journal(config, &store, &mailboxes)?,
-            false => (None, Vec::new()),
-        };
+        let journal = upgrade::load(&config.node.data_dir, store.identity()).await?;
         let engine = Arc::new(Engine {
             node_id: config.node.id,
             settings: EngineSettings::new(config),
@@ -121,7 +122,6 @@ impl Node {
             lease: store.lease(),
             draining: Draining::new(&store),
             store,
-            journal,
             disk_watch: DiskWatch::default(),
             links,
             counters,
@@ -139,6 +139,7 @@ impl Node {
             takeovers,
             lives,
             delayed_due,
+            queue_duties,
             extensions,
             plugins,
         });
@@ -150,8 +151,8 @@ impl Node {
                 "MQTT: one more listener"
             );
         }
-        let shards =
-            shard::start(&engine, ports.listen_sockets, images).map_err(StartError::Thread)?;
+        queues::start(&engine);
+        let shards = shard::start(&engine, ports.listen_sockets).map_err(StartError::Thread)?;
         let http = Http {
             listener: ports.http,
             later: later_listeners,
@@ -162,7 +163,7 @@ impl Node {
         quic::start(&engine, ports.quic).map_err(StartError::Thread)?;
         let http_face = http.face();
         let questions = QuestionThreads::start().map_err(StartError::Thread)?;
-        let servers = servers(
+        let mut servers = servers(
             config,
             &engine,
             http,
@@ -170,6 +171,8 @@ impl Node {
             phase_seen,
             questions.handle(),
         )?;
+        let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
+        servers.push(tokio::spawn(import));
         switches.phase.send_replace(Phase::Serving);
         let stop_timeout = config.node.stop_timeout;
         Ok(Node {
@@ -183,24 +186,6 @@ impl Node {
             stop_timeout,
         })
     }
-}
-
-/// Opens the journal and recovers its sessions.
-fn open_journal(
-    config: &Config,
-    store: &Store,
-    mailboxes: &[Arc<Mailbox>],
-) -> Result<(Option<Arc<Journal>>, Vec<Image>), JournalError> {
-    let owner = Owner {
-        node_id: config.node.id,
-        disk_id: store.identity().disk_id,
-    };
-    let shards = mailboxes
-        .iter()
-        .map(|mailbox| mailbox.clone() as Arc<dyn Waker>);
-    let dir = config.node.data_dir.join("sessions");
-    let (journal, images) = Journal::open(&dir, owner, shards.collect())?;
-    Ok((Some(journal), images))
 }
 
 /// The open ports.
@@ -314,7 +299,6 @@ fn links(config: &Config, mailboxes: &[Arc<Mailbox>]) -> Result<Arc<Links>, Star
     Ok(Arc::new(Links::new(configured, window, mailboxes.to_vec())))
 }
 
-/// Monitors free disk space on a node without a journal. A journal does this itself.
 fn watch_disk(config: &Config, engine: &Arc<Engine>) -> impl Future<Output = ()> + use<> {
     let (engine, dir) = (engine.clone(), config.node.data_dir.clone());
     async move { engine.disk_watch.run(&dir, engine.ended.clone()).await }
@@ -369,9 +353,7 @@ fn servers(
         listeners, ended,
     )));
     servers.push(tokio::spawn(sampler.run()));
-    if engine.journal.is_none() {
-        servers.push(tokio::spawn(watch_disk(config, engine)));
-    }
+    servers.push(tokio::spawn(watch_disk(config, engine)));
     servers.push(tokio::spawn(drain::run(engine.clone())));
     servers.push(tokio::spawn(delayed::run(engine.clone())));
     servers.push(tokio::spawn(cluster_watch::tell_leader(engine.clone())));

@@ -1,7 +1,7 @@
 //! Startup errors, worded for the operator.
 
 pub use super::data_dir::Unusable;
-use crate::{config::ListenerConfig, journal::JournalError};
+use crate::{config::ListenerConfig, upgrade::JournalError};
 use raftmq_api::TlsError;
 use raftmq_store::OpenError;
 use std::{io, net::SocketAddr};
@@ -24,7 +24,7 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Store(#[from] OpenError),
-    /// The journal of sessions cannot be read.
+    /// The journal of an earlier version cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A plugin's file or name is invalid.

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 const DRAIN_POLL: Duration = Duration::from_millis(10);
 /// Sending the messages in flight may take 1 / `FINISH_SHARE` of the stop timeout.
 const FINISH_SHARE: u32 = 3;
+/// Likewise for the last records of the queues. Without a majority they are never applied.
+const RECORD_SHARE: u32 = 6;
 
 impl Node {
     /// Stops the node. Takes at most about `node.stop_timeout`.
@@ -23,9 +25,10 @@ impl Node {
         }
         self.finish_connections(self.stop_timeout / FINISH_SHARE)
             .await;
-        // Let the plugins receive the clients' last events, too.
-        self.engine.flush_shards().await;
         let told = tokio::time::Instant::now() + self.stop_timeout / FINISH_SHARE;
+        // The queues get the clients' last acknowledgements, and the plugins their last events.
+        let recorded = self.engine.records_applied();
+        let _ = tokio::time::timeout(self.stop_timeout / RECORD_SHARE, recorded).await;
         self.engine.plugins.stop(told).await;
         let left = deadline.saturating_duration_since(Instant::now());
         self.engine.store.shutdown(left).await;
@@ -39,11 +42,6 @@ impl Node {
         let joined = tokio::task::spawn_blocking(move || shards.join());
         let left = deadline.saturating_duration_since(Instant::now());
         let _ = tokio::time::timeout(left.max(DRAIN_POLL), joined).await;
-        if let Some(journal) = self.engine.journal.clone() {
-            let closed = tokio::task::spawn_blocking(move || journal.close());
-            let left = deadline.saturating_duration_since(Instant::now());
-            let _ = tokio::time::timeout(left.max(DRAIN_POLL), closed).await;
-        }
         tracing::info!("stopped");
     }
 

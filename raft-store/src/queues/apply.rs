@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::messages::Slot;
 use super::packet_ids::IdCounter;
@@ -188,24 +188,36 @@ impl Queues {
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
         let queue = created(&mut self.sessions, owner.claim.session, owner.client_id, effects);
-        if queue.epoch() != 0 {
-            return Ok(());
+        match (queue.epoch(), owner.claim.epoch) {
+            (0, 0) => {}
+            (0, _) => queue.set_owner(owner),
+            (_, 0) => return self.import_late(owner.claim.session, deliveries, effects),
+            _ => return Ok(()),
         }
-        queue.set_owner(owner);
+        // Several journals can have messages for one session. Only their times relate them.
+        let mut present = Vec::from(queue.take_all());
+        present.sort_by_key(|delivery| self.messages.get(delivery.slot).at_ms);
+        let begun = present.iter().filter(|delivery| delivery.stage != Stage::Waiting);
+        let used: FxHashSet<u16> = begun.map(|delivery| delivery.packet_id).collect();
         queue.unreleased.extend(unreleased.iter().map(|id| u16::from_le_bytes(*id)));
         let (mut from, mut all) = (Reader(deliveries), Vec::new());
         while !from.is_empty() {
             let imported = ImportedDelivery::read(&mut from)?;
+            let keeps_id = imported.packet_id != 0 && !used.contains(&imported.packet_id);
+            if imported.stage == Stage::Received && !keeps_id {
+                continue;
+            }
             let slot = self.messages.insert(imported.frame, imported.at_ms);
             let mut delivery = self.messages.delivery(slot, imported.options);
             self.messages.release(slot);
-            if imported.packet_id != 0 {
+            if keeps_id {
                 (delivery.stage, delivery.packet_id) = (imported.stage, imported.packet_id);
             }
             all.push(delivery);
         }
+        all.extend(present);
         all.sort_by_key(|delivery| delivery.stage == Stage::Waiting);
-        for mut delivery in all.into_iter().chain(queue.take_all()) {
+        for mut delivery in all {
             match delivery.stage {
                 Stage::Waiting => delivery.packet_id = 0,
                 _ => queue.ids = IdCounter::after(delivery.packet_id),
@@ -213,6 +225,20 @@ impl Queues {
             queue.push(delivery);
         }
         queue.assign_ids(self.id_space);
+        Ok(())
+    }
+
+    /// Appends imported deliveries as new ones, because a connection may have used their packet identifiers.
+    fn import_late(&mut self, session: SessionId, deliveries: &[u8], effects: &mut dyn Effects) -> Result<(), Malformed> {
+        let mut from = Reader(deliveries);
+        while !from.is_empty() {
+            let ImportedDelivery { stage, options, at_ms, frame, .. } = ImportedDelivery::read(&mut from)?;
+            if stage != Stage::Received {
+                let slot = self.messages.insert(frame, at_ms);
+                self.enqueue(slot, Target { session, path: Path::Queue, options }, effects);
+                self.messages.release(slot);
+            }
+        }
         Ok(())
     }
 }

@@ -68,6 +68,8 @@ pub enum Record<'a> {
     Reassigned { number: u64, targets: &'a [u8] },
     /// The earlier state of a session that no connection has claimed in this group: its client's unreleased packet
     /// identifiers in little endian, and encoded [`ImportedDelivery`]s. Counts once.
+    ///
+    /// With epoch 0, the record is one of several parts: it counts each time, and the queue still awaits its import.
     Imported { owner: Owner<'a>, unreleased: &'a [[u8; 2]], deliveries: &'a [u8] },
 }
 

@@ -1,13 +1,13 @@
 //! `rmqtt-bridge-ingress-mqtt` and `rmqtt-bridge-egress-mqtt`: messages from another broker, and to one.
 //!
 //! ```text
-//!   egress:   local node ── durable session, not acknowledged yet ──▶ relay ── PUBLISH ──▶ remote broker
-//!   ingress:  local node ◀── PUBLISH ── relay ◀── durable session, not acknowledged yet ── remote broker
+//!   egress:   local node ── persistent session, not acknowledged yet ──▶ relay ── PUBLISH ──▶ remote broker
+//!   ingress:  local node ◀── PUBLISH ── relay ◀── persistent session, not acknowledged yet ── remote broker
 //! ```
 //!
 //! Each entry of the file is a pair of clients: an in-process client of the local node, and a client of the remote
 //! broker. The bridge acknowledges a message to the source only after the target has acknowledged it. It therefore
-//! stores nothing: queued messages stay in the durable session at the source, and the in-flight window bounds the
+//! stores nothing: queued messages stay in the persistent session at the source, and the in-flight window bounds the
 //! memory. After a failure, a message may be duplicated but is never lost.
 //!
 //! **One runner in the cluster.** Every node with the plugin loaded is a candidate. The node on which the entry's local
