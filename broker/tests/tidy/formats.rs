@@ -10,7 +10,7 @@ use crate::tree::read;
 const TABLE: &str = "| since | protocol between nodes |";
 
 /// Each column of the table, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 8] = [
+const FORMATS: [(&str, &str, &str); 9] = [
     (
         "protocol between nodes",
         "proto/src/versions.rs",
@@ -22,14 +22,19 @@ const FORMATS: [(&str, &str, &str); 8] = [
         r"const FORMAT: Format = Format \{[^}]+version: ",
     ),
     (
-        "journal of sessions",
-        "broker/src/journal/mod.rs",
+        "journal of sessions (read only since 0.2.0)",
+        "broker/src/upgrade/journal.rs",
         r"const FORMAT: Format = Format \{[^}]+version: ",
     ),
     (
         "snapshot of the table",
         "raft-store/src/table/snapshot.rs",
         r"const FORMAT_VERSION: u32 = ",
+    ),
+    (
+        "queues",
+        "raft-store/src/queues/snapshot.rs",
+        r"const QUEUES_FORMAT: u16 = ",
     ),
     (
         "frame of a publication",

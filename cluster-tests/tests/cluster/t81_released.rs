@@ -4,5 +4,6 @@
 mod api;
 mod commands;
 mod directories;
+mod import;
 mod reference;
 mod settings;

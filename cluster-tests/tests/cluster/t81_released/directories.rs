@@ -53,7 +53,7 @@ async fn open_whole(nodes: u64, signal: &str) {
             let identity = std::fs::read(cluster.node(id).data_dir().join("identity"));
             let identity: serde_json::Value =
                 serde_json::from_slice(&identity.expect("an identity")).expect("JSON");
-            assert_eq!(identity["format_version"], 2, "0.1.0 refuses it");
+            assert_eq!(identity["format_version"], 3, "0.1.0 refuses it");
         }
 
         start(&mut cluster, &released).await;
@@ -63,7 +63,7 @@ async fn open_whole(nodes: u64, signal: &str) {
 
         start(&mut cluster, &released).await;
         for (_, (id, session)) in &late {
-            // Use another node if there is one, so that it must fetch the queue.
+            // Use another node than the one that had the journal, if there is one.
             let node = (session.node + 1) % nodes + 1;
             take_all(&cluster, node, id, session, &session.messages).await;
         }
