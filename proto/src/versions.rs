@@ -32,7 +32,9 @@ pub const VERSIONS: [Version; 2] = [
         number: 2,
         since: "0.2.0",
         changes: "each message says which versions its sender speaks; a large command has several log entries; \
-                  nodes report running elections, and the topics of large retained messages",
+                  nodes report running elections, and the topics of large retained messages; \
+                  a second Raft group holds the queues of persistent sessions, which no longer move between nodes; \
+                  the table has the commands FormQueues and ForgetOutgoing",
     },
 ];
 

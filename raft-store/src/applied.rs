@@ -21,6 +21,7 @@ use crate::lease::Lease;
 use crate::lives::{Life, Lives, LivesView};
 use crate::local::LocalNode;
 use crate::progress::Progress;
+use crate::queue_log::proposals::Proposals;
 use crate::replicated::Replicated;
 use crate::settled::Settled;
 use crate::table::{Applied, Counts, Drain, Frozen, Outcome, SharedTable, Table, TableEvent};
@@ -57,6 +58,7 @@ pub(crate) struct Followers {
     pub(crate) settled: Arc<Settled>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) queue_proposals: Arc<Proposals>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) lease: Lease,
     pub(crate) lives: LivesView,
@@ -170,6 +172,13 @@ impl Followers {
                 incarnation,
                 is_up: true,
             });
+        if !is_up {
+            self.queue_proposals.end_life();
+        } else if !self.local.is_up() {
+            // Unlike the incarnation, the index also grows when a removed node returns with a new data directory.
+            let life = self.table.read().applied_index();
+            self.queue_proposals.begin_life(self.local.node_id, life);
+        }
         let was_up = self.local.set_up(is_up);
         if is_up && !was_up && !self.local.is_leaving() {
             tracing::debug!(incarnation, "this node is up");
@@ -178,7 +187,7 @@ impl Followers {
         if was_up && !is_up {
             self.lease.revoke();
             if !self.local.is_leaving() {
-                if !self.local.is_dismissed() {
+                if !self.local.is_dismissed() && !self.local.has_given_up() {
                     tracing::warn!(
                         "the other nodes declared this node down, because they heard nothing from it; it closes its \
                          connections and starts to serve again"
@@ -195,7 +204,7 @@ impl Replicated for Followers {
     type Frozen = Frozen;
     type Restored = Table;
 
-    fn apply(&self, index: u64, command: Bytes) -> Result<(), prost::DecodeError> {
+    fn apply(&self, index: u64, command: Bytes) -> io::Result<()> {
         let entry = decode_entry(command, |encoded| self.in_flight.take(encoded))?;
         let applied = self.table.apply(index, &entry);
         self.entry_applied(index, &entry, applied);

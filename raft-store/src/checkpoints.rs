@@ -38,11 +38,14 @@ pub(crate) struct Checkpoints {
 impl Checkpoints {
     /// Hashes a table, unless too many are being hashed.
     pub(crate) fn take(&self, frozen: Frozen) {
-        if self.begin(frozen.applied_index()) {
+        self.compute(frozen.applied_index(), move || frozen.hash());
+    }
+
+    /// Like [`Checkpoints::take`], for any state.
+    pub(crate) fn compute(&self, index: u64, hash: impl FnOnce() -> u64 + Send + 'static) {
+        if self.begin(index) {
             let this = self.clone();
-            tokio::task::spawn_blocking(move || {
-                this.finish(frozen.applied_index(), frozen.hash());
-            });
+            tokio::task::spawn_blocking(move || this.finish(index, hash()));
         }
     }
 

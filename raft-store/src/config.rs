@@ -104,11 +104,13 @@ pub struct Limits {
     pub op_bytes: usize,
     /// Encoded bytes of large commands of this node that are not answered yet. More are refused as overload. Default 64 MiB.
     pub large_bytes_waiting: usize,
-    /// A snapshot is taken when the log after the last one has this many bytes. Default 64 MiB.
+    /// A snapshot is taken when the log after the last one has this many bytes. Default 64 MiB. Larger queues wait
+    /// until the log has their size.
     pub snapshot_log_bytes: u64,
     /// Log kept below a snapshot, for followers that are a little behind. Default 32 MiB.
     pub log_keep_bytes: u64,
-    /// The node stops when its disk has less free space than this. Default 16 MiB.
+    /// The node stops when its disk has less free space than this. Default 16 MiB. New messages need twice as much,
+    /// plus the size of the queues.
     pub disk_reserve_bytes: u64,
 }
 

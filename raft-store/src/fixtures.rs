@@ -66,6 +66,7 @@ pub(crate) fn state_machine(dir: &Path) -> Result<StateMachine<Followers>, Box<d
         progress,
         settled: Settled::new(config.node_id),
         in_flight: Arc::default(),
+        queue_proposals: Arc::default(),
         checkpoints: Checkpoints::default(),
         lease: Lease::new(),
         lives: LivesView::new(),

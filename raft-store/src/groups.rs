@@ -2,26 +2,98 @@
 //!
 //! Each has a Raft, a log and snapshots of its own, and a state that implements [`Replicated`]. They share the members, the
 //! connections and the files of the log. Requests between nodes, records of the log and names of snapshots have the group's
-//! number. The replicated table is group 0; leases and the fence belong to it alone.
+//! number. The replicated table is group 0; leases and the fence belong to it alone. The queues are group 1.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use raftmq_proto::v1::RaftHeader;
 use tonic::Status;
 
+use crate::batcher::merger::Merger;
+use crate::clock::Moment;
+use crate::config::Limits;
 use crate::error::OpenError;
+use crate::leader::{LeaderLink, LeaderSeen};
+use crate::lease::quorum::QuorumContact;
 use crate::log::LogStore;
 use crate::network::raft_client::Network;
-use crate::raft_types::Raft;
+use crate::raft_types::{Raft, RaftMetrics};
+use crate::read_index::ReadIndex;
 use crate::replicated::Replicated;
+use crate::snapshot::DurableSnapshot;
 use crate::state_machine::StateMachine;
 
-/// The parts of a group that requests from peers need.
-pub(crate) struct Group {
-    pub(crate) raft: Raft,
+/// The log and the snapshot of a group, opened and checked.
+pub(crate) struct Storage<M> {
+    pub(crate) log: LogStore,
+    pub(crate) state: Arc<M>,
+    pub(crate) state_machine: StateMachine<M>,
+    pub(crate) snapshot: DurableSnapshot,
     pub(crate) snapshot_dir: PathBuf,
+}
+
+/// A running group. Clones share all state.
+#[derive(Clone)]
+pub(crate) struct Group {
+    pub(crate) leader: LeaderLink,
+    pub(crate) leader_seen: LeaderSeen,
+    pub(crate) contact: Arc<QuorumContact>,
+    pub(crate) read_index: ReadIndex,
+    pub(crate) log: LogStore,
+    pub(crate) snapshot: DurableSnapshot,
+    pub(crate) snapshot_dir: PathBuf,
+}
+
+impl Group {
+    /// The committed part of the log has been applied when this returns.
+    pub(crate) async fn start<M: Replicated>(
+        config: openraft::Config,
+        limits: &Limits,
+        network: Network,
+        storage: Storage<M>,
+    ) -> Result<Self, OpenError> {
+        let starting = start(
+            config,
+            network.clone(),
+            storage.log.clone(),
+            storage.state_machine,
+        );
+        let raft = Box::pin(starting).await?;
+        let leader = LeaderLink {
+            group: network.group,
+            local: network.local,
+            pool: network.pool,
+            merger: Merger::start(raft.clone(), limits),
+            raft,
+        };
+        Ok(Self {
+            read_index: ReadIndex::start(leader.clone(), storage.log.clone()),
+            leader,
+            leader_seen: network.leader_seen,
+            contact: network.contact,
+            log: storage.log,
+            snapshot: storage.snapshot,
+            snapshot_dir: storage.snapshot_dir,
+        })
+    }
+
+    pub(crate) fn metrics(&self) -> RaftMetrics {
+        self.leader.raft.metrics().borrow().clone()
+    }
+
+    /// Only on the leader: the last index that a member is known to hold.
+    pub(crate) fn replicated_index(&self, raft_id: u64) -> Option<u64> {
+        let replicated = self.metrics().replication?.remove(&raft_id)?;
+        replicated.map(|id| id.index)
+    }
+
+    /// Only on the leader: when it last reached a majority of each of these sets.
+    pub(crate) fn last_contact(&self, voters: &[BTreeSet<u64>]) -> Option<Moment> {
+        let (own, term) = (self.leader.local.raft_id, self.leader.leadership()?.term);
+        self.contact.last(own, term, voters, Moment::now())
+    }
 }
 
 /// The groups, by id.
@@ -29,8 +101,8 @@ pub(crate) struct Group {
 pub(crate) struct Groups(BTreeMap<u32, Group>);
 
 impl Groups {
-    pub(crate) fn with(mut self, id: u32, group: Group) -> Self {
-        self.0.insert(id, group);
+    pub(crate) fn with(mut self, group: Group) -> Self {
+        self.0.insert(group.leader.group, group);
         self
     }
 
@@ -43,8 +115,7 @@ impl Groups {
     }
 }
 
-/// Starts the Raft of a group. The committed part of its log has been applied when this returns.
-pub(crate) async fn start<M: Replicated>(
+async fn start<M: Replicated>(
     config: openraft::Config,
     network: Network,
     log: LogStore,
@@ -75,7 +146,6 @@ mod tests {
     use crate::raft_types::Command;
     use crate::reserve::Reserve;
     use crate::segments::Owner;
-    use crate::snapshot::DurableSnapshot;
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
@@ -89,7 +159,7 @@ mod tests {
         type Frozen = Vec<u8>;
         type Restored = Vec<u8>;
 
-        fn apply(&self, _index: u64, command: Bytes) -> Result<(), prost::DecodeError> {
+        fn apply(&self, _index: u64, command: Bytes) -> io::Result<()> {
             self.0.lock().extend_from_slice(&command);
             Ok(())
         }
@@ -144,6 +214,7 @@ mod tests {
             group: GROUP,
             local,
             pool: Arc::new(PeerPool::new(&[])),
+            addresses: None,
             contact: Arc::default(),
             process_exits: Default::default(),
             leader_seen: crate::leader::LeaderSeen::default(),

@@ -12,8 +12,9 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-/// Version 1 stores the Raft log in a database, version 2 in segments. ARCHITECTURE.md lists all formats.
-const FORMAT_VERSION: u32 = 2;
+/// Version 1 stores the Raft log in a database, version 2 in segments. Version 3 has the queues in that log.
+/// ARCHITECTURE.md lists all formats.
+const FORMAT_VERSION: u32 = 3;
 /// The oldest format that can be migrated.
 const OLDEST_FORMAT_VERSION: u32 = 1;
 
@@ -103,7 +104,7 @@ impl Identity {
     ///
     /// # Errors
     /// This node cannot use the directory.
-    pub(crate) fn look(path: &Path, node_id: u64) -> Result<Option<Self>, IdentityError> {
+    pub fn look(path: &Path, node_id: u64) -> Result<Option<Self>, IdentityError> {
         let io_error = |source| IdentityError::Io {
             path: path.to_owned(),
             source,

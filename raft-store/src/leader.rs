@@ -13,8 +13,9 @@ use crate::batcher::EncodedBatch;
 use crate::batcher::merger::{Merger, SubmitError};
 use crate::clock::Moment;
 use crate::local::LocalNode;
-use crate::network::pool::{PeerPool, Purpose};
-use crate::raft_types::{LogId, Member, Raft, Vote};
+use crate::network::pool::PeerPool;
+use crate::network::purpose_of;
+use crate::raft_types::{LogId, Member, Raft, StoredMembership, Vote};
 
 /// A forwarded batch that is neither committed nor refused within this time is resent.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,6 +23,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
 /// A handle for reaching the leader. Clones share all state.
 #[derive(Clone)]
 pub(crate) struct LeaderLink {
+    pub(crate) group: u32,
     pub(crate) local: Arc<LocalNode>,
     pub(crate) raft: Raft,
     pub(crate) pool: Arc<PeerPool>,
@@ -147,6 +149,15 @@ impl LeaderLink {
         })
     }
 
+    /// The latest membership in the local log.
+    pub(crate) fn membership(&self) -> Arc<StoredMembership> {
+        Arc::clone(&self.raft.server_metrics().borrow().membership_config)
+    }
+
+    pub(crate) fn is_voter(&self, raft_id: u64) -> bool {
+        self.membership().voter_ids().any(|id| id == raft_id)
+    }
+
     /// Whether this node is the only voter.
     pub(crate) fn is_only_voter(&self) -> bool {
         let metrics = self.raft.server_metrics();
@@ -172,8 +183,10 @@ impl LeaderLink {
         id: u64,
         member: &Member,
     ) -> Result<(RaftClient<Channel>, proto::RaftHeader), tonic::Status> {
-        let client = self.pool.client_of(member, Purpose::Raft)?;
-        Ok((client, self.local.header(id, &member.disk_id)))
+        let client = self.pool.client_of(member, purpose_of(self.group))?;
+        let mut header = self.local.header(id, &member.disk_id);
+        header.group_id = self.group;
+        Ok((client, header))
     }
 
     /// Hands a log entry with one batch to the leader; returns the index at which it is committed. An error does not mean

@@ -1,5 +1,5 @@
 //! The replicated table: sessions and their nodes, subscriptions, routes and retained messages. One Raft group keeps it
-//! identical on every node.
+//! identical on every node, and a second one the queues of persistent sessions ([`Store::queues`]).
 //!
 //! The public interface is small: [`Store::propose`] changes the table, [`Store::table`] reads it, [`Store::lease`]
 //! says whether this node may serve. openraft and sled are not exposed. This crate knows nothing of client sockets,
@@ -36,6 +36,8 @@ mod membership;
 mod network;
 mod progress;
 mod progress_links;
+mod queue_log;
+pub mod queues;
 mod raft_runtime;
 mod raft_types;
 mod read_index;
@@ -62,6 +64,9 @@ pub use membership::{MembershipChange, MembershipError, Mode};
 pub use network::cause::{NAME_UNRESOLVED, cause};
 pub use network::peer_versions::PeerVersions;
 pub use network::service::RaftService;
+pub use queue_log::{
+    Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
+};
 pub use settled::Pledge;
 pub use status::{ClusterStatus, MemberStatus, Readiness, Role};
 pub use store::Store;

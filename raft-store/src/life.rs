@@ -22,11 +22,18 @@ pub(crate) struct LifeCycle {
 }
 
 impl LifeCycle {
-    /// Runs as long as the store. `formed` resolves when the node is part of a cluster.
-    pub(crate) async fn run(self, formed: impl Future<Output = ()>) {
+    /// Runs as long as the store. `formed` resolves when the node is part of a cluster. A life begins only after
+    /// `catch_up` has confirmed that the queues are up to date.
+    pub(crate) async fn run<C: Future<Output = bool>>(
+        self,
+        formed: impl Future<Output = ()>,
+        mut catch_up: impl FnMut() -> C,
+    ) {
         formed.await;
         let mut lives = self.lives.subscribe();
-        while !self.local.is_leaving() {
+        let mut has_caught_up = false;
+        while !self.local.is_leaving() && self.failure.reason().is_none() {
+            let may_announce = std::mem::take(&mut has_caught_up);
             if self.local.is_dismissed() {
                 tokio::time::sleep(RETRY).await;
                 continue;
@@ -42,6 +49,11 @@ impl LifeCycle {
                 if let Ok(Err(_)) = tokio::time::timeout(RETRY, lives.changed()).await {
                     return;
                 }
+                continue;
+            }
+            if !may_announce {
+                // This can take long, so the checks above are repeated.
+                has_caught_up = catch_up().await;
                 continue;
             }
             if let Err(error) = self.announce(known).await {
@@ -111,7 +123,7 @@ mod tests {
             queue: queue.clone(),
             failure: Failure::new(),
         };
-        let mut task = Box::pin(cycle.run(std::future::ready(())));
+        let mut task = Box::pin(cycle.run(std::future::ready(()), || std::future::ready(true)));
         let mut poll_task = || assert!(task.as_mut().now_or_never().is_none());
         let incarnation = local.incarnation();
         let up = Life {

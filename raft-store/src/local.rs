@@ -32,6 +32,8 @@ pub(crate) struct LocalNode {
     incarnation: AtomicU64,
     /// The table shows the present life as up.
     up: AtomicBool,
+    /// The last life that has stopped renewing its lease in order to be declared down; 0: none.
+    given_up: AtomicU64,
     /// The node is shutting down and begins no new life.
     leaving: AtomicBool,
     /// The cluster is about to remove the node, or has removed it.
@@ -62,6 +64,7 @@ impl LocalNode {
                 .map_or_else(OnceLock::new, OnceLock::from),
             incarnation: AtomicU64::new(identity.incarnation),
             up: AtomicBool::new(false),
+            given_up: AtomicU64::new(0),
             leaving: AtomicBool::new(false),
             dismissed: AtomicU8::new(MEMBER),
             dir: Mutex::new(dir),
@@ -105,6 +108,15 @@ impl LocalNode {
     /// Records whether the table shows this life as up. Returns the previous value.
     pub(crate) fn set_up(&self, up: bool) -> bool {
         self.up.swap(up, Ordering::AcqRel)
+    }
+
+    pub(crate) fn give_up(&self, incarnation: u64) {
+        self.given_up.store(incarnation, Ordering::Release);
+    }
+
+    /// Whether the present life waits to be declared down.
+    pub(crate) fn has_given_up(&self) -> bool {
+        self.given_up.load(Ordering::Acquire) == self.incarnation()
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

@@ -28,10 +28,12 @@ pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, Member>;
 pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<u64, Member>;
+pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<u64, Member>;
 
-/// The Raft group of the replicated table. There is one today; keys on disk and requests between
-/// nodes name it, so that there can be several.
+/// The Raft group of the replicated table.
 pub(crate) const TABLE_GROUP: u32 = 0;
+/// The Raft group of the queues of persistent sessions.
+pub(crate) const QUEUES_GROUP: u32 = 1;
 
 /// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +41,7 @@ pub(crate) struct Command {
     /// If not 0, the command takes effect only in a log entry of this term. A leader's `NodeDown` must not take effect
     /// after another leader has renewed the node's lease.
     pub(crate) only_in_term: u64,
-    /// An encoded [`raftmq_proto::v1::Entry`].
+    /// An encoded [`raftmq_proto::v1::Entry`] or [`raftmq_proto::v1::QueueEntry`].
     pub(crate) entry: Bytes,
 }
 

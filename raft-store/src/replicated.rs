@@ -16,7 +16,7 @@ pub(crate) trait Replicated: Send + Sync + 'static {
 
     /// Applies the command of a log entry. An error means that this program cannot decode it. The node must then stop,
     /// because skipping the command would make the replicas diverge.
-    fn apply(&self, index: u64, command: Bytes) -> Result<(), prost::DecodeError>;
+    fn apply(&self, index: u64, command: Bytes) -> io::Result<()>;
 
     /// Called when all entries up to `index` have been applied, including entries without a command.
     fn applied_up_to(&self, index: u64);

@@ -18,13 +18,28 @@ impl Reserve {
         }
     }
 
+    /// `u64::MAX` if the free space is unknown.
+    fn free_bytes(&self) -> u64 {
+        let disk = rustix::fs::statvfs(&self.data_dir);
+        disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    /// The space for new messages; negative if some is missing. They must leave space for a snapshot, without which the
+    /// log only grows, and a second reserve for the records that empty the queues.
+    pub(crate) fn spare_bytes(&self, snapshot_bytes: u64) -> i64 {
+        let free = i64::try_from(self.free_bytes()).unwrap_or(i64::MAX);
+        free.saturating_sub_unsigned(self.bytes.saturating_mul(2).saturating_add(snapshot_bytes))
+    }
+
+    /// Whether the snapshots fit that were counted in `spare_bytes`. They may use most of the second reserve.
+    pub(crate) fn allows_snapshots(&self, spare_bytes: i64) -> bool {
+        spare_bytes.saturating_add_unsigned(self.bytes / 4 * 3) >= 0
+    }
+
     /// Fails with a message for the operator if less than the reserve is free. Succeeds if the free space is unknown:
     /// the write itself will then report a full disk.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let Ok(disk) = rustix::fs::statvfs(&self.data_dir) else {
-            return Ok(());
-        };
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let free = self.free_bytes();
         if free >= self.bytes {
             return Ok(());
         }

@@ -83,6 +83,8 @@ impl<M: Replicated> StateMachine<M> {
             this.applied = meta.last_log_id;
             this.membership = meta.last_membership.clone();
             this.place.durable.reaches(this.applied_index());
+            this.place.durable.set_bytes(file.length_bytes);
+            this.state.applied_up_to(this.applied_index().unwrap_or(0));
             *this.place.current.lock() = Some((meta, file));
         }
         Ok(this)
@@ -187,7 +189,7 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
         let (_, state) = read
             .map_err(|error| self.fatal_snapshot("a received snapshot cannot be read", &error))?
             .map_err(|error| self.fatal_snapshot("a received snapshot cannot be read", &error))?;
-        let kept = self.place.keep_latest(meta, &snapshot);
+        let kept = self.place.keep(meta, &snapshot).await;
         kept.map_err(|error| self.fatal_snapshot("a received snapshot cannot be kept", &error))?;
         self.state.replace(state, false);
         self.applied = meta.last_log_id;
@@ -241,7 +243,7 @@ impl<M: Replicated> RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder<M> {
         let file = written
             .map_err(|error| self.fatal(&error))?
             .map_err(|error| self.fatal(&error))?;
-        let kept = self.place.keep_latest(&meta, &file);
+        let kept = self.place.keep(&meta, &file).await;
         kept.map_err(|error| self.fatal(&error))?;
         Ok(Snapshot {
             meta,
@@ -251,6 +253,12 @@ impl<M: Replicated> RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder<M> {
 }
 
 impl Place {
+    /// Runs [`Place::keep_latest`] on another thread, because flushing or removing a large file takes long.
+    async fn keep(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
+        let (place, meta, file) = (self.clone(), meta.clone(), file.clone());
+        tokio::task::spawn_blocking(move || place.keep_latest(&meta, &file)).await?
+    }
+
     /// Makes a finished file the current snapshot, unless the current one is newer: a snapshot may be received while
     /// another is being built.
     fn keep_latest(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
@@ -263,6 +271,7 @@ impl Place {
         }
         let kept = file.keep(&self.dir, self.group, meta)?;
         self.durable.reaches(meta.last_log_id.map(|id| id.index));
+        self.durable.set_bytes(kept.length_bytes);
         snapshot::remove_others(&self.dir, self.group, Some(&kept.path))?;
         *current = Some((meta.clone(), kept));
         Ok(())

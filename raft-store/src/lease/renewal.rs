@@ -14,6 +14,7 @@ use crate::leader_duties::LeaderDuties;
 use crate::lease::Lease;
 use crate::local::LocalNode;
 use crate::progress::Progress;
+use crate::queue_log::health::Health;
 
 /// Initial backoff after a failed request; doubles with each further failure. Short, because a new leader refuses
 /// leases only for a few milliseconds.
@@ -26,6 +27,7 @@ pub(crate) struct Renewal {
     pub(crate) lease: Lease,
     pub(crate) progress: Arc<Progress>,
     pub(crate) fence: Arc<Fence>,
+    pub(crate) queue_health: Arc<Health>,
     pub(crate) failure: Failure,
     pub(crate) timing: Timing,
 }
@@ -40,9 +42,11 @@ impl Renewal {
                 self.lease.revoke();
                 return;
             }
-            let serves = self.local.is_up() && !self.local.is_leaving();
+            let serves =
+                self.local.is_up() && !self.local.is_leaving() && !self.local.has_given_up();
+            let spare_bytes = self.queue_health.measure();
             let has_lease = tokio::select! {
-                renewed = self.renew(), if serves => renewed,
+                renewed = self.renew(spare_bytes), if serves => renewed,
                 // Stop waiting for the old leader's answer when the leader changes.
                 changed = metrics.changed(), if serves => match changed {
                     Ok(()) => { retry = RETRY; continue }
@@ -69,15 +73,19 @@ impl Renewal {
     }
 
     /// Returns whether the lease was extended.
-    async fn renew(&self) -> bool {
+    async fn renew(&self, spare_bytes: i64) -> bool {
         let incarnation = self.local.incarnation();
         let applied = self.progress.own();
         let sent = Moment::now();
         let granted = match self.leader.current() {
             None => return false,
-            Some(Leader::ThisNode) => self.leases.lend((self.local.node_id, incarnation), applied),
+            Some(Leader::ThisNode) => {
+                let (node_id, health) = (self.local.node_id, &self.queue_health);
+                let granted = self.leases.lend((node_id, incarnation), applied);
+                granted.inspect(|_| health.heard(health.report_to(node_id, spare_bytes)))
+            }
             Some(Leader::Other(id, member)) => {
-                let asked = self.ask(id, &member, incarnation, applied);
+                let asked = self.ask(id, &member, incarnation, applied, spare_bytes);
                 tokio::time::timeout(self.request_timeout(), asked)
                     .await
                     .unwrap_or(Err("no answer".into()))
@@ -105,6 +113,7 @@ impl Renewal {
         member: &crate::raft_types::Member,
         incarnation: u64,
         applied_index: u64,
+        spare_bytes: i64,
     ) -> Result<Duration, String> {
         let (mut client, header) = self
             .leader
@@ -115,12 +124,16 @@ impl Renewal {
             node_id: self.local.node_id,
             incarnation,
             applied_index,
+            spare_bytes,
         };
         let reply = client
             .lease(request)
             .await
             .map_err(|status| status.message().to_owned())?
             .into_inner();
+        if let Some(report) = reply.queues {
+            self.queue_health.heard(report);
+        }
         let mut grown = false;
         for node in reply
             .progress

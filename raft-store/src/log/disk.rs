@@ -187,6 +187,16 @@ impl LogDisk {
         self.segments.remove_before(needed)
     }
 
+    /// Ends the active segment early. Returns the number of the next one.
+    pub(super) fn begin_segment(&mut self) -> io::Result<u64> {
+        self.segments.begin_segment()
+    }
+
+    /// Bytes in all segments.
+    pub(super) fn bytes(&self) -> u64 {
+        self.segments.bytes()
+    }
+
     /// The number of the oldest remaining segment.
     pub(super) fn first_segment(&self) -> u64 {
         self.spans

@@ -11,8 +11,10 @@ use openraft::CommittedLeaderId;
 use super::entry_bytes;
 use crate::raft_types::{LogEntry, LogId, Vote};
 
-/// Size of the entry cache: two full entries. It is exceeded only while entries are not yet on disk.
+/// Size of the entry cache: two full entries of the table. Entries that are not yet on disk may exceed it.
 const RECENT_BYTES: usize = 256 << 10;
+/// This many entries stay cached whatever their size, because they are still being replicated and applied.
+const RECENT_ENTRIES_MIN: usize = 3;
 
 /// The location of an entry on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,6 +32,11 @@ impl Written {
             offset: offset as u32,
             length: length as u32,
         }
+    }
+
+    /// `None` until the entry is on disk.
+    fn segment(self) -> Option<u64> {
+        (self.length != 0).then_some(self.segment.into())
     }
 }
 
@@ -134,7 +141,7 @@ impl Memory {
     }
 
     fn forget_old(&mut self) {
-        while self.recent_bytes > RECENT_BYTES {
+        while self.recent_bytes > RECENT_BYTES && self.recent.len() > RECENT_ENTRIES_MIN {
             let at = self.known.len() - self.recent.len();
             let oldest = &self.known[at];
             if oldest.written.length == 0 {
@@ -217,8 +224,29 @@ impl Memory {
     pub(super) fn bytes_after(&self, index: Option<u64>) -> u64 {
         let from = index.map_or(0, |index| index.saturating_add(1));
         let skip = from.saturating_sub(self.first).min(self.known.len() as u64);
+        if skip == 0 {
+            return self.bytes;
+        }
         let behind = self.known.range(skip as usize..);
         behind.map(|known| u64::from(known.bytes)).sum()
+    }
+
+    /// The segment of the oldest entry.
+    pub(super) fn first_segment(&self) -> Option<u64> {
+        self.known.front()?.written.segment()
+    }
+
+    /// The last index and the bytes of the entries in the segments before `segment`; `None` if there are none.
+    pub(super) fn entries_before(&self, segment: u64) -> Option<(u64, u64)> {
+        let count = self
+            .known
+            .partition_point(|known| known.written.segment().is_some_and(|own| own < segment));
+        let bytes = self
+            .known
+            .range(..count)
+            .map(|known| u64::from(known.bytes))
+            .sum();
+        Some((self.first + count.checked_sub(1)? as u64, bytes))
     }
 
     /// The index to purge up to, so that at most `keep` bytes of the entries up to `snapshot` remain.

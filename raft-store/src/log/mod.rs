@@ -31,6 +31,7 @@ use std::io;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -123,6 +124,7 @@ struct Shared {
     requests: Sender<Request>,
     reader: Arc<Reader>,
     flush_times: Arc<Mutex<FlushTimes>>,
+    disk_bytes: Arc<AtomicU64>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -175,8 +177,10 @@ pub(crate) fn open(
     };
     let reader = Arc::new(Reader::new(path.clone()));
     let flush_times = Arc::new(Mutex::new(FlushTimes::new(Instant::now())));
+    let disk_bytes = Arc::new(AtomicU64::new(disk.bytes()));
     let writer = Writer {
         disk,
+        disk_bytes: Arc::clone(&disk_bytes),
         groups: groups.iter().filter_map(group_of).collect(),
         reader: Arc::clone(&reader),
         flush_times: Arc::clone(&flush_times),
@@ -189,6 +193,7 @@ pub(crate) fn open(
         requests,
         reader,
         flush_times,
+        disk_bytes,
         thread: Mutex::new(Some(thread)),
     });
     let store = |(group, memory): (u32, Arc<RwLock<Memory>>)| {
@@ -253,6 +258,26 @@ impl LogStore {
         self.memory.read().purgeable_index(snapshot, keep)
     }
 
+    /// The segment of this group's oldest entry.
+    pub(crate) fn first_segment(&self) -> Option<u64> {
+        self.memory.read().first_segment()
+    }
+
+    /// The last index and the bytes of this group's entries in the segments before `segment`.
+    pub(crate) fn entries_before(&self, segment: u64) -> Option<(u64, u64)> {
+        self.memory.read().entries_before(segment)
+    }
+
+    /// Bytes in the segments, which all groups share.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.shared.disk_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Ends the active segment, so that it can be removed. Returns the number of the next one.
+    pub(crate) async fn begin_segment(&self) -> io::Result<u64> {
+        self.run(|done| Job::BeginSegment { done }).await
+    }
+
     /// Finishes the pending writes of all groups and joins the writer thread. Later writes fail.
     pub(crate) fn close(&self) {
         let _ = self.shared.requests.send(None);
@@ -261,10 +286,10 @@ impl LogStore {
         }
     }
 
-    async fn run(
+    async fn run<T>(
         &self,
-        job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Job,
-    ) -> io::Result<()> {
+        job: impl FnOnce(oneshot::Sender<io::Result<T>>) -> Job,
+    ) -> io::Result<T> {
         let (done, result) = oneshot::channel();
         self.send(job(done))?;
         result.await.unwrap_or_else(|_| Err(stopped()))

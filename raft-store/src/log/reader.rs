@@ -14,6 +14,9 @@ use super::record::{self, Record};
 use crate::raft_types::LogEntry;
 use crate::segments::path_of;
 
+/// Entries are read separately when more bytes of other groups lie between them.
+const GAP_BYTES_MAX: u32 = 16 << 10;
+
 /// Keeps segment files open between reads.
 #[derive(Debug)]
 pub(super) struct Reader {
@@ -48,7 +51,11 @@ impl Reader {
     /// Reads consecutive entries. Blocks.
     pub(super) fn read(&self, places: &[Written]) -> io::Result<Vec<LogEntry>> {
         let mut entries = Vec::with_capacity(places.len());
-        for places in places.chunk_by(|a, b| a.segment == b.segment && a.offset < b.offset) {
+        let are_near = |a: &Written, b: &Written| {
+            let gap = b.offset.checked_sub(a.offset + a.length);
+            a.segment == b.segment && gap.is_some_and(|gap| gap <= GAP_BYTES_MAX)
+        };
+        for places in places.chunk_by(are_near) {
             let (Some(first), Some(last)) = (places.first(), places.last()) else {
                 continue;
             };

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -54,6 +55,9 @@ pub(super) enum Job {
     Purge {
         upto: LogId,
     },
+    BeginSegment {
+        done: oneshot::Sender<io::Result<u64>>,
+    },
 }
 
 /// A group and its job; `None` stops the thread.
@@ -74,6 +78,7 @@ pub(super) struct Writer {
     pub(super) groups: BTreeMap<u32, Group>,
     pub(super) reader: Arc<Reader>,
     pub(super) flush_times: Arc<Mutex<FlushTimes>>,
+    pub(super) disk_bytes: Arc<AtomicU64>,
     pub(super) reserve: Reserve,
     pub(super) failure: Failure,
     /// Jobs to answer when the next batch is written.
@@ -197,6 +202,14 @@ impl Writer {
                 let saved = self.guarded(|writer| writer.disk.save_vote(group, vote));
                 answer(done, saved);
             }
+            Job::BeginSegment { done } => {
+                self.write();
+                let begun = self.guarded(|writer| {
+                    let segment = writer.disk.begin_segment()?;
+                    writer.tidy().map(|()| segment)
+                });
+                answer(done, begun);
+            }
             Job::Purge { upto } => {
                 self.write();
                 let _ = self.guarded(|writer| {
@@ -247,6 +260,7 @@ impl Writer {
 
     fn tidy(&mut self) -> io::Result<()> {
         self.disk.tidy()?;
+        self.disk_bytes.store(self.disk.bytes(), Ordering::Relaxed);
         self.reader.forget_before(self.disk.first_segment());
         Ok(())
     }
@@ -293,12 +307,13 @@ impl Job {
         match self {
             Job::Append { done, .. } => done.log_io_completed(Err(error)),
             Job::Vote { done, .. } | Job::Truncate { done, .. } => answer(done, Err(error)),
+            Job::BeginSegment { done } => answer(done, Err(error)),
             Job::Purge { .. } => {}
         }
     }
 }
 
-fn answer(done: Done, result: io::Result<()>) {
+fn answer<T>(done: oneshot::Sender<io::Result<T>>, result: io::Result<T>) {
     // The receiver is gone when Raft was stopped meanwhile.
     let _ = done.send(result);
 }

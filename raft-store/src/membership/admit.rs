@@ -7,8 +7,8 @@ use openraft::ChangeMembers;
 use raftmq_proto::v1 as proto;
 
 use super::{
-    Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, of_node, refused, unavailable,
-    voters,
+    Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, holds_within, of_node, refused,
+    unavailable, voters,
 };
 use crate::network::pool::Purpose;
 use crate::raft_types::{Member, Membership};
@@ -185,7 +185,14 @@ impl Members {
         tracing::info!(node = reply.node_id, address, "a node joins as a learner");
         let added = self.leader.raft.add_learner(reply.raft_id, member, false);
         match tokio::time::timeout(STEP_TIMEOUT, added).await {
-            Ok(Ok(_)) => Ok(told),
+            Ok(Ok(_)) => {
+                // Raft answers before it updates the metrics, which the next steps read.
+                holds_within(STEP_TIMEOUT, || {
+                    self.membership().get_node(&reply.raft_id).is_some()
+                })
+                .await;
+                Ok(told)
+            }
             Ok(Err(error)) => Err(unavailable("the node was not added", &error)),
             Err(_) => Err(MembershipError::Unavailable(
                 "no majority confirmed the newcomer in time".into(),

@@ -15,20 +15,23 @@
 //! - `request`: forwards requests to the leader.
 //! - `admit`, `remove`: the leader's checks and first steps.
 //! - `reconcile`: the leader's later steps.
+//! - `queues`: the same changes in the group of the queues.
 
 mod admit;
+mod queues;
 pub(crate) mod reconcile;
 mod remove;
 pub(crate) mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::ChangeMembers;
 use raftmq_proto::v1 as proto;
 
 use crate::batcher::ProposalQueue;
+use crate::groups::Group;
 use crate::leader::LeaderLink;
 use crate::leadership_transfer::LeadershipTransfer;
 use crate::lives::LivesView;
@@ -40,6 +43,9 @@ use crate::table::SharedTable;
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
 /// Timeout for one step: a log write, or a request to a node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the answer to a join waits for the vote. A node that needs longer gets it after the answer.
+const VOTE_WAIT: Duration = Duration::from_secs(8);
+const POLL: Duration = Duration::from_millis(10);
 
 /// The actual or predicted effect of a membership change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,6 +96,7 @@ pub enum Mode {
 pub(crate) struct Members {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) leader: LeaderLink,
+    pub(crate) queues: Group,
     pub(crate) table: Arc<SharedTable>,
     pub(crate) lives: LivesView,
     pub(crate) queue: ProposalQueue,
@@ -110,7 +117,7 @@ fn unavailable(what: &str, error: &dyn std::fmt::Display) -> MembershipError {
 }
 
 /// The voters after any joint consensus has completed.
-fn voters(membership: &Membership) -> BTreeSet<u64> {
+pub(crate) fn voters(membership: &Membership) -> BTreeSet<u64> {
     let configs = membership.get_joint_config();
     configs.last().cloned().unwrap_or_default()
 }
@@ -123,6 +130,36 @@ fn of_node(membership: &Membership, node_id: u64) -> BTreeMap<u64, Member> {
     of_node.map(|(id, member)| (*id, member.clone())).collect()
 }
 
+/// Whether the latest membership of a group is committed.
+fn is_committed(metrics: &RaftMetrics) -> bool {
+    metrics.membership_config.log_id().map(|id| id.index) <= metrics.last_applied.map(|id| id.index)
+}
+
+/// Polls a condition for at most `limit`.
+async fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let end = Instant::now() + limit;
+    while !holds() {
+        if Instant::now() > end {
+            return false;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    true
+}
+
+/// Waits until a Raft membership change is committed.
+async fn confirmed<T, E: std::fmt::Display>(
+    step: impl Future<Output = Result<T, E>>,
+) -> Result<(), MembershipError> {
+    match tokio::time::timeout(STEP_TIMEOUT, Box::pin(step)).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(error)) => Err(unavailable("the membership was not changed", &error)),
+        Err(_) => Err(MembershipError::Unavailable(
+            "no majority confirmed the change in time".into(),
+        )),
+    }
+}
+
 impl Members {
     /// Executes a request as the leader. `None` if this node is not the leader.
     pub(crate) async fn fulfil(
@@ -130,10 +167,18 @@ impl Members {
         wish: &Wish,
         mode: Mode,
     ) -> Option<Result<MembershipChange, MembershipError>> {
-        let _alone = self.changing.lock().await;
+        let alone = self.changing.lock().await;
         self.leader.leadership()?;
         Some(match wish {
-            Wish::Admit { node_id, address } => self.admit(*node_id, address, mode).await,
+            Wish::Admit { node_id, address } => {
+                let admitted = self.admit(*node_id, address, mode).await;
+                if admitted.is_ok() && mode == Mode::Do {
+                    self.follow_with_queues().await;
+                    drop(alone);
+                    holds_within(VOTE_WAIT, || self.has_joined(*node_id)).await;
+                }
+                admitted
+            }
             // A leader does not remove itself: it transfers leadership, and its successor removes it.
             Wish::Remove { node_id } if *node_id == self.local.node_id && mode == Mode::Do => {
                 match self.remove(*node_id, Mode::Forecast).await {
@@ -146,6 +191,19 @@ impl Members {
             }
             Wish::Remove { node_id } => self.remove(*node_id, mode).await,
         })
+    }
+
+    /// Whether the node's latest directory votes in the table, and therefore in both groups.
+    fn has_joined(&self, node_id: u64) -> bool {
+        let metrics = self.metrics();
+        let membership = metrics.membership_config.membership();
+        let [voters] = &membership.get_joint_config()[..] else {
+            return false;
+        };
+        is_committed(&metrics)
+            && of_node(membership, node_id)
+                .keys()
+                .all(|id| voters.contains(id))
     }
 
     fn metrics(&self) -> RaftMetrics {
@@ -192,14 +250,7 @@ impl Members {
 
     /// Makes one Raft membership change and waits until it is committed.
     async fn step(&self, change: ChangeMembers<u64, Member>) -> Result<(), MembershipError> {
-        let step = self.leader.raft.change_membership(change, false);
-        match tokio::time::timeout(STEP_TIMEOUT, step).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(unavailable("the membership was not changed", &error)),
-            Err(_) => Err(MembershipError::Unavailable(
-                "no majority confirmed the change in time".into(),
-            )),
-        }
+        confirmed(self.leader.raft.change_membership(change, false)).await
     }
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use openraft::ChangeMembers;
 use raftmq_proto::v1::{ForgetNode, Op, op::Kind};
 
-use super::{Members, of_node, voters};
-use crate::raft_types::{Member, Membership, RaftMetrics};
+use super::{Members, MembershipError, is_committed, of_node, voters};
+use crate::raft_types::{Membership, RaftMetrics};
 
 /// Polling interval for unfinished changes.
 const LOOK: Duration = Duration::from_millis(200);
@@ -30,32 +30,38 @@ impl Members {
 
     async fn look(&self) {
         let metrics = self.metrics();
-        let stored = &metrics.membership_config;
-        let is_committed = stored.log_id().as_ref().map(|id| id.index)
-            <= metrics.last_applied.as_ref().map(|id| id.index);
-        if !is_committed {
+        if !is_committed(&metrics) {
             return;
         }
-        let membership = stored.membership();
-        if let Some(change) = self.due(membership, &metrics) {
-            tracing::info!(?change, "the membership goes on");
-            if let Err(error) = self.step(change).await {
+        let membership = metrics.membership_config.membership();
+        if let Some(voters) = self.due(membership, &metrics) {
+            tracing::info!(?voters, "the membership goes on");
+            if let Err(error) = self.go_on(membership, voters).await {
                 tracing::warn!(%error, "a step of the membership was not made");
             }
             return;
         }
+        self.follow_with_queues().await;
         self.forget_strangers();
     }
 
-    /// The next step, if there is one.
-    fn due(
+    async fn go_on(
         &self,
         membership: &Membership,
-        metrics: &RaftMetrics,
-    ) -> Option<ChangeMembers<u64, Member>> {
+        voters: BTreeSet<u64>,
+    ) -> Result<(), MembershipError> {
+        // The queues have changed before a joint membership began.
+        if membership.get_joint_config().len() == 1 {
+            self.change_queues(&voters).await?;
+        }
+        self.step(ChangeMembers::ReplaceAllVoters(voters)).await
+    }
+
+    /// The next set of voters, if one is due. A learner that is up has caught up with the queues.
+    fn due(&self, membership: &Membership, metrics: &RaftMetrics) -> Option<BTreeSet<u64>> {
         let voters = voters(membership);
         if membership.get_joint_config().len() > 1 {
-            return Some(ChangeMembers::ReplaceAllVoters(voters));
+            return Some(voters);
         }
         let mut learners = membership.nodes().filter(|(id, _)| !voters.contains(id));
         let (id, member) = learners.find(|(id, member)| {
@@ -68,7 +74,7 @@ impl Members {
         // A joint membership that finds no majority would stop the cluster.
         let told = self.change("", membership, &after, None);
         let has_majority = told.up_after.len() > told.voters_after.len() / 2;
-        has_majority.then_some(ChangeMembers::ReplaceAllVoters(after))
+        has_majority.then_some(after)
     }
 
     /// Whether the table shows the node as up with the directory `raft_id`.

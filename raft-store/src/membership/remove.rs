@@ -1,20 +1,20 @@
 //! Removes a node permanently.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::ChangeMembers;
 use raftmq_proto::v1 as proto;
 
 use super::{
-    Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, of_node, refused, voters,
+    Members, MembershipChange, MembershipError, Mode, STEP_TIMEOUT, holds_within, of_node, refused,
+    voters,
 };
 use crate::network::pool::Purpose;
 use crate::raft_types::{Member, Membership};
 
 /// How long to wait until the table shows a node that has stopped serving as down.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(20);
 
 impl Members {
     /// Runs all steps except the last: `reconcile` removes the node from the table.
@@ -28,11 +28,14 @@ impl Members {
         if mode == Mode::Forecast {
             return Ok(told);
         }
+        let gone: BTreeSet<u64> = of_node(&membership, node_id).into_keys().collect();
+        let remaining = &voters(&membership) - &gone;
+        // Checked here, too, so that the node does not stop serving in vain.
+        self.check_quorum(&remaining).await?;
         if self.is_up(node_id) {
             self.dismiss(&membership, node_id).await?;
         }
-        let gone: BTreeSet<u64> = of_node(&membership, node_id).into_keys().collect();
-        let remaining = &voters(&membership) - &gone;
+        self.change_queues(&remaining).await?;
         let learners: BTreeSet<u64> = &gone - &voters(&membership);
         if !learners.is_empty() {
             self.step(ChangeMembers::RemoveNodes(learners)).await?;
@@ -42,6 +45,7 @@ impl Members {
                 .await?;
         }
         tracing::info!(node = node_id, "a node has been removed from the cluster");
+        self.follow_with_queues().await;
         self.forget_strangers();
         Ok(told)
     }
@@ -81,15 +85,11 @@ impl Members {
                 tracing::warn!(node = node_id, reason, "a node was asked to leave");
             }
         }
-        let end = Instant::now() + DOWN_TIMEOUT;
-        while self.is_up(node_id) {
-            if Instant::now() > end {
-                let reason = format!(
-                    "node {node_id} is up and does not stop serving when it is asked to: stop it and try again"
-                );
-                return Err(refused("node_is_up", reason));
-            }
-            tokio::time::sleep(POLL).await;
+        if !holds_within(DOWN_TIMEOUT, || !self.is_up(node_id)).await {
+            let reason = format!(
+                "node {node_id} is up and does not stop serving when it is asked to: stop it and try again"
+            );
+            return Err(refused("node_is_up", reason));
         }
         Ok(())
     }

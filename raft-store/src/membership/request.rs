@@ -16,8 +16,8 @@ const RETRY: Duration = Duration::from_millis(50);
 
 impl Store {
     /// Admits a running node: a new node, a node that replaces its lost directory with an empty one, or a node with a
-    /// new address. Returns after the first step. A joining node is then a learner, and becomes a voter when it has
-    /// caught up. Idempotent.
+    /// new address. A joining node is a learner until it has caught up. The call returns when the node votes in both
+    /// groups, or after 8 s, in which case the node gets its vote later. Idempotent.
     ///
     /// # Errors
     /// [`MembershipError`].

@@ -1,7 +1,7 @@
 //! Requests between the nodes, over gRPC.
 //!
-//! * `pool`: one connection per peer for Raft's small requests, one for snapshots, so that heartbeats
-//!   never queue behind a gigabyte.
+//! * `pool`: one connection per peer for the table's small requests, one for the queues and one for snapshots, so that
+//!   heartbeats never queue behind a gigabyte.
 //! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries.
 //! * `snapshot_stream`: a snapshot file as a stream, both ends.
 //! * `service`: the RPC handlers.
@@ -24,3 +24,11 @@ pub(crate) mod snapshot_stream;
 /// The largest message accepted from a peer. A request carries at most 1 MiB of log entries; the rest is headroom for
 /// later versions.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// The connection for the requests of a group.
+pub(crate) fn purpose_of(group: u32) -> pool::Purpose {
+    match group {
+        crate::raft_types::TABLE_GROUP => pool::Purpose::Raft,
+        _ => pool::Purpose::Queues,
+    }
+}

@@ -23,6 +23,8 @@ pub(crate) enum Purpose {
     Raft,
     /// Snapshots.
     Snapshot,
+    /// Batches and log entries of the queues.
+    Queues,
 }
 
 /// All connections of this node, by address and purpose.

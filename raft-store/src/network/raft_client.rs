@@ -15,17 +15,20 @@ use openraft::raft::{
 };
 use openraft::{AnyError, OptionalSend};
 use raftmq_proto::v1 as proto;
+use raftmq_proto::v1::raft_client::RaftClient;
+use tokio::sync::watch;
+use tonic::transport::Channel;
 
 use super::append_size::AppendSize;
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
-use super::snapshot_stream;
+use super::{purpose_of, snapshot_stream};
 use crate::clock::Moment;
 use crate::config::Timing;
 use crate::leader::LeaderSeen;
 use crate::lease::quorum::QuorumContact;
 use crate::local::LocalNode;
-use crate::raft_types::{Member, Snapshot, TypeConfig, Vote};
+use crate::raft_types::{Member, ServerMetrics, Snapshot, TypeConfig, Vote};
 use crate::wire::{ToRaft, ToWire};
 
 /// Pause after a failed request. Short: while it lasts the peer gets no heartbeats.
@@ -40,6 +43,9 @@ pub(crate) struct Network {
     pub(crate) group: u32,
     pub(crate) local: Arc<LocalNode>,
     pub(crate) pool: Arc<PeerPool>,
+    /// The table's members, whose addresses override those of this group. A group cannot record a new address while
+    /// it needs that member to elect a leader.
+    pub(crate) addresses: Option<watch::Receiver<ServerMetrics>>,
     pub(crate) contact: Arc<QuorumContact>,
     pub(crate) process_exits: ProcessExits,
     pub(crate) leader_seen: LeaderSeen,
@@ -68,6 +74,32 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl PeerClient {
+    fn client(&self, purpose: Purpose) -> Result<RaftClient<Channel>, tonic::Status> {
+        let table = self.network.addresses.as_ref().map(watch::Receiver::borrow);
+        let latest = table
+            .as_ref()
+            .and_then(|table| table.membership_config.membership().get_node(&self.raft_id));
+        self.network
+            .pool
+            .client_of(latest.unwrap_or(&self.member), purpose)
+    }
+
+    /// A client for a snapshot, if the member answers. Raft retries a dead member many times a second, and each
+    /// transfer would read megabytes and log a warning.
+    async fn snapshot_client(&self) -> Result<RaftClient<Channel>, tonic::Status> {
+        let mut client = self.client(Purpose::Snapshot)?;
+        let request = proto::HelloRequest {
+            header: self.header(),
+            peers_hash: self.network.local.peers_hash,
+        };
+        let reply = tokio::time::timeout(self.network.timing.answer(), client.hello(request)).await;
+        let reply = reply.map_err(|_| tonic::Status::deadline_exceeded("no answer in time"))??;
+        match reply.get_ref().raft_id == self.raft_id {
+            true => Ok(client),
+            false => Err(tonic::Status::not_found("another data directory answers")),
+        }
+    }
+
     fn header(&self) -> Option<proto::RaftHeader> {
         let local = &self.network.local;
         Some(proto::RaftHeader {
@@ -98,9 +130,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         // No gRPC timeout: it could fire first and look like any other error. Dropping the call cancels it at the peer.
         let limit = self.network.timing.answer();
         let mut client = self
-            .network
-            .pool
-            .client_of(&self.member, Purpose::Raft)
+            .client(purpose_of(self.network.group))
             .map_err(unreachable)?;
         let sent = Moment::now();
         let Ok(reply) = tokio::time::timeout(limit, client.append(request)).await else {
@@ -146,9 +176,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         request.set_timeout(self.network.timing.answer());
         self.network.leader_seen.stands_now();
         let mut client = self
-            .network
-            .pool
-            .client_of(&self.member, Purpose::Raft)
+            .client(purpose_of(self.network.group))
             .map_err(unreachable)?;
         let reply = client
             .vote(request)
@@ -174,7 +202,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-        let client = self.network.pool.client_of(&self.member, Purpose::Snapshot);
+        let client = self.snapshot_client().await;
         let client = client.map_err(|error| {
             StreamingError::Unreachable(Unreachable::new(&Described(error.to_string())))
         })?;

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::admission::Admission;
 use super::snapshot_stream;
 use crate::batcher::EncodedBatch;
-use crate::batcher::merger::{Merger, SubmitError};
+use crate::batcher::merger::SubmitError;
 use crate::clock::{Moment, millis, unix_ms};
 use crate::failure::Failure;
 use crate::groups::Groups;
@@ -25,8 +25,9 @@ use crate::local::LocalNode;
 use crate::log::LogStore;
 use crate::membership::{Members, Mode, request};
 use crate::progress::Progress;
+use crate::queue_log::{self, health::Health};
 use crate::raft_types::{LogEntry, LogId, Raft, TABLE_GROUP, Vote};
-use crate::read_index::{ReadIndex, Scope};
+use crate::read_index::Scope;
 use crate::settled::Settled;
 use crate::wire::{Incomplete, ToRaft, ToWire};
 
@@ -46,12 +47,11 @@ pub(crate) struct ServiceParts {
     pub(crate) admission: Admission,
     pub(crate) raft: Raft,
     pub(crate) log: LogStore,
-    pub(crate) merger: Merger,
     pub(crate) leases: Arc<LeaderDuties>,
     pub(crate) leader_seen: LeaderSeen,
     pub(crate) progress: Arc<Progress>,
     pub(crate) settled: Arc<Settled>,
-    pub(crate) read_index: ReadIndex,
+    pub(crate) queue_health: Arc<Health>,
     pub(crate) groups: Groups,
     pub(crate) failure: Failure,
     pub(crate) lease: Lease,
@@ -87,12 +87,13 @@ impl ServiceParts {
         let is_of_leader = is_table && rpc.vote >= self.leases.leader.vote();
         let _asked = is_of_leader.then(|| self.leader_seen.asked_now());
         let response = group
+            .leader
             .raft
             .append_entries(rpc)
             .await
             .map_err(|error| unavailable(&error))?;
-        if is_table && !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.leader_seen.now();
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            group.leader_seen.now();
         }
         Ok(proto::AppendReply {
             result: Some(append_result(response)),
@@ -110,7 +111,7 @@ impl ServiceParts {
         let last_log_id = request.last_log_id.map(ToRaft::to_raft);
         let rpc = VoteRequest::new(vote, last_log_id);
         if header.group_id != TABLE_GROUP {
-            let response = group.raft.vote(rpc).await;
+            let response = group.leader.raft.vote(rpc).await;
             return response
                 .map(vote_reply)
                 .map_err(|error| unavailable(&error));
@@ -122,7 +123,7 @@ impl ServiceParts {
                 last_log_id: None,
             });
         };
-        let response = match group.raft.vote(rpc).await {
+        let response = match group.leader.raft.vote(rpc).await {
             Ok(response) => response,
             Err(error) => {
                 closed.for_good();
@@ -150,7 +151,7 @@ impl ServiceParts {
         };
         let header = self.admission.raft(begin.header.clone())?;
         let group = self.groups.of(&header)?;
-        let (raft, seen, dir) = (&group.raft, &self.leader_seen, &group.snapshot_dir);
+        let (raft, seen, dir) = (&group.leader.raft, &group.leader_seen, &group.snapshot_dir);
         let vote = snapshot_stream::receive(raft, seen, dir, begin, parts).await?;
         Ok(proto::SnapshotReply {
             vote: Some(vote.to_wire()),
@@ -185,12 +186,12 @@ impl ServiceParts {
     async fn forward(&self, request: proto::ForwardRequest) -> Result<proto::ForwardReply, Status> {
         use proto::forward_reply::Result as Reply;
         self.working()?;
-        self.admission.member(request.header)?;
+        let group = self.groups.of(&self.admission.member(request.header)?)?;
         let batch = EncodedBatch {
             entry: request.entry,
             ops: request.ops as usize,
         };
-        let result = match self.merger.submit(batch, 0).await {
+        let result = match group.leader.merger.submit(batch, 0).await {
             Ok(index) => Reply::CommittedIndex(index),
             Err(SubmitError::NotLeader(leader)) => Reply::NotLeader(proto::NotLeader {
                 leader_id: leader.unwrap_or(0),
@@ -211,6 +212,10 @@ impl ServiceParts {
             request.applied_index,
         );
         self.leases.heard(request.node_id, request.applied_index);
+        let queues = granted.is_ok().then(|| {
+            self.queue_health
+                .report_to(request.node_id, request.spare_bytes)
+        });
         let result = match granted {
             Ok(span) => Reply::GrantedUs(u64::try_from(span.as_micros()).unwrap_or(0)),
             Err(reason) => Reply::Refused(reason),
@@ -227,6 +232,7 @@ impl ServiceParts {
         Ok(proto::LeaseReply {
             result: Some(result),
             progress,
+            queues,
         })
     }
 
@@ -236,8 +242,8 @@ impl ServiceParts {
     ) -> Result<proto::ReadIndexReply, Status> {
         use proto::read_index_reply::Result as Reply;
         self.working()?;
-        self.admission.member(request.header)?;
-        let result = match self.read_index.ask(Scope::ThisNode).await {
+        let group = self.groups.of(&self.admission.member(request.header)?)?;
+        let result = match group.read_index.ask(Scope::ThisNode).await {
             Ok(index) => Reply::Index(index),
             Err(_) => Reply::NotLeader(proto::NotLeader { leader_id: 0 }),
         };
@@ -248,6 +254,31 @@ impl ServiceParts {
 }
 
 impl ServiceParts {
+    async fn campaign(
+        &self,
+        request: proto::CampaignRequest,
+    ) -> Result<proto::CampaignReply, Status> {
+        self.working()?;
+        let header = self.admission.member(request.header)?;
+        if header.group_id == TABLE_GROUP {
+            self.leader_seen.stands_now();
+            let elected = self.raft.trigger().elect().await;
+            elected.map_err(|error| unavailable(&error))?;
+        } else {
+            queue_log::leadership::stand(&self.groups.of(&header)?.leader).await;
+        }
+        Ok(proto::CampaignReply {})
+    }
+
+    async fn probe(&self, request: proto::ProbeRequest) -> Result<proto::ProbeReply, Status> {
+        self.working()?;
+        let group = self.groups.of(&self.admission.raft(request.header)?)?;
+        // Has no effect unless this node leads.
+        let sent = group.leader.raft.trigger().heartbeat().await;
+        sent.map_err(|error| unavailable(&error))?;
+        Ok(queue_log::describe(&group.leader))
+    }
+
     async fn change_membership(
         &self,
         request: proto::MembershipRequest,
@@ -450,15 +481,19 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::CampaignRequest>,
     ) -> Result<Response<proto::CampaignReply>, Status> {
-        self.parts.working()?;
-        self.parts.admission.member(request.into_inner().header)?;
-        self.parts.leader_seen.stands_now();
         self.parts
-            .raft
-            .trigger()
-            .elect()
+            .campaign(request.into_inner())
             .await
-            .map_err(|error| unavailable(&error))?;
-        Ok(Response::new(proto::CampaignReply {}))
+            .map(Response::new)
+    }
+
+    async fn probe(
+        &self,
+        request: Request<proto::ProbeRequest>,
+    ) -> Result<Response<proto::ProbeReply>, Status> {
+        self.parts
+            .probe(request.into_inner())
+            .await
+            .map(Response::new)
     }
 }

@@ -5,6 +5,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `record`, `target`, `reader` | the records and their encoding |
+//! | `batches` | which batches of the log count |
 //! | `apply` | the effect of each record |
 //! | `queue` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
@@ -12,6 +13,7 @@
 //! | `snapshot` | the state as bytes |
 
 mod apply;
+mod batches;
 mod messages;
 mod packet_ids;
 mod queue;
@@ -19,12 +21,15 @@ mod reader;
 mod record;
 mod snapshot;
 mod target;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+pub use self::batches::{BatchId, Batches};
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;

@@ -129,6 +129,7 @@ async fn a_restarted_leader_serves_reads_once_its_recovered_log_is_committed() -
     let follower = Follower { accepts_entries };
     let raft = Raft::new(local.raft_id, config, follower, log.clone(), state).await?;
     let leader = LeaderLink {
+        group: crate::raft_types::TABLE_GROUP,
         local,
         raft: raft.clone(),
         pool: Arc::new(PeerPool::new(&[])),

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DurableSnapshot {
     next_index: Arc<AtomicU64>,
+    bytes: Arc<AtomicU64>,
 }
 
 impl DurableSnapshot {
@@ -18,6 +19,15 @@ impl DurableSnapshot {
     pub(crate) fn reaches(&self, index: Option<u64>) {
         let next = index.map_or(0, |index| index + 1);
         self.next_index.fetch_max(next, Ordering::Release);
+    }
+
+    pub(crate) fn set_bytes(&self, bytes: u64) {
+        self.bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The length of the snapshot's file.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Whether the entry is in a snapshot on the disk.

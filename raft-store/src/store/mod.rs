@@ -2,6 +2,7 @@
 
 mod diagnostics;
 mod open;
+mod queue_wiring;
 mod raft_config;
 mod readiness;
 mod shutdown;
@@ -39,6 +40,7 @@ use crate::membership::Members;
 use crate::network::MESSAGE_BYTES_MAX;
 use crate::network::peer_versions::PeerVersions;
 use crate::network::service::{RaftService, ServiceParts};
+use crate::queue_log::QueueLog;
 use crate::raft_types::{Member, RaftMetrics};
 use crate::read_index::{ReadIndex, Scope};
 use crate::settled::Pledge;
@@ -60,6 +62,7 @@ pub(crate) struct Inner {
     failure: Failure,
     log: LogStore,
     followers: Arc<Followers>,
+    queues: QueueLog,
     pub(crate) leader: LeaderLink,
     search: Search,
     contact: Arc<QuorumContact>,
@@ -74,6 +77,7 @@ pub(crate) struct Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
+        self.followers.queue_proposals.end_life();
         for task in self.tasks.lock().drain(..) {
             task.abort();
         }
@@ -130,6 +134,11 @@ impl Store {
     /// The table as this node has applied it.
     pub fn table(&self) -> &Arc<SharedTable> {
         &self.inner.followers.table
+    }
+
+    /// The queues of the persistent sessions.
+    pub fn queues(&self) -> &QueueLog {
+        &self.inner.queues
     }
 
     /// A handle with which any thread can check whether this node may serve.

@@ -1,6 +1,6 @@
 //! Opens a store: checks the configuration and the data directory, and loads the log and the snapshot.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -14,13 +14,16 @@ use crate::config::{Peer, StoreConfig};
 use crate::error::OpenError;
 use crate::failure::Failure;
 use crate::fence::Fence;
+use crate::groups::Storage;
 use crate::identity::{DataDir, Identity};
 use crate::lease::Lease;
 use crate::lives::LivesView;
 use crate::local::LocalNode;
 use crate::log::{self, LogConfig, LogStore};
 use crate::progress::Progress;
-use crate::raft_types::TABLE_GROUP;
+use crate::queue_log::replica::Replica;
+use crate::raft_types::{QUEUES_GROUP, TABLE_GROUP};
+use crate::replicated::Replicated;
 use crate::reserve::Reserve;
 use crate::segments::Owner;
 use crate::settled::Settled;
@@ -31,9 +34,8 @@ use crate::table::SharedTable;
 /// A data directory, opened and checked.
 pub(super) struct Opened {
     pub(super) local: Arc<LocalNode>,
-    pub(super) log: LogStore,
-    pub(super) followers: Arc<Followers>,
-    pub(super) state_machine: StateMachine<Followers>,
+    pub(super) table: Storage<Followers>,
+    pub(super) queues: Storage<Replica>,
     pub(super) failure: Failure,
 }
 
@@ -62,7 +64,7 @@ impl Store {
             tokio::task::spawn_blocking(move || open_dir(&opening, Box::new(observer))).await;
         let opened = opened.map_err(|error| OpenError::Raft(error.to_string()))?;
         let opened = opened.map_err(|error| error.in_cluster_of(config.peers.len()))?;
-        wiring::start(config, opened).await
+        Box::pin(wiring::start(config, opened)).await
     }
 }
 
@@ -83,8 +85,8 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
     let failure = Failure::new();
     let reserve = reserve(config);
     reserve.check().map_err(OpenError::DiskFull)?;
-    let durable = DurableSnapshot::default();
-    let log = open_log(config, &mut dir, &durable, reserve, &failure)?;
+    let groups = [TABLE_GROUP, QUEUES_GROUP].map(|group| (group, DurableSnapshot::default()));
+    let [table_log, queue_log] = open_logs(config, &mut dir, &groups, reserve, &failure)?;
     let local = Arc::new(LocalNode::new(dir, config));
     let progress = Arc::new(Progress::new());
     let followers = Arc::new(Followers {
@@ -94,6 +96,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         progress,
         settled: Settled::new(config.node_id),
         in_flight: Arc::default(),
+        queue_proposals: Arc::default(),
         checkpoints: Checkpoints::default(),
         lease: Lease::new(),
         lives: LivesView::new(),
@@ -101,37 +104,54 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         observer: Mutex::new(observer),
         replaying: AtomicBool::new(true),
     });
-    let snapshots = snapshot_dir(config);
+    let replica = Arc::new(Replica::new(&followers));
+    let [table, queues] = groups;
+    Ok(Opened {
+        local,
+        table: open_group(config, table, table_log, followers, &failure)?,
+        queues: open_group(config, queues, queue_log, replica, &failure)?,
+        failure,
+    })
+}
+
+fn open_group<M: Replicated>(
+    config: &StoreConfig,
+    (group, snapshot): (u32, DurableSnapshot),
+    log: LogStore,
+    state: Arc<M>,
+    failure: &Failure,
+) -> Result<Storage<M>, OpenError> {
+    let snapshot_dir = config.data_dir.join("snapshots");
     let state_machine = StateMachine::open(
-        snapshots.clone(),
-        TABLE_GROUP,
-        durable,
-        Arc::clone(&followers),
+        snapshot_dir.clone(),
+        group,
+        snapshot.clone(),
+        Arc::clone(&state),
         failure.clone(),
     )?;
     if log.purged_index() > state_machine.applied_index() {
         let reason = "it is missing, and the log before it is gone".to_owned();
         return Err(OpenError::Snapshot {
-            path: snapshots,
+            path: snapshot_dir,
             reason,
         });
     }
-    Ok(Opened {
-        local,
+    Ok(Storage {
         log,
-        followers,
+        state,
         state_machine,
-        failure,
+        snapshot,
+        snapshot_dir,
     })
 }
 
-fn open_log(
+fn open_logs(
     config: &StoreConfig,
     dir: &mut DataDir,
-    durable: &DurableSnapshot,
+    groups: &[(u32, DurableSnapshot); 2],
     reserve: Reserve,
     failure: &Failure,
-) -> Result<LogStore, OpenError> {
+) -> Result<[LogStore; 2], OpenError> {
     let owner = Owner {
         node_id: config.node_id,
         disk_id: dir.identity().disk_id.clone(),
@@ -142,16 +162,16 @@ fn open_log(
         reserve,
         failure: failure.clone(),
     };
-    let groups = [(TABLE_GROUP, durable.clone())];
-    let mut logs = log::open(log_config, &groups, || dir.raise_format())?;
-    logs.pop()
-        .ok_or_else(|| OpenError::Raft("there is no log".into()))
+    let logs = log::open(log_config, groups, || dir.raise_format())?;
+    // A log that is in segments already needs no migration, but gets entries of the queues from now on.
+    dir.raise_format().map_err(|source| OpenError::Io {
+        path: config.data_dir.clone(),
+        source,
+    })?;
+    logs.try_into()
+        .map_err(|_| OpenError::Raft("a group has no log".into()))
 }
 
 pub(super) fn reserve(config: &StoreConfig) -> Reserve {
     Reserve::new(&config.data_dir, config.limits.disk_reserve_bytes)
-}
-
-pub(super) fn snapshot_dir(config: &StoreConfig) -> PathBuf {
-    config.data_dir.join("snapshots")
 }

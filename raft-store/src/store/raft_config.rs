@@ -27,3 +27,17 @@ pub(crate) fn raft_config(timing: &Timing) -> Result<openraft::Config, OpenError
         .validate()
         .map_err(|error| OpenError::Config(error.to_string()))
 }
+
+/// Not validated, because openraft's rules concern its own timers, which are off.
+pub(super) fn raft_config_of_queues(timing: &Timing) -> Result<openraft::Config, OpenError> {
+    Ok(openraft::Config {
+        // No lease rests on this group, so its voters refuse candidates for the shortest possible time.
+        election_timeout_min: 0,
+        election_timeout_max: 1,
+        // Only sets how often openraft wakes to find that its timers are off.
+        heartbeat_interval: 10_000,
+        // A new leader finds the end of a follower's log by bisection, and sends this many entries in each step.
+        max_payload_entries: 32,
+        ..raft_config(timing)?
+    })
+}

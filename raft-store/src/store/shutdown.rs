@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use openraft::ServerState;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 
 use super::Store;
@@ -29,7 +30,15 @@ impl Store {
             let _ = tokio::time::timeout(patience, left).await;
         }
         let _ = tokio::time::timeout(remaining(end), inner.hand_over.for_good(end)).await;
+        if !inner.hand_over.leads() {
+            // The successor takes over the queues by itself, and may need this node's last entries or its vote.
+            let mut metrics = inner.queues.group.leader.raft.server_metrics();
+            let relieved = metrics.wait_for(|metrics| metrics.state != ServerState::Leader);
+            let _ =
+                tokio::time::timeout(remaining(end).min(inner.timing.election_min), relieved).await;
+        }
         let _ = inner.leader.raft.shutdown().await;
+        inner.queues.stop().await;
         for task in inner.tasks.lock().drain(..) {
             task.abort();
         }

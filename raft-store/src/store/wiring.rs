@@ -7,12 +7,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::open::{Opened, reserve, snapshot_dir};
+use super::open::{Opened, reserve};
 use super::raft_config::raft_config;
-use super::{Inner, Store};
+use super::{Inner, Store, queue_wiring};
 use crate::applied::Followers;
 use crate::batcher::in_flight::InFlight;
-use crate::batcher::merger::Merger;
 use crate::batcher::sender::Sender;
 use crate::batcher::{ProposalQueue, Taker};
 use crate::clock::Moment;
@@ -22,16 +21,14 @@ use crate::election::{Election, Search};
 use crate::error::{OpenError, ProposeError};
 use crate::failure::Failure;
 use crate::formation::{Formation, Forming};
-use crate::groups::{self, Group, Groups};
+use crate::groups::{Group, Groups};
 use crate::heartbeats;
-use crate::leader::{LeaderLink, LeaderSeen};
+use crate::leader::LeaderSeen;
 use crate::leader_duties::LeaderDuties;
 use crate::leadership_transfer::LeadershipTransfer;
-use crate::lease::quorum::QuorumContact;
 use crate::lease::renewal::Renewal;
 use crate::life::LifeCycle;
 use crate::local::LocalNode;
-use crate::log::LogStore;
 use crate::membership::Members;
 use crate::network::admission::Admission;
 use crate::network::pool::PeerPool;
@@ -39,8 +36,9 @@ use crate::network::process_exits::ProcessExits;
 use crate::network::raft_client::Network;
 use crate::network::service::ServiceParts;
 use crate::progress_links::ProgressLinks;
+use crate::queue_log::leadership::Leadership;
+use crate::queue_log::{self, QueueLog};
 use crate::raft_types::{Raft, TABLE_GROUP};
-use crate::read_index::ReadIndex;
 
 /// Interval between checks for timed-out proposals.
 const EXPIRE: Duration = Duration::from_millis(100);
@@ -48,45 +46,35 @@ const EXPIRE: Duration = Duration::from_millis(100);
 /// Starts Raft and the background tasks on an opened data directory.
 pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, OpenError> {
     let pool = Arc::new(PeerPool::new(&config.peers));
-    let contact = Arc::new(QuorumContact::default());
     let process_exits = ProcessExits::default();
-    let leader_seen = LeaderSeen::default();
     let network = Network {
         group: TABLE_GROUP,
         local: Arc::clone(&opened.local),
-        pool: Arc::clone(&pool),
-        contact: Arc::clone(&contact),
+        pool,
+        addresses: None,
+        contact: Arc::default(),
         process_exits: process_exits.clone(),
-        leader_seen: leader_seen.clone(),
+        leader_seen: LeaderSeen::default(),
         timing: config.timing.clone(),
     };
     let Opened {
         local,
-        log,
-        followers,
-        state_machine,
+        table,
+        queues,
         failure,
     } = opened;
-    let raft_config = raft_config(&config.timing)?;
-    let raft = groups::start(raft_config, network, log.clone(), state_machine).await?;
+    let followers = Arc::clone(&table.state);
+    let table = Group::start(raft_config(&config.timing)?, &config.limits, network, table).await?;
     followers.replayed();
-    let merger = Merger::start(raft.clone(), &config.limits);
-    let leader = LeaderLink {
-        local: Arc::clone(&local),
-        raft,
-        pool,
-        merger,
-    };
+    let queues = queue_wiring::start(&config, &table, queues).await?;
     let parts = Parts {
         config,
         local,
-        log,
         followers,
         failure,
-        contact,
         process_exits,
-        leader_seen,
-        leader,
+        table,
+        queues,
     };
     Ok(parts.start())
 }
@@ -95,33 +83,30 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
 struct Parts {
     config: StoreConfig,
     local: Arc<LocalNode>,
-    log: LogStore,
     followers: Arc<Followers>,
     failure: Failure,
-    contact: Arc<QuorumContact>,
     process_exits: ProcessExits,
-    leader_seen: LeaderSeen,
-    leader: LeaderLink,
+    table: Group,
+    queues: QueueLog,
 }
 
 impl Parts {
     fn start(self) -> Store {
         let (queue, taker) = ProposalQueue::new(&self.config.limits, self.config.timing.propose);
-        let leader_seen = self.leader_seen.clone();
-        let read_index = ReadIndex::start(self.leader.clone(), self.log.clone());
+        let leader_seen = self.table.leader_seen.clone();
         let leases = self.leader_duties(&queue, &leader_seen);
         let search = Search::default();
         let (formation, formed) = watch::channel(Formation::Waiting("starting".into()));
         let hand_over = self.hand_over();
         let members = self.members(&queue, &hand_over);
-        let service = self.service(&leases, &leader_seen, &read_index, &members);
+        let service = self.service(&leases, &leader_seen, &members);
         let mut tasks = vec![
             tokio::spawn(Arc::clone(&leases).run()),
             tokio::spawn(Arc::clone(&members).run()),
             tokio::spawn(self.sender(taker).run()),
             tokio::spawn(self.election(&leases, &search).run()),
             tokio::spawn(heartbeats::run(
-                self.leader.clone(),
+                self.table.leader.clone(),
                 self.config.timing.heartbeat,
             )),
             tokio::spawn(self.renewal(leases).run()),
@@ -129,29 +114,20 @@ impl Parts {
         ];
         tasks.extend(self.life_tasks(&queue, formed.clone()));
         tasks.extend(self.upkeep_tasks());
-        let Self {
-            config,
-            local,
-            log,
-            followers,
-            failure,
-            contact,
-            process_exits: _,
-            leader_seen: _,
-            leader,
-        } = self;
+        tasks.extend(self.queue_tasks(&queue));
         let inner = Inner {
-            local,
-            peers: config.peers,
-            timing: config.timing,
-            failure,
-            log,
-            followers,
-            leader,
+            local: self.local,
+            peers: self.config.peers,
+            timing: self.config.timing,
+            failure: self.failure,
+            log: self.table.log,
+            followers: self.followers,
+            queues: self.queues,
+            leader: self.table.leader,
             search,
-            contact,
+            contact: self.table.contact,
             queue,
-            read_index,
+            read_index: self.table.read_index,
             formation: formed,
             service,
             members,
@@ -171,10 +147,10 @@ impl Parts {
     fn leader_duties(&self, queue: &ProposalQueue, leader_seen: &LeaderSeen) -> Arc<LeaderDuties> {
         Arc::new(LeaderDuties {
             local: Arc::clone(&self.local),
-            leader: self.leader.clone(),
+            leader: self.table.leader.clone(),
             leader_seen: leader_seen.clone(),
             queue: queue.clone(),
-            contact: Arc::clone(&self.contact),
+            contact: Arc::clone(&self.table.contact),
             process_exits: self.process_exits.clone(),
             progress: Arc::clone(&self.followers.progress),
             fence: Arc::clone(&self.followers.fence),
@@ -182,7 +158,7 @@ impl Parts {
             lives: self.followers.lives.clone(),
             timing: self.config.timing.clone(),
             started: Moment::now(),
-            is_restart: !self.log.is_pristine(),
+            is_restart: !self.table.log.is_pristine(),
             grantor: Mutex::new(None),
         })
     }
@@ -191,25 +167,21 @@ impl Parts {
         &self,
         leases: &Arc<LeaderDuties>,
         leader_seen: &LeaderSeen,
-        read_index: &ReadIndex,
         members: &Arc<Members>,
     ) -> Arc<ServiceParts> {
-        let table = Group {
-            raft: self.leader.raft.clone(),
-            snapshot_dir: snapshot_dir(&self.config),
-        };
         Arc::new(ServiceParts {
             local: Arc::clone(&self.local),
             admission: Admission::new(Arc::clone(&self.local), Arc::clone(&self.followers.table)),
-            raft: self.leader.raft.clone(),
-            log: self.log.clone(),
-            merger: self.leader.merger.clone(),
+            raft: self.table.leader.raft.clone(),
+            log: self.table.log.clone(),
             leases: Arc::clone(leases),
             leader_seen: leader_seen.clone(),
             progress: Arc::clone(&self.followers.progress),
             settled: Arc::clone(&self.followers.settled),
-            read_index: read_index.clone(),
-            groups: Groups::default().with(TABLE_GROUP, table),
+            queue_health: Arc::clone(&self.queues.health),
+            groups: Groups::default()
+                .with(self.table.clone())
+                .with(self.queues.group.clone()),
             failure: self.failure.clone(),
             lease: self.followers.lease.clone(),
             members: Arc::clone(members),
@@ -220,10 +192,10 @@ impl Parts {
     fn hand_over(&self) -> Arc<LeadershipTransfer> {
         Arc::new(LeadershipTransfer {
             local: Arc::clone(&self.local),
-            leader: self.leader.clone(),
+            leader: self.table.leader.clone(),
             table: Arc::clone(&self.followers.table),
             timing: self.config.timing.clone(),
-            contact: Arc::clone(&self.contact),
+            contact: Arc::clone(&self.table.contact),
             lock: tokio::sync::Mutex::default(),
         })
     }
@@ -232,10 +204,11 @@ impl Parts {
         Arc::new(Members {
             hand_over: Arc::clone(hand_over),
             local: Arc::clone(&self.local),
-            leader: self.leader.clone(),
+            leader: self.table.leader.clone(),
             table: Arc::clone(&self.followers.table),
             lives: self.followers.lives.clone(),
             queue: queue.clone(),
+            queues: self.queues.group.clone(),
             changing: tokio::sync::Mutex::default(),
         })
     }
@@ -246,7 +219,7 @@ impl Parts {
             Arc::clone(&self.local),
             taker,
             in_flight,
-            self.leader.clone(),
+            self.table.leader.clone(),
             self.config.limits.clone(),
         )
     }
@@ -254,8 +227,9 @@ impl Parts {
     fn renewal(&self, leases: Arc<LeaderDuties>) -> Renewal {
         Renewal {
             local: Arc::clone(&self.local),
-            leader: self.leader.clone(),
+            leader: self.table.leader.clone(),
             leases,
+            queue_health: Arc::clone(&self.queues.health),
             lease: self.followers.lease.clone(),
             progress: Arc::clone(&self.followers.progress),
             fence: Arc::clone(&self.followers.fence),
@@ -267,8 +241,8 @@ impl Parts {
     fn forming(&self, state: watch::Sender<Formation>) -> Forming {
         Forming {
             local: Arc::clone(&self.local),
-            raft: self.leader.raft.clone(),
-            pool: Arc::clone(&self.leader.pool),
+            raft: self.table.leader.raft.clone(),
+            pool: Arc::clone(&self.table.leader.pool),
             peers: self.config.peers.clone(),
             joins: self.config.joins,
             state,
@@ -289,8 +263,8 @@ impl Parts {
         };
         let links = Arc::new(ProgressLinks {
             local: Arc::clone(&self.local),
-            raft: self.leader.raft.clone(),
-            pool: Arc::clone(&self.leader.pool),
+            raft: self.table.leader.raft.clone(),
+            pool: Arc::clone(&self.table.leader.pool),
             progress: Arc::clone(&self.followers.progress),
             settled: Arc::clone(&self.followers.settled),
             fence: Arc::clone(&self.followers.fence),
@@ -298,24 +272,50 @@ impl Parts {
         let formed = async move {
             let _ = formed.wait_for(|state| *state == Formation::Formed).await;
         };
-        [tokio::spawn(life.run(formed)), tokio::spawn(links.run())]
+        let (queues, table) = (self.queues.clone(), self.table.leader.clone());
+        let life = life.run(formed, move || queues.clone().catch_up(table.clone()));
+        [tokio::spawn(life), tokio::spawn(links.run())]
     }
 
     fn election(&self, leases: &Arc<LeaderDuties>, search: &Search) -> Election {
         Election {
-            leader: self.leader.clone(),
+            leader: self.table.leader.clone(),
             leases: Arc::clone(leases),
             search: search.clone(),
             timing: self.config.timing.clone(),
         }
     }
 
+    fn queue_tasks(&self, commands: &ProposalQueue) -> [JoinHandle<()>; 3] {
+        let sender = queue_log::sender::Sender {
+            proposals: Arc::clone(&self.followers.queue_proposals),
+            leader: self.queues.group.leader.clone(),
+            lease: self.followers.lease.clone(),
+        };
+        let leadership = Leadership {
+            table: self.table.clone(),
+            queues: self.queues.group.clone(),
+            followers: Arc::clone(&self.followers),
+            commands: commands.clone(),
+            is_leader: Arc::clone(&self.queues.is_leader),
+            timing: self.config.timing.clone(),
+            failure: self.failure.clone(),
+        };
+        let stop = queue_wiring::stop_on_failure(self.queues.clone(), self.failure.clone());
+        [
+            tokio::spawn(sender.run()),
+            tokio::spawn(leadership.run()),
+            tokio::spawn(stop),
+        ]
+    }
+
     fn upkeep_tasks(&self) -> [JoinHandle<()>; 3] {
         let compaction = Compaction {
-            raft: self.leader.raft.clone(),
-            log: self.log.clone(),
+            table: self.table.clone(),
+            queues: self.queues.group.clone(),
+            replica: Arc::clone(&self.queues.replica),
+            lives: self.followers.lives.clone(),
             limits: self.config.limits.clone(),
-            node_id: self.local.node_id,
             reserve: reserve(&self.config),
             failure: self.failure.clone(),
         };
@@ -323,7 +323,7 @@ impl Parts {
         let stop = stop_on_failure(
             self.failure.clone(),
             Arc::clone(&followers),
-            self.leader.raft.clone(),
+            self.table.leader.raft.clone(),
         );
         [
             tokio::spawn(compaction.run()),

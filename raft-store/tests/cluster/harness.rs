@@ -39,6 +39,8 @@ pub enum Condition {
     Slow(Duration),
     /// Silently stops forwarding, like an unplugged cable. Resumes without loss when healed.
     Cut,
+    /// Like `Cut`, but each connection stops only at its first large message.
+    Choked,
 }
 
 /// The connections that one node makes to another one.
@@ -129,7 +131,11 @@ async fn pump(
             return;
         };
         let passing = condition
-            .wait_for(|condition| *condition != Condition::Cut)
+            .wait_for(|condition| match condition {
+                Condition::Cut => false,
+                Condition::Choked => length < 8 << 10,
+                Condition::Open | Condition::Slow(_) => true,
+            })
             .await;
         let Ok(passing) = passing.map(|passing| *passing) else {
             return;
@@ -179,10 +185,10 @@ pub struct Cluster {
     ports: BTreeMap<u64, String>,
     links: BTreeMap<(u64, u64), Link>,
     nodes: BTreeMap<u64, Running>,
-    limits: Limits,
+    pub limits: Limits,
     pub timing: Timing,
     /// Nodes up to this one form the cluster; later ones join it.
-    founders: u64,
+    pub founders: u64,
     /// The protocol versions of nodes that do not use [`Spoken::OWN`].
     pub protocol: BTreeMap<u64, Spoken>,
 }

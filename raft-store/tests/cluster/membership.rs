@@ -102,7 +102,14 @@ async fn a_join_is_finished_by_the_next_leader() -> TestResult {
     let mut cluster = Cluster::with_newcomer(4).await?;
     let leader = cluster.leader_of(&[1, 2, 3]).await?;
     let address = cluster.address_for_others(4);
-    cluster.store(leader).admit(4, &address, Mode::Do).await?;
+    let follower = cluster.store(1 + leader % 3);
+    let is_learner = until("node 4 is a learner", || async {
+        follower.members().remove(&4)
+    });
+    tokio::select! {
+        admitted = cluster.store(leader).admit(4, &address, Mode::Do) => drop(admitted?),
+        seen = is_learner => drop(seen?),
+    }
     cluster.kill(leader).await?;
     let rest = cluster.running();
     voters_become(&cluster, &rest, &[1, 2, 3, 4]).await?;
@@ -124,11 +131,15 @@ async fn with_a_replaced_directory() -> Result<Cluster, Box<dyn std::error::Erro
     cluster.start(2).await?;
     says(&cluster, 2, "another data directory").await?;
     let address = cluster.address_for_others(2);
-    until("node 2 is down and replaced", || async {
+    let replaced = until("node 2 is down and replaced", || async {
         let told = cluster.store(3).admit(2, &address, Mode::Do).await;
         (told.ok()?.change == "replaces").then_some(())
-    })
-    .await?;
+    });
+    // The answer comes only when the new directory votes.
+    tokio::select! {
+        replaced = replaced => replaced?,
+        serving = cluster.all_serve() => serving?,
+    }
     Ok(cluster)
 }
 

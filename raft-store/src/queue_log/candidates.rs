@@ -1,0 +1,130 @@
+//! Chooses the candidate of an election, from the members' answers to the table's leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raftmq_proto::v1::{ProbeReply, ProbeRequest};
+
+use crate::leader::LeaderLink;
+use crate::raft_types::{LogId, Member, QUEUES_GROUP, Vote};
+use crate::wire::{ToRaft, ToWire};
+
+/// Probes a member over the table's connection, which is open already and carries no large batches.
+pub(super) async fn ask(
+    table: &LeaderLink,
+    id: u64,
+    member: &Member,
+    limit: Duration,
+) -> Option<(u64, ProbeReply)> {
+    let (mut client, mut header) = table.client(id, member).ok()?;
+    header.group_id = QUEUES_GROUP;
+    let asked = client.probe(ProbeRequest {
+        header: Some(header),
+    });
+    let reply = tokio::time::timeout(limit, asked).await.ok()?.ok()?;
+    Some((id, reply.into_inner()))
+}
+
+/// This node's answer to a probe.
+pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {
+    ProbeReply {
+        vote: Some(link.vote().to_wire()),
+        last_log_id: link.log_end().map(ToWire::to_wire),
+        is_voter: link.is_voter(link.local.raft_id),
+    }
+}
+
+/// The answers of one round of probes by Raft id, with this node's own.
+pub(super) struct Candidates(pub(super) BTreeMap<u64, ProbeReply>);
+
+impl Candidates {
+    /// Whether a majority of every voter set has no later log than the node `own`.
+    pub(super) fn can_win(&self, own: u64, voters: &[BTreeSet<u64>]) -> bool {
+        let Some(own) = self.0.get(&own).filter(|own| own.is_voter) else {
+            return false;
+        };
+        let grants = |id: &&u64| {
+            self.0
+                .get(*id)
+                .is_some_and(|other| log_end(other) <= log_end(own))
+        };
+        voters
+            .iter()
+            .all(|set| set.iter().filter(grants).count() > set.len() / 2)
+    }
+
+    /// The answering node that has won the latest election.
+    pub(super) fn leader(&self) -> Option<u64> {
+        let latest = self.0.values().map(|reply| vote(reply).leader_id).max()?;
+        let winner = vote(self.0.get(&latest.node_id)?);
+        (winner.committed && winner.leader_id == latest).then_some(latest.node_id)
+    }
+
+    /// The voter with the latest log, apart from `own` and the leader.
+    pub(super) fn best_other(&self, own: u64) -> Option<u64> {
+        let leader = self.leader();
+        let others = self
+            .0
+            .iter()
+            .filter(|(id, reply)| reply.is_voter && **id != own && Some(**id) != leader);
+        others
+            .max_by_key(|(_, reply)| log_end(reply))
+            .map(|(id, _)| *id)
+    }
+}
+
+fn log_end(reply: &ProbeReply) -> Option<LogId> {
+    reply.last_log_id.map(ToRaft::to_raft)
+}
+
+fn vote(reply: &ProbeReply) -> Vote {
+    reply.vote.unwrap_or_default().to_raft()
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::CommittedLeaderId;
+
+    use super::*;
+
+    /// Followers of node 3, each with its last index.
+    fn answers(logs: &[(u64, u64)]) -> Candidates {
+        let reply = |index| ProbeReply {
+            vote: Some(Vote::new_committed(4, 3).to_wire()),
+            last_log_id: Some(LogId::new(CommittedLeaderId::new(4, 3), index).to_wire()),
+            is_voter: true,
+        };
+        Candidates(
+            logs.iter()
+                .map(|(id, index)| (*id, reply(*index)))
+                .collect(),
+        )
+    }
+
+    #[test]
+    fn a_node_can_win_with_a_majority_that_has_no_later_log() {
+        let voters = [BTreeSet::from([1, 2, 3])];
+        assert!(!answers(&[(1, 9)]).can_win(1, &voters));
+        assert!(!answers(&[(1, 8), (2, 9)]).can_win(1, &voters));
+        assert!(answers(&[(1, 8), (2, 8), (3, 9)]).can_win(1, &voters));
+    }
+
+    #[test]
+    fn a_leader_counts_while_it_answers_and_no_node_has_a_later_vote() {
+        let mut candidates = answers(&[(1, 7), (2, 8)]);
+        assert_eq!(
+            (candidates.leader(), candidates.best_other(1)),
+            (None, Some(2))
+        );
+        candidates = answers(&[(1, 7), (2, 8), (3, 9)]);
+        assert_eq!(
+            (candidates.leader(), candidates.best_other(1)),
+            (Some(3), Some(2))
+        );
+        candidates.0.entry(1).or_default().vote = Some(Vote::new(5, 1).to_wire());
+        assert_eq!(
+            (candidates.leader(), candidates.best_other(1)),
+            (None, Some(3))
+        );
+    }
+}

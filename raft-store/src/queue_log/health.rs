@@ -1,0 +1,150 @@
+//! Decides whether the disks have space for more messages, and whether this replica is behind.
+//!
+//! The facts travel with the requests for leases and their answers, so an idle group needs no timer or request for them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raftmq_proto::v1::QueuesReport;
+
+use super::replica::Replica;
+use crate::clock::Moment;
+use crate::config::Timing;
+use crate::raft_types::Raft;
+use crate::reserve::Reserve;
+
+/// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
+/// Time between two log lines about full disks.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct Health {
+    raft: Raft,
+    replica: Arc<Replica>,
+    reserve: Reserve,
+    age_max: Duration,
+    is_behind: AtomicBool,
+    reports: Mutex<Reports>,
+}
+
+#[derive(Default)]
+struct Reports {
+    /// The leader's applied indexes, oldest first.
+    applied: VecDeque<(Moment, u64)>,
+    /// Only on the leader: the spare bytes of each node.
+    spare_bytes: BTreeMap<u64, (Moment, i64)>,
+    majority_spare_bytes: Option<i64>,
+    warned: Option<Moment>,
+}
+
+impl Health {
+    pub(crate) fn new(
+        raft: Raft,
+        replica: Arc<Replica>,
+        reserve: Reserve,
+        timing: &Timing,
+    ) -> Self {
+        let health = Self {
+            raft,
+            replica,
+            reserve,
+            age_max: REPORT_AGE_MAX.max(timing.lease * 2),
+            is_behind: AtomicBool::new(true),
+            reports: Mutex::default(),
+        };
+        health.measure();
+        health
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.is_behind.load(Ordering::Relaxed)
+    }
+
+    /// Updates both findings. Returns the bytes that this node's disk can spare for messages.
+    pub(crate) fn measure(&self) -> i64 {
+        let own = self.reserve.spare_bytes(self.replica.snapshot_bytes());
+        let (mut reports, now) = (self.reports.lock(), Moment::now());
+        let spare = own.min(reports.majority_spare_bytes.unwrap_or(own));
+        // All nodes may propose at once. A byte is written to the log, and again to the next snapshot.
+        self.replica
+            .proposals
+            .allow(spare.div_euclid(2 * self.voters() as i64));
+        if spare < 0
+            && reports
+                .warned
+                .is_none_or(|at| now.since(at) > WARNING_INTERVAL)
+        {
+            reports.warned = Some(now);
+            tracing::warn!(
+                missing_bytes = spare.unsigned_abs(),
+                on = if own < 0 { "this node" } else { "other nodes" },
+                "there is too little disk space, so this node refuses messages for persistent sessions; free some space"
+            );
+        }
+        self.judge_lag(&mut reports, now);
+        own
+    }
+
+    /// On the leader: records the result of a node's [`Health::measure`], and returns the answer for that node.
+    pub(crate) fn report_to(&self, node_id: u64, spare_bytes: i64) -> QueuesReport {
+        let (mut reports, now) = (self.reports.lock(), Moment::now());
+        let nodes = &mut reports.spare_bytes;
+        nodes.insert(node_id, (now, spare_bytes));
+        nodes.retain(|_, (at, _)| now.since(*at) <= self.age_max);
+        let spare = nodes.values().map(|(_, bytes)| *bytes).collect();
+        QueuesReport {
+            applied_index: self.replica.applied_index(),
+            majority_spare_bytes: of_majority(spare, self.voters()),
+        }
+    }
+
+    /// Records the leader's answer.
+    pub(crate) fn heard(&self, report: QueuesReport) {
+        self.reports.lock().majority_spare_bytes = Some(report.majority_spare_bytes);
+        self.leader_has_applied(report.applied_index);
+    }
+
+    pub(super) fn leader_has_applied(&self, index: u64) {
+        let (mut reports, now) = (self.reports.lock(), Moment::now());
+        reports.applied.push_back((now, index));
+        self.judge_lag(&mut reports, now);
+    }
+
+    fn judge_lag(&self, reports: &mut Reports, now: Moment) {
+        reports
+            .applied
+            .retain(|(at, _)| now.since(*at) <= self.age_max);
+        let own = self.replica.applied_index();
+        let is_behind = reports.applied.iter().all(|(_, index)| own < *index);
+        self.is_behind.store(is_behind, Ordering::Relaxed);
+    }
+
+    fn voters(&self) -> usize {
+        let metrics = self.raft.server_metrics();
+        let voters = metrics.borrow().membership_config.voter_ids().count();
+        voters.max(1)
+    }
+}
+
+/// The bytes that a majority of the voters can spare; with fewer reports, the bytes that all reporting nodes can.
+fn of_majority(mut spare_bytes: Vec<i64>, voters: usize) -> i64 {
+    spare_bytes.sort_unstable();
+    let best = spare_bytes.into_iter().rev().take(voters / 2 + 1);
+    best.min().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_counts_when_the_majority_needs_it() {
+        assert_eq!(of_majority(vec![9, -1, 5], 3), 5);
+        assert_eq!(of_majority(vec![9, -1, -2], 3), -1);
+        assert_eq!(of_majority(vec![9, -1], 3), -1, "the third node is down");
+        assert_eq!(of_majority(vec![9], 3), 9, "the leader is new");
+    }
+}

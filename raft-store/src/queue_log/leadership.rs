@@ -1,0 +1,294 @@
+//! Makes the table's leader the leader of the queues. With two leaders, one broken link could stop two of three nodes.
+//!
+//! The group has no election timer, and no leases that a new leader would have to wait for. The table's leader forms
+//! it, and stands for election whenever it does not lead it. If its log is behind, it asks the voter with the latest
+//! log to stand. That *interim leader* serves until the table's leader has nearly caught up, and then accepts no more
+//! batches, so that the table's leader can win.
+//!
+//! Safety does not depend on these rules, except that all nodes begin with the same first entry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use openraft::raft::AppendEntriesRequest;
+use openraft::{ChangeMembers, EntryPayload, ServerState};
+use prost::Message;
+use raftmq_proto::v1::{self as proto, Op, op::Kind};
+use tokio::time::timeout;
+
+use super::candidates::{Candidates, ask, describe};
+use crate::applied::Followers;
+use crate::batcher::ProposalQueue;
+use crate::clock::Moment;
+use crate::config::Timing;
+use crate::failure::Failure;
+use crate::groups::Group;
+use crate::leader::{Leader, LeaderLink};
+use crate::membership::voters;
+use crate::raft_types::{LogEntry, LogId, Member, Membership, Vote};
+use crate::wire::{ToRaft, ToWire};
+
+/// The interval between two checks while the groups have different leaders.
+const LOOK: Duration = Duration::from_millis(10);
+/// No timer waits for this group's heartbeats. They only repeat a lost commit index, and reveal a later leader.
+const HEARTBEAT: Duration = Duration::from_millis(500);
+/// An interim leader accepts no batches when the table's leader lacks at most this many entries.
+const ENTRIES_BEHIND_MAX: u64 = 8;
+
+pub(crate) struct Leadership {
+    pub(crate) table: Group,
+    pub(crate) queues: Group,
+    pub(crate) followers: Arc<Followers>,
+    pub(crate) commands: ProposalQueue,
+    pub(crate) is_leader: Arc<AtomicBool>,
+    pub(crate) timing: Timing,
+    pub(crate) failure: Failure,
+}
+
+/// The efforts of the table's leader to lead the queues, too.
+struct Takeover {
+    /// When it began, or last started an election.
+    since: Moment,
+    /// The wait for the result of the next election. It doubles, because the voters' disks may be slow.
+    patience: Duration,
+}
+
+impl Leadership {
+    pub(crate) async fn run(self) {
+        let mut table = self.table.leader.raft.server_metrics();
+        let mut queues = self.queues.leader.raft.server_metrics();
+        let mut takeover = None;
+        while table.has_changed().is_ok() && queues.has_changed().is_ok() {
+            let leads_table = table.borrow_and_update().state == ServerState::Leader;
+            let leads = queues.borrow_and_update().state == ServerState::Leader;
+            self.is_leader.store(leads, Ordering::Relaxed);
+            let pause = if leads_table && !leads {
+                let begin = || Takeover {
+                    since: Moment::now(),
+                    patience: LOOK,
+                };
+                self.take_over(takeover.get_or_insert_with(begin)).await
+            } else {
+                takeover = None;
+                if leads {
+                    self.lead().await
+                } else {
+                    Duration::MAX
+                }
+            };
+            if !pause.is_zero() {
+                tokio::select! {
+                    () = tokio::time::sleep(pause) => {}
+                    _ = table.changed() => {}
+                    _ = queues.changed() => {}
+                }
+            }
+        }
+    }
+
+    /// Returns the time until the next call.
+    async fn lead(&self) -> Duration {
+        let link = &self.queues.leader;
+        let Some(Leader::Other(id, member)) = self.table.leader.current() else {
+            link.merger.open();
+            let _ = link.raft.trigger().heartbeat().await;
+            return HEARTBEAT;
+        };
+        let end = link.log_end().map_or(0, |end| end.index);
+        let is_near = self
+            .queues
+            .replicated_index(id)
+            .is_some_and(|index| index + ENTRIES_BEHIND_MAX >= end);
+        let is_voter = link.is_voter(id);
+        match is_voter && is_near {
+            true => link.merger.close(),
+            false => link.merger.open(),
+        }
+        let _ = link.raft.trigger().heartbeat().await;
+        // The table has elected a node whose removal was interrupted. The lease shows that this is no old news.
+        if !is_voter && self.followers.lease.is_held() {
+            let change = ChangeMembers::AddVoters(BTreeMap::from([(id, member)]));
+            let _ = timeout(
+                self.timing.answer(),
+                link.raft.change_membership(change, true),
+            )
+            .await;
+        }
+        LOOK * 3
+    }
+
+    /// Makes one step towards leading the queues. Returns the time until the next one.
+    async fn take_over(&self, takeover: &mut Takeover) -> Duration {
+        let link = &self.queues.leader;
+        link.merger.open();
+        let Some(founders) = self.founders().await else {
+            return Duration::ZERO;
+        };
+        if link.log_end().is_none() {
+            self.write_first_entry(founders).await;
+            return LOOK;
+        }
+        let members = self.table.leader.membership();
+        let (own, mut metrics) = (link.local.raft_id, link.raft.server_metrics());
+        let candidates = self.probe(members.membership()).await;
+        if candidates.can_win(own, link.membership().membership().get_joint_config()) {
+            stand(link).await;
+        } else if candidates.leader().is_some() && self.hears_leader(takeover.since) {
+            return LOOK;
+        } else if let Some(id) = candidates.best_other(own)
+            && let Some(member) = members.membership().get_node(&id)
+            && let Ok((mut client, header)) = link.client(id, member)
+        {
+            let asked = client.campaign(proto::CampaignRequest {
+                header: Some(header),
+            });
+            let _ = timeout(self.timing.answer() * 2, asked).await;
+        } else {
+            return LOOK;
+        }
+        let before = candidates.0.get(&own).and_then(|own| own.vote);
+        let elected = metrics.wait_for(|now| {
+            now.state == ServerState::Leader
+                || (now.vote.committed && Some(now.vote.to_wire()) != before)
+        });
+        let _ = timeout(takeover.patience, elected).await;
+        takeover.since = Moment::now();
+        takeover.patience = (takeover.patience * 2).min(self.timing.answer());
+        Duration::ZERO
+    }
+
+    /// The encoded first members of the group. Returns `None` after a short wait if the table does not name them yet,
+    /// or if no quorum confirms this node as the table's leader.
+    async fn founders(&self) -> Option<Bytes> {
+        let mut applied = self.followers.progress.subscribe();
+        let founders = || {
+            Some(
+                self.followers
+                    .table
+                    .read()
+                    .queues_formed()?
+                    .membership
+                    .clone(),
+            )
+        };
+        let leadership = self.table.leader.leadership().filter(|own| {
+            let contact = self.table.last_contact(&own.voters);
+            contact.is_some_and(|at| Moment::now().since(at) < self.timing.lease)
+        });
+        let Some(leadership) = leadership else {
+            let _ = timeout(LOOK, applied.changed()).await;
+            return None;
+        };
+        if founders().is_none() {
+            self.propose_formation(leadership.term);
+            // The proposal's own answer would wait for nodes that were up before an upgrade, and have not started yet.
+            let formed = async { while founders().is_none() && applied.changed().await.is_ok() {} };
+            let _ = timeout(self.timing.answer(), formed).await;
+        }
+        founders()
+    }
+
+    /// The table's voters stay the same meanwhile, because every change of the voters begins in this group.
+    fn propose_formation(&self, term: u64) {
+        let stored = self.table.leader.membership();
+        let voters = voters(stored.membership());
+        let mut founders = members_of(stored.membership());
+        founders.retain(|id, _| voters.contains(id));
+        let membership = Membership::from(founders).to_wire().encode_to_vec().into();
+        let kind = Some(Kind::FormQueues(proto::FormQueues { membership }));
+        let incarnation = self.followers.local.incarnation();
+        drop(
+            self.commands
+                .propose_in_term(Op { kind }, incarnation, term),
+        );
+    }
+
+    async fn write_first_entry(&self, founders: Bytes) {
+        let Ok(founders) = proto::RaftMembership::decode(founders).map(ToRaft::to_raft) else {
+            self.failure
+                .set("the first members of the queues cannot be read from the table");
+            return;
+        };
+        let link = &self.queues.leader;
+        let (before, begun) = (link.vote(), Instant::now());
+        if link.raft.initialize(members_of(&founders)).await.is_ok() {
+            return await_votes(link, before, begun).await;
+        }
+        // openraft refuses that call after a vote, although the candidate may have died with the only first entry.
+        // So the entry comes from a leader with the unused Raft id 0, which writes no other one.
+        let request = AppendEntriesRequest {
+            vote: Vote::new_committed(before.leader_id.term + 1, 0),
+            prev_log_id: None,
+            entries: vec![LogEntry {
+                log_id: LogId::default(),
+                payload: EntryPayload::Membership(founders),
+            }],
+            leader_commit: None,
+        };
+        let _ = link.raft.append_entries(request).await;
+    }
+
+    /// Asks the members for their logs, and stops once this node can win.
+    async fn probe(&self, members: &Membership) -> Candidates {
+        let link = &self.queues.leader;
+        let (own, stored) = (link.local.raft_id, link.membership());
+        let mut asked = FuturesUnordered::new();
+        for (id, member) in members.nodes() {
+            if *id != own {
+                asked.push(ask(
+                    &self.table.leader,
+                    *id,
+                    member,
+                    self.timing.heartbeat * 2,
+                ));
+            }
+        }
+        let mut candidates = Candidates(BTreeMap::from([(own, describe(link))]));
+        while !candidates.can_win(own, stored.membership().get_joint_config())
+            && let Some(answer) = asked.next().await
+        {
+            candidates.0.extend(answer);
+            candidates.0.insert(own, describe(link));
+        }
+        candidates
+    }
+
+    /// Whether the interim leader reaches this node, or has had too little time for that after `since`.
+    fn hears_leader(&self, since: Moment) -> bool {
+        let heard = self
+            .queues
+            .leader_seen
+            .at()
+            .map_or(since, |at| at.max(since));
+        Moment::now().since(heard) < self.timing.answer() * 2
+    }
+}
+
+fn members_of(membership: &Membership) -> BTreeMap<u64, Member> {
+    membership
+        .nodes()
+        .map(|(id, member)| (*id, member.clone()))
+        .collect()
+}
+
+/// Stands for election, and gives the voters time to answer.
+pub(crate) async fn stand(link: &LeaderLink) {
+    let (before, begun) = (link.vote(), Instant::now());
+    // An error means that Raft has stopped, which ends the store.
+    let _ = link.raft.trigger().elect().await;
+    // Raft answers when the vote is on disk.
+    let _ = link.raft.with_raft_state(|_| ()).await;
+    await_votes(link, before, begun).await;
+}
+
+/// The voters need about as long to save their votes as this node has needed since `begun`.
+async fn await_votes(link: &LeaderLink, before: Vote, begun: Instant) {
+    let mut metrics = link.raft.server_metrics();
+    let decided = metrics.wait_for(|now| now.vote != before && now.state != ServerState::Candidate);
+    let _ = timeout((LOOK + begun.elapsed()) * 4, decided).await;
+}

@@ -1,0 +1,169 @@
+//! Raft group 1, which replicates the [queues](crate::queues).
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `proposals`, `sender` | from a proposal to the leader |
+//! | `state` | the effect of a batch; snapshots and hashes |
+//! | `replica` | applying on this node: the observer, answers, received snapshots |
+//! | `leadership`, `candidates` | forming the group, elections, heartbeats |
+//! | `health` | disk space, and the lag of this replica |
+//!
+//! The group's members are changed in `membership`, and its log is shortened in `compaction`.
+
+mod candidates;
+pub(crate) mod health;
+pub(crate) mod leadership;
+pub(crate) mod proposals;
+pub(crate) mod replica;
+pub(crate) mod sender;
+mod state;
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+pub(crate) use self::candidates::describe;
+use self::health::Health;
+pub use self::proposals::{Proposer, RecordsLost, RecordsProposal, Urgency};
+pub use self::replica::QueueObserver;
+use self::replica::Replica;
+use crate::checkpoints::NoTableHash;
+use crate::groups::Group;
+use crate::leader::{Leader, LeaderLink};
+use crate::queues::Queues;
+use crate::read_index::Scope;
+
+/// The backlog of proposals at which a node counts as congested.
+const WAITING_BYTES_MAX: u64 = 16 << 20;
+/// A replica that needs longer to reach the leader's index asks for a newer index.
+const CATCH_UP_ROUND: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// A node's view of the group of the queues.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueuesStatus {
+    /// Node id of the leader, if one is known.
+    pub leader: Option<u64>,
+    /// Raft's term.
+    pub term: u64,
+    /// Index of the last entry in this node's log.
+    pub last_log_index: u64,
+    /// The last index that this node's queues show.
+    pub applied_index: u64,
+    /// Bytes of the entries in the log.
+    pub log_bytes: u64,
+    /// Node ids of the voters, ascending.
+    pub voters: Vec<u64>,
+}
+
+/// This node's replica of the queues. Clones are handles to the same replica.
+#[derive(Clone)]
+pub struct QueueLog {
+    pub(crate) group: Group,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) is_leader: Arc<AtomicBool>,
+}
+
+impl QueueLog {
+    /// The queues as this node has applied them. Applying waits for the guard, so a thread must not take two. It may
+    /// lock the table while it holds the guard, but not the other way round.
+    pub fn read(&self) -> impl Deref<Target = Queues> {
+        self.replica.queues()
+    }
+
+    /// Begins an ordered series of proposals.
+    pub fn proposer(&self) -> Proposer {
+        Proposer::new(Arc::clone(&self.replica.proposals))
+    }
+
+    /// Sets the observer. It is called only while this node is up.
+    pub fn observe(&self, observer: Box<dyn QueueObserver>) {
+        *self.replica.observer.lock() = Some(observer);
+    }
+
+    /// Whether so many proposed bytes wait that the node should stop reading messages.
+    pub fn is_congested(&self) -> bool {
+        self.replica.proposals.waiting_bytes() > WAITING_BYTES_MAX
+    }
+
+    /// Whether this replica is more than two seconds behind the leader, or is cut off. An election takes less time.
+    pub fn is_behind(&self) -> bool {
+        self.health.is_behind()
+    }
+
+    /// Whether new messages must be refused, because this node or a majority has no space for them.
+    pub fn lacks_disk_space(&self) -> bool {
+        self.replica.proposals.exceeds_allowance()
+    }
+
+    /// [`Queues::bytes`], without the lock.
+    pub fn bytes(&self) -> u64 {
+        self.replica.bytes()
+    }
+
+    /// Whether this node is up and considers itself the group's leader.
+    pub fn leads(&self) -> bool {
+        self.is_leader.load(Ordering::Relaxed) && self.replica.proposals.is_up()
+    }
+
+    /// This node's view of the group.
+    pub fn status(&self) -> QueuesStatus {
+        let metrics = self.group.metrics();
+        let membership = metrics.membership_config.membership();
+        let node_of = |id: u64| membership.get_node(&id).map(|member| member.node_id);
+        let mut voters: Vec<u64> = membership.voter_ids().filter_map(node_of).collect();
+        voters.sort_unstable();
+        voters.dedup();
+        QueuesStatus {
+            leader: metrics.current_leader.and_then(node_of),
+            term: metrics.current_term,
+            last_log_index: metrics.last_log_index.unwrap_or(0),
+            applied_index: self.replica.applied_index(),
+            log_bytes: self.group.log.bytes(),
+            voters,
+        }
+    }
+
+    /// Writes an entry at which all nodes that are up hash their queues, and returns its index.
+    ///
+    /// # Errors
+    /// [`RecordsLost`].
+    pub async fn checkpoint(&self) -> Result<u64, RecordsLost> {
+        self.proposer().checkpoint().await
+    }
+
+    /// The hash of this node's queues at a [checkpoint](QueueLog::checkpoint). Waits until this node has applied that
+    /// entry; the caller sets a deadline.
+    ///
+    /// # Errors
+    /// [`NoTableHash`].
+    pub async fn hash_at(&self, index: u64) -> Result<u64, NoTableHash> {
+        self.replica.reached(index).await;
+        self.replica.checkpoints.at(index).await
+    }
+
+    /// Waits until this node has applied all entries that were committed before the call. `false`: try again.
+    pub(crate) async fn catch_up(self, table: LeaderLink) -> bool {
+        // The group's heartbeats are rare, so a node that has just started asks for one.
+        if let Some(Leader::Other(id, member)) = table.current() {
+            candidates::ask(&table, id, &member, PROBE_TIMEOUT).await;
+        }
+        let Ok(index) = self.group.read_index.ask(Scope::Cluster).await else {
+            return false;
+        };
+        let reached = tokio::time::timeout(CATCH_UP_ROUND, self.replica.reached(index)).await;
+        self.health.leader_has_applied(index);
+        reached.is_ok()
+    }
+
+    /// Fails the waiting proposals and stops Raft.
+    pub(crate) async fn stop(&self) {
+        self.replica.proposals.end_life();
+        let _ = self.group.leader.raft.shutdown().await;
+        // The observer may own a handle of the store.
+        let observer = self.replica.observer.lock().take();
+        drop(observer);
+    }
+}

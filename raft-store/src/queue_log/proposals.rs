@@ -1,0 +1,362 @@
+//! This node's proposals, from the call to the answer.
+//!
+//! One batch is in flight, and the next one grows meanwhile. So a busy node writes few large entries, and its batches
+//! cannot overtake each other. Proposals have no timeout: only the end of the node's life fails them.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use raftmq_proto::v1::QueueBatch;
+use tokio::sync::{Notify, oneshot};
+
+use crate::queues::{BatchId, Claim, Records};
+
+/// A larger proposal is sent in parts. A batch crosses a 10 Mbit/s link well within the timeout of a request.
+const BATCH_BYTES_MAX: usize = 512 << 10;
+/// Limit on the proposals of a batch, because they may be empty.
+const BATCH_PROPOSALS_MAX: usize = 16_384;
+
+/// Whether a packet waits for a proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// The records go with the next batch.
+    Awaited,
+    /// The records may wait about 2 ms for others.
+    Lazy,
+}
+
+/// The node is not up, or its life has ended. The records may or may not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this node is not serving, so it cannot confirm the change of the queues")]
+pub struct RecordsLost;
+
+/// A pending proposal. Resolves with the stale claims of [`Queues::apply`](crate::queues::Queues::apply) when this node
+/// has applied it. Runs on any executor. Dropping it does not withdraw the records.
+#[derive(Debug)]
+pub struct RecordsProposal(oneshot::Receiver<Outcome>);
+
+impl Future for RecordsProposal {
+    type Output = Result<Vec<Claim>, RecordsLost>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
+        let outcome = Pin::new(&mut self.0).poll(task);
+        outcome
+            .map_ok(|outcome| outcome.stale)
+            .map_err(|_| RecordsLost)
+    }
+}
+
+/// A series of proposals that are applied in the order of the calls, each at once and exactly once.
+///
+/// After one [`RecordsLost`] all later proposals are lost, too, so a series never has a gap. A series without a loss
+/// continues in the node's next life. Clones belong to the same series.
+#[derive(Clone, Debug)]
+pub struct Proposer {
+    proposals: Arc<Proposals>,
+    /// Accessed only under the lock of `proposals`.
+    has_lost: Arc<AtomicBool>,
+}
+
+impl Proposer {
+    pub(super) fn new(proposals: Arc<Proposals>) -> Self {
+        Self {
+            proposals,
+            has_lost: Arc::default(),
+        }
+    }
+
+    /// Proposes records of any size. Never blocks, and may be called on any thread.
+    pub fn propose(&self, records: Records, urgency: Urgency) -> RecordsProposal {
+        RecordsProposal(self.add(Some(records.into_bytes().into()), urgency))
+    }
+
+    pub(super) async fn checkpoint(self) -> Result<u64, RecordsLost> {
+        let outcome = self.add(None, Urgency::Awaited).await;
+        outcome
+            .map(|outcome| outcome.index)
+            .map_err(|_| RecordsLost)
+    }
+
+    fn add(&self, records: Option<Bytes>, urgency: Urgency) -> oneshot::Receiver<Outcome> {
+        let (reply, outcome) = oneshot::channel();
+        let proposals = &self.proposals;
+        let mut guard = proposals.life.lock();
+        let Some(life) = guard
+            .as_mut()
+            .filter(|_| !self.has_lost.load(Ordering::Relaxed))
+        else {
+            self.has_lost.store(true, Ordering::Relaxed);
+            return outcome;
+        };
+        let bytes = records.as_ref().map_or(0, Bytes::len) as u64;
+        proposals.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        proposals
+            .allowance_bytes
+            .fetch_sub(bytes as i64, Ordering::Relaxed);
+        let before = life.urgency();
+        let has_lost = Arc::clone(&self.has_lost);
+        life.waiting.push_back((
+            records,
+            Answer {
+                reply,
+                has_lost,
+                bytes,
+            },
+        ));
+        life.is_awaited |= urgency == Urgency::Awaited;
+        let is_news = life.urgency() != before;
+        drop(guard);
+        if is_news {
+            proposals.more_urgent.notify_one();
+        }
+        outcome
+    }
+}
+
+#[derive(Debug)]
+struct Outcome {
+    index: u64,
+    stale: Vec<Claim>,
+}
+
+/// Dropping it yields [`RecordsLost`].
+#[derive(Debug)]
+struct Answer {
+    reply: oneshot::Sender<Outcome>,
+    has_lost: Arc<AtomicBool>,
+    bytes: u64,
+}
+
+#[derive(Debug)]
+struct InFlight {
+    answers: Vec<Answer>,
+    /// Dropping it wakes the sender.
+    _over: oneshot::Sender<()>,
+}
+
+/// The proposals of one life of the node.
+#[derive(Debug)]
+struct Life {
+    last_batch: BatchId,
+    in_flight: Option<InFlight>,
+    /// The unsent records of each proposal; `None` for a checkpoint.
+    waiting: VecDeque<(Option<Bytes>, Answer)>,
+    is_awaited: bool,
+}
+
+impl Life {
+    fn urgency(&self) -> Option<Urgency> {
+        let urgency = if self.is_awaited {
+            Urgency::Awaited
+        } else {
+            Urgency::Lazy
+        };
+        (!self.waiting.is_empty()).then_some(urgency)
+    }
+
+    /// Moves waiting proposals into the batch, or a part of a large one. Returns the answers of the complete ones.
+    fn fill(&mut self, batch: &mut QueueBatch) -> Vec<Answer> {
+        let (mut answers, mut free_bytes) = (Vec::new(), BATCH_BYTES_MAX);
+        while answers.len() < BATCH_PROPOSALS_MAX
+            && let Some((records, answer)) = self.waiting.pop_front()
+        {
+            batch.is_checkpoint |= records.is_none();
+            let mut records = records.unwrap_or_default();
+            if records.len() > free_bytes {
+                if records.len() > BATCH_BYTES_MAX {
+                    batch.part = records.split_to(free_bytes);
+                }
+                self.waiting.push_front((Some(records), answer));
+                break;
+            }
+            free_bytes -= records.len();
+            batch.proposals.push(records);
+            answers.push(answer);
+        }
+        self.is_awaited = !self.waiting.is_empty();
+        answers
+    }
+}
+
+/// The unanswered proposals of all proposers.
+#[derive(Debug, Default)]
+pub(crate) struct Proposals {
+    /// `None` while the node is not up.
+    life: Mutex<Option<Life>>,
+    is_up: AtomicBool,
+    waiting_bytes: AtomicU64,
+    /// The bytes that may be proposed before the disks are measured again.
+    allowance_bytes: AtomicI64,
+    more_urgent: Notify,
+}
+
+impl Proposals {
+    /// `life` must be greater than for all earlier lives of the node, also those in other data directories.
+    pub(crate) fn begin_life(&self, node: u64, life: u64) {
+        self.end_life();
+        let mut guard = self.life.lock();
+        *guard = Some(Life {
+            last_batch: BatchId {
+                node,
+                life,
+                number: 0,
+            },
+            in_flight: None,
+            waiting: VecDeque::new(),
+            is_awaited: false,
+        });
+        self.is_up.store(true, Ordering::Release);
+    }
+
+    /// Fails all unanswered proposals. Returns whether the node was up.
+    pub(crate) fn end_life(&self) -> bool {
+        let mut guard = self.life.lock();
+        let Some(life) = guard.take() else {
+            return false;
+        };
+        self.is_up.store(false, Ordering::Release);
+        self.waiting_bytes.store(0, Ordering::Relaxed);
+        let sent = life.in_flight.iter().flat_map(|batch| &batch.answers);
+        for answer in sent.chain(life.waiting.iter().map(|(_, answer)| answer)) {
+            answer.has_lost.store(true, Ordering::Relaxed);
+        }
+        // Dropping `life` wakes the proposers, which must not happen under the lock.
+        drop(guard);
+        true
+    }
+
+    pub(super) fn is_up(&self) -> bool {
+        self.is_up.load(Ordering::Acquire)
+    }
+
+    pub(super) fn waiting_bytes(&self) -> u64 {
+        self.waiting_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Sets the bytes that fit on the disks. The unanswered proposals count against them.
+    pub(super) fn allow(&self, bytes: i64) {
+        let _no_proposal = self.life.lock();
+        let left = bytes.saturating_sub_unsigned(self.waiting_bytes());
+        self.allowance_bytes.store(left, Ordering::Relaxed);
+    }
+
+    pub(super) fn exceeds_allowance(&self) -> bool {
+        self.allowance_bytes.load(Ordering::Relaxed) < 0
+    }
+
+    /// Waits until a proposal has at least this urgency. Only one task may call it.
+    pub(super) async fn wait_for(&self, least: Urgency) {
+        loop {
+            let urgency = self.life.lock().as_ref().and_then(Life::urgency);
+            if urgency == Some(Urgency::Awaited) || urgency == Some(least) {
+                return;
+            }
+            self.more_urgent.notified().await;
+        }
+    }
+
+    /// Puts the next batch in flight. The receiver resolves when that batch is applied or lost.
+    pub(super) fn next_batch(&self) -> Option<(QueueBatch, oneshot::Receiver<()>)> {
+        let mut guard = self.life.lock();
+        let life = guard.as_mut().filter(|life| !life.waiting.is_empty())?;
+        debug_assert!(life.in_flight.is_none());
+        life.last_batch.number += 1;
+        let mut batch = super::state::empty_batch(life.last_batch);
+        let answers = life.fill(&mut batch);
+        let (_over, over) = oneshot::channel();
+        life.in_flight = Some(InFlight { answers, _over });
+        Some((batch, over))
+    }
+
+    /// Answers the proposals of an applied batch, if it is the one in flight.
+    pub(super) fn applied(&self, id: BatchId, index: u64, stale: Vec<Vec<Claim>>) {
+        let mut guard = self.life.lock();
+        let life = guard.as_mut().filter(|life| life.last_batch == id);
+        let Some(batch) = life.and_then(|life| life.in_flight.take()) else {
+            return;
+        };
+        let bytes = batch.answers.iter().map(|answer| answer.bytes).sum();
+        self.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        drop(guard);
+        for (answer, stale) in batch.answers.into_iter().zip(stale) {
+            // The proposer may have dropped its future.
+            let _ = answer.reply.send(Outcome { index, stale });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::queues::{Record, SessionId};
+
+    fn propose(proposer: &Proposer, urgency: Urgency) -> RecordsProposal {
+        let mut records = Records::default();
+        records.push(&Record::Ended(SessionId(1)));
+        proposer.propose(records, urgency)
+    }
+
+    fn up() -> (Arc<Proposals>, Proposer) {
+        let proposals = Arc::new(Proposals::default());
+        proposals.begin_life(1, 5);
+        (Arc::clone(&proposals), Proposer::new(proposals))
+    }
+
+    #[test]
+    fn only_a_proposer_without_a_loss_continues_in_the_next_life() {
+        let (proposals, busy) = up();
+        let idle = Proposer::new(Arc::clone(&proposals));
+        let lost = propose(&busy, Urgency::Awaited);
+        assert!(proposals.next_batch().is_some());
+        proposals.begin_life(1, 9);
+        for lost in [lost, propose(&busy, Urgency::Awaited)] {
+            assert_eq!(lost.now_or_never(), Some(Err(RecordsLost)));
+        }
+        let mut next = propose(&idle, Urgency::Awaited);
+        assert!(proposals.next_batch().is_some());
+        for (life, outcome) in [(5, None), (9, Some(Ok(Vec::new())))] {
+            proposals.applied(
+                BatchId {
+                    node: 1,
+                    life,
+                    number: 1,
+                },
+                7,
+                vec![Vec::new()],
+            );
+            assert_eq!((&mut next).now_or_never(), outcome);
+        }
+        assert_eq!(proposals.waiting_bytes(), 0);
+    }
+
+    #[test]
+    fn an_awaited_proposal_takes_lazy_ones_along() {
+        let (proposals, proposer) = up();
+        let mut awaited = Box::pin(proposals.wait_for(Urgency::Awaited));
+        for (urgency, is_due) in [(Urgency::Lazy, false), (Urgency::Awaited, true)] {
+            drop(propose(&proposer, urgency));
+            assert_eq!(awaited.as_mut().now_or_never().is_some(), is_due);
+        }
+        let (batch, _) = proposals.next_batch().expect("a batch");
+        assert_eq!(batch.proposals.len(), 2);
+    }
+
+    #[test]
+    fn a_burst_exceeds_the_allowance_before_it_reaches_the_disk() {
+        let (proposals, proposer) = up();
+        proposals.allow(10);
+        for exceeds in [false, true] {
+            drop(propose(&proposer, Urgency::Awaited));
+            assert_eq!(proposals.exceeds_allowance(), exceeds);
+        }
+        proposals.allow(10);
+        assert!(proposals.exceeds_allowance());
+    }
+}

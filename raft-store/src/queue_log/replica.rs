@@ -1,0 +1,170 @@
+//! Applies the log on this node: first to the state, then the observer is notified, then proposals are answered.
+
+use std::io::{self, BufReader, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
+use prost::Message;
+use raftmq_proto::v1::QueueEntry;
+use tokio::sync::watch;
+
+use super::proposals::Proposals;
+use super::state::{State, id_of};
+use crate::applied::Followers;
+use crate::checkpoints::Checkpoints;
+use crate::lease::Lease;
+use crate::local::LocalNode;
+use crate::queues::{Effects, Queues};
+use crate::replicated::Replicated;
+
+/// The estimated size of an empty queue in a snapshot.
+const QUEUE_BYTES: u64 = 128;
+
+/// Receives the effects of the records, in log order, on a thread of the store. The queues are locked during the calls
+/// of [`Effects`]. No call may block.
+pub trait QueueObserver: Effects + Send + 'static {
+    /// An entry was applied. The queues are unlocked, and the entry's proposals are not answered yet.
+    fn applied(&mut self);
+}
+
+pub(crate) struct Replica {
+    pub(crate) proposals: Arc<Proposals>,
+    pub(super) observer: Mutex<Option<Box<dyn QueueObserver>>>,
+    pub(super) checkpoints: Checkpoints,
+    local: Arc<LocalNode>,
+    lease: Lease,
+    state: RwLock<State>,
+    applied: watch::Sender<u64>,
+    bytes: AtomicU64,
+    sessions: AtomicU64,
+    frozen_bytes: AtomicU64,
+}
+
+impl Replica {
+    pub(crate) fn new(table: &Followers) -> Self {
+        Self {
+            proposals: Arc::clone(&table.queue_proposals),
+            observer: Mutex::default(),
+            checkpoints: Checkpoints::default(),
+            local: Arc::clone(&table.local),
+            lease: table.lease.clone(),
+            state: RwLock::default(),
+            applied: watch::Sender::new(0),
+            bytes: AtomicU64::new(0),
+            sessions: AtomicU64::new(0),
+            frozen_bytes: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn queues(&self) -> MappedRwLockReadGuard<'_, Queues> {
+        RwLockReadGuard::map(self.state.read(), |state| &state.queues)
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// A generous estimate of the size of a snapshot.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        self.bytes() + QUEUE_BYTES * self.sessions.load(Ordering::Relaxed)
+    }
+
+    /// [`Replica::snapshot_bytes`] at the last snapshot.
+    pub(crate) fn last_snapshot_bytes(&self) -> u64 {
+        self.frozen_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn applied_index(&self) -> u64 {
+        *self.applied.borrow()
+    }
+
+    pub(super) async fn reached(&self, index: u64) {
+        let mut applied = self.applied.subscribe();
+        // Cannot fail, because `self` owns the sender.
+        let _ = applied.wait_for(|applied| *applied >= index).await;
+    }
+
+    fn measure(&self, queues: &Queues) {
+        self.bytes.store(queues.bytes(), Ordering::Relaxed);
+        self.sessions
+            .store(queues.iter().len() as u64, Ordering::Relaxed);
+    }
+}
+
+impl Replicated for Replica {
+    type Frozen = State;
+    type Restored = State;
+
+    fn apply(&self, index: u64, command: Bytes) -> io::Result<()> {
+        let batches = QueueEntry::decode(command)?.batches;
+        let is_checkpoint = batches.iter().any(|batch| batch.is_checkpoint);
+        let (mut observer, mut state) = (self.observer.lock(), self.state.write());
+        let is_up = self.proposals.is_up();
+        let mut observer = observer.as_deref_mut().filter(|_| is_up);
+        let mut own = None;
+        for batch in batches {
+            let id = id_of(&batch);
+            let applied = match observer.as_deref_mut() {
+                Some(observer) => state.apply(batch, observer),
+                None => state.apply(batch, &mut ()),
+            };
+            if let Some(stale) = applied.map_err(io::Error::other)?
+                && id.node == self.local.node_id
+            {
+                own = Some((id, stale));
+            }
+        }
+        self.measure(&state.queues);
+        drop(state);
+        if let Some(observer) = observer {
+            observer.applied();
+        }
+        if is_checkpoint && is_up {
+            let frozen = self.state.read().clone();
+            self.checkpoints.compute(index, move || frozen.hash());
+        }
+        if let Some((id, stale)) = own {
+            self.proposals.applied(id, index, stale);
+        }
+        Ok(())
+    }
+
+    fn applied_up_to(&self, index: u64) {
+        self.applied.send_replace(index);
+    }
+
+    fn freeze(&self) -> State {
+        self.frozen_bytes
+            .store(self.snapshot_bytes(), Ordering::Relaxed);
+        self.state.read().clone()
+    }
+
+    fn write(frozen: &State, out: &mut impl Write) -> io::Result<()> {
+        frozen.write_to(out)
+    }
+
+    fn read(input: &mut impl Read) -> Result<State, String> {
+        State::read_from(&mut BufReader::new(input)).map_err(|error| error.to_string())
+    }
+
+    /// A node that is up has missed the messages for its connected clients, and the outcomes of its proposals. So it
+    /// stops renewing its lease, and the leader declares it down.
+    fn replace(&self, state: State, _is_start: bool) {
+        self.measure(&state.queues);
+        self.frozen_bytes
+            .store(self.snapshot_bytes(), Ordering::Relaxed);
+        let mut current = self.state.write();
+        let incarnation = self.local.incarnation();
+        if self.proposals.end_life() {
+            tracing::warn!(
+                "this node fell too far behind the log of the queues; it closes its connections and starts to serve again"
+            );
+            self.local.give_up(incarnation);
+            self.lease.revoke();
+        }
+        let _outdated = std::mem::replace(&mut *current, state);
+        drop(current);
+    }
+}

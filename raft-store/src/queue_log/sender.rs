@@ -1,0 +1,67 @@
+//! Sends this node's batches to the leader, and repeats each one until it is committed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message;
+use raftmq_proto::v1::QueueEntry;
+
+use super::proposals::{Proposals, Urgency};
+use crate::batcher::EncodedBatch;
+use crate::leader::LeaderLink;
+use crate::lease::Lease;
+
+/// How long lazy proposals wait for an awaited one.
+const LINGER: Duration = Duration::from_millis(2);
+/// The pause after a refusal, unless the leader changes sooner.
+const RETRY: Duration = Duration::from_millis(20);
+
+pub(crate) struct Sender {
+    pub(crate) proposals: Arc<Proposals>,
+    pub(crate) leader: LeaderLink,
+    pub(crate) lease: Lease,
+}
+
+impl Sender {
+    pub(crate) async fn run(self) {
+        loop {
+            self.proposals.wait_for(Urgency::Lazy).await;
+            let _ = tokio::time::timeout(LINGER, self.proposals.wait_for(Urgency::Awaited)).await;
+            let Some((batch, mut over)) = self.proposals.next_batch() else {
+                continue;
+            };
+            let entry = QueueEntry {
+                batches: vec![batch],
+            }
+            .encode_to_vec()
+            .into();
+            tokio::select! {
+                _ = &mut over => continue,
+                () = self.commit(EncodedBatch { entry, ops: 1 }) => {}
+            }
+            let _ = over.await;
+        }
+    }
+
+    /// Returns when the batch is committed, or when Raft has stopped.
+    async fn commit(&self, batch: EncodedBatch) {
+        let mut metrics = self.leader.raft.server_metrics();
+        while metrics.has_changed().is_ok() {
+            metrics.borrow_and_update();
+            let (leader, batch) = (self.leader.clone(), batch.clone());
+            // A follower often applies its batch before the leader answers. The task keeps the request alive then,
+            // because HTTP/2 closes a connection with many cancelled requests.
+            let submitted = tokio::spawn(async move { leader.submit(batch).await });
+            tokio::select! {
+                submitted = submitted => if matches!(submitted, Ok(Ok(_))) { return },
+                _ = metrics.changed() => continue,
+            }
+            // Without the lease as a condition, a leader that is cut off would fill its disk with copies.
+            while tokio::time::timeout(RETRY, metrics.changed())
+                .await
+                .is_err()
+                && !self.lease.is_held()
+            {}
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Starts the Raft group of the queues beside the table's.
+
+use std::sync::Arc;
+
+use super::open::reserve;
+use super::raft_config::raft_config_of_queues;
+use crate::config::{Limits, StoreConfig};
+use crate::error::OpenError;
+use crate::failure::Failure;
+use crate::groups::{Group, Storage};
+use crate::leader::LeaderSeen;
+use crate::log::REPLICATION_BYTES_MAX;
+use crate::network::process_exits::ProcessExits;
+use crate::network::raft_client::Network;
+use crate::queue_log::QueueLog;
+use crate::queue_log::health::Health;
+use crate::queue_log::replica::Replica;
+use crate::raft_types::QUEUES_GROUP;
+
+pub(super) async fn start(
+    config: &StoreConfig,
+    table: &Group,
+    storage: Storage<Replica>,
+) -> Result<QueueLog, OpenError> {
+    let network = Network {
+        group: QUEUES_GROUP,
+        local: Arc::clone(&table.leader.local),
+        pool: Arc::clone(&table.leader.pool),
+        addresses: Some(table.leader.raft.server_metrics()),
+        contact: Arc::default(),
+        process_exits: ProcessExits::default(),
+        leader_seen: LeaderSeen::default(),
+        timing: config.timing.clone(),
+    };
+    let limits = Limits {
+        entry_bytes: REPLICATION_BYTES_MAX,
+        ..Limits::default()
+    };
+    let replica = Arc::clone(&storage.state);
+    let group = Group::start(
+        raft_config_of_queues(&config.timing)?,
+        &limits,
+        network,
+        storage,
+    )
+    .await?;
+    let health = Health::new(
+        group.leader.raft.clone(),
+        Arc::clone(&replica),
+        reserve(config),
+        &config.timing,
+    );
+    Ok(QueueLog {
+        group,
+        replica,
+        health: Arc::new(health),
+        is_leader: Arc::default(),
+    })
+}
+
+/// Stops the group when the storage has failed, and the node when the group's Raft has stopped by itself.
+pub(super) async fn stop_on_failure(queues: QueueLog, failure: Failure) {
+    let link = &queues.group.leader;
+    // Unlike the full metrics, these do not change with every entry. Their channel closes when Raft ends.
+    let mut metrics = link.raft.server_metrics();
+    let ended = async { while metrics.changed().await.is_ok() {} };
+    tokio::select! {
+        _ = failure.failed() => {}
+        () = ended => {}
+    }
+    if !link.local.is_leaving() {
+        let reason = queues.group.metrics().running_state.err();
+        failure.set(&format!("Raft has stopped for the queues: {reason:?}"));
+    }
+    queues.stop().await;
+}
