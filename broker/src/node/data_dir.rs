@@ -12,8 +12,9 @@ use std::{
 };
 
 /// The entries that a node stores in the directory. Other files are ignored.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     "acked",
+    "acked-1",
     "identity",
     "lock",
     "log",
@@ -25,7 +26,7 @@ const OURS: [&str; 8] = [
 /// The mode of a new data directory.
 const MODE: u32 = 0o700;
 /// Files that are written in place. The others are only read, or replaced as a whole.
-const WRITTEN: [&str; 3] = ["acked", "lock", "db"];
+const WRITTEN: [&str; 4] = ["acked", "acked-1", "lock", "db"];
 
 /// The reason why this process cannot use the data directory.
 #[derive(Debug)]
