@@ -12,28 +12,22 @@
 //! flags      u8    bits 0-1 QoS, 2 retain, 3 expiry present, 4 target present, 5-7 origin
 //! [expiry    u32 seconds, u64 received at, Unix milliseconds]
 //! [target    u16 length + client identifier, u32 length + share group, u8 subscription options,
-//!            u32 count + u32 subscription identifiers, u64 number in the sender's backlog, u64 `asked_of`,
-//!            u8 count + batches in which it was sent before, each five u64]
-//! [QoS 2     u8 0: nothing follows, 1: first transmission, 2: retransmission + u64 index of a log entry;
-//!            then u64 creation of the publisher's session, Unix milliseconds, u16 packet identifier]
+//!            u32 count + u32 subscription identifiers]
 //! publisher  u16 length + client identifier
 //! topic      u16 length + topic name
 //! properties u32 length + MQTT 5 properties as on the wire
 //! payload    the rest
 //! ```
-//!
-//! A frame with flags 3 (not a valid QoS) reports a publisher's PUBREL. It holds the publisher, the creation time of
-//! its session, the packet identifier, and the index of the latest log entry at that time.
 
+mod stored;
 mod target;
-mod unreleased;
 
 use crate::codec::QoS;
-pub use target::{PackedSending, Sending, Target};
-pub use unreleased::{Frame, PublishName, Release, Unreleased};
+pub use stored::Stored;
+pub use target::Target;
 
 /// Version of the layout above. A node announces it to a peer before the first frame.
-pub const FRAME_VERSION: u32 = 5;
+pub const FRAME_VERSION: u32 = 6;
 
 /// Length prefix of a frame, in bytes.
 pub const LENGTH_PREFIX_BYTES: usize = 4;
@@ -57,6 +51,16 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// All variants, indexed by discriminant.
+    pub const ALL: [Origin; 6] = [
+        Origin::Client,
+        Origin::Admin,
+        Origin::Will,
+        Origin::System,
+        Origin::Retained,
+        Origin::Bridge,
+    ];
+
     fn from_bits(bits: u8) -> Option<Origin> {
         Some(match bits {
             0 => Origin::Client,
@@ -109,8 +113,6 @@ pub struct Publication<'a> {
     pub publisher: &'a str,
     /// Set if the message is for one session only.
     pub target: Option<Target<'a>>,
-    /// Set for a QoS 2 message from a client with a persistent session, so that receivers can detect duplicates.
-    pub unreleased: Option<Unreleased>,
 }
 
 /// The bytes are not a publication.
@@ -132,15 +134,10 @@ impl<'a> Publication<'a> {
     pub fn frame_len(&self) -> usize {
         let expiry = if self.expiry.is_some() { 12 } else { 0 };
         let target = self.target.map_or(0, |target| target.frame_len());
-        let name = match self.qos {
-            QoS::ExactlyOnce => Unreleased::frame_len(self.unreleased.as_ref()),
-            _ => 0,
-        };
         LENGTH_PREFIX_BYTES
             + 1
             + expiry
             + target
-            + name
             + 2
             + self.publisher.len()
             + 2
@@ -162,9 +159,6 @@ impl<'a> Publication<'a> {
         }
         if let Some(target) = self.target {
             target.append_to(out);
-        }
-        if self.qos == QoS::ExactlyOnce {
-            Unreleased::append_to(self.unreleased.as_ref(), out);
         }
         append_text(out, self.publisher);
         append_text(out, self.topic);
@@ -194,10 +188,6 @@ impl<'a> Publication<'a> {
             _ => Some(Target::read(&mut frame)?),
         };
         let qos = QoS::from_number(flags & FLAG_QOS).ok_or(FrameError::UnknownFlags)?;
-        let unreleased = match qos {
-            QoS::ExactlyOnce => Unreleased::read(&mut frame)?,
-            _ => None,
-        };
         let publisher = frame.text()?;
         let topic = frame.text()?;
         let properties_len = frame.u32()? as usize;
@@ -212,7 +202,6 @@ impl<'a> Publication<'a> {
             origin: Origin::from_bits(flags >> ORIGIN_SHIFT).ok_or(FrameError::UnknownFlags)?,
             publisher,
             target,
-            unreleased,
         };
         Ok((publication, outer.0))
     }
@@ -237,8 +226,6 @@ const FLAG_RETAIN: u8 = 1 << 2;
 const FLAG_EXPIRY: u8 = 1 << 3;
 const FLAG_TARGET: u8 = 1 << 4;
 const ORIGIN_SHIFT: u8 = 5;
-/// Flags of a release frame. QoS 3 does not exist, so no publication has these flags.
-const RELEASE: u8 = FLAG_QOS;
 
 fn append_text(out: &mut Vec<u8>, text: &str) {
     debug_assert!(
@@ -280,76 +267,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A publication stored in memory and shared by all sessions that still have to deliver it. One allocation holds the
-/// frame, followed by the time at which it was stored.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stored(std::rc::Rc<[u8]>);
-
-/// Size of the timestamp after a stored frame.
-const KEPT_AT_BYTES: usize = 8;
-
-impl Stored {
-    /// Copies the publication at `now_ms`, Unix milliseconds.
-    pub fn new(publication: &Publication<'_>, now_ms: u64) -> Stored {
-        Stored::laid_out_in(&mut Vec::new(), publication, now_ms)
-    }
-
-    /// Like `new`, but serializes into a reusable buffer, so that the stored copy is the only allocation.
-    pub(crate) fn laid_out_in(
-        buffer: &mut Vec<u8>,
-        publication: &Publication<'_>,
-        now_ms: u64,
-    ) -> Stored {
-        buffer.clear();
-        buffer.reserve(publication.frame_len() + KEPT_AT_BYTES);
-        publication.append_to(buffer);
-        buffer.extend_from_slice(&now_ms.to_le_bytes());
-        Stored(buffer.as_slice().into())
-    }
-
-    /// Copies an encoded frame at `now_ms`, Unix milliseconds.
-    ///
-    /// # Errors
-    /// [`FrameError`] when `frame` is not exactly one frame.
-    pub fn from_frame(frame: &[u8], now_ms: u64) -> Result<Stored, FrameError> {
-        let (publication, rest) = Publication::parse(frame)?;
-        if !rest.is_empty() {
-            return Err(FrameError::Truncated);
-        }
-        Ok(Stored::new(&publication, now_ms))
-    }
-
-    /// The frame with its length prefix.
-    pub fn frame(&self) -> &[u8] {
-        &self.0[..self.0.len() - KEPT_AT_BYTES]
-    }
-
-    /// The address of the allocation, which identifies it until it is freed.
-    pub fn address(&self) -> usize {
-        self.0.as_ptr().addr()
-    }
-
-    /// When this node stored the publication, Unix milliseconds.
-    pub fn kept_at_ms(&self) -> u64 {
-        let (_, kept_at) = self.0.split_at(self.0.len() - KEPT_AT_BYTES);
-        kept_at.try_into().map_or(0, u64::from_le_bytes)
-    }
-
-    /// The source of the publication.
-    pub fn origin(&self) -> Origin {
-        Origin::from_bits(self.0[LENGTH_PREFIX_BYTES] >> ORIGIN_SHIFT).unwrap_or(Origin::Client)
-    }
-
-    /// A borrowed view of the publication.
-    pub fn publication(&self) -> Publication<'_> {
-        match Publication::parse(self.frame()) {
-            Ok((publication, _)) => publication,
-            // Both constructors have proved that the bytes are one frame.
-            Err(error) => unreachable!("a stored publication is a frame: {error}"),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -373,7 +290,6 @@ mod tests {
             origin: Origin::Will,
             publisher: "p",
             target,
-            unreleased: None,
         }
     }
 
@@ -384,43 +300,16 @@ mod tests {
             group: "g/a/+",
             options: 2,
             packed_ids: &[[9, 0, 0, 0], [0, 1, 0, 0]],
-            sent_before: &[],
-            kept_as: 0,
-            asked_of: 0,
         };
-        let sending = Sending {
-            from: 1,
-            from_incarnation: 2,
-            to: 3,
-            to_incarnation: 4,
-            seq: u64::MAX,
-        };
-        let again = Target {
+        let bare = Target {
             group: "",
             packed_ids: &[],
-            sent_before: &[sending.packed()],
-            kept_as: 7,
-            asked_of: 1 << 40,
             ..target
         };
-        assert!(again.sendings().eq([sending]));
         let ids: Vec<_> = target.subscription_ids().map(|id| id.get()).collect();
         assert_eq!(ids, [9, 256]);
-        let name = |repeated_at| {
-            Some(Unreleased {
-                session_created_at_ms: 9,
-                packet_id: 77,
-                content: 1 << 31,
-                repeated_at,
-            })
-        };
-        let plain = [None, Some(target), Some(again)].map(|target| sample("a/b", b"hello", target));
-        let of_qos_2 = [None, name(None), name(Some(8))].map(|unreleased| Publication {
-            qos: QoS::ExactlyOnce,
-            unreleased,
-            ..sample("a/b", b"hello", Some(target))
-        });
-        for publication in plain.into_iter().chain(of_qos_2) {
+        for target in [None, Some(target), Some(bare)] {
+            let publication = sample("a/b", b"hello", target);
             let mut bytes = vec![];
             publication.append_to(&mut bytes);
             assert_eq!(bytes.len(), publication.frame_len());
@@ -453,7 +342,6 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = Publication::parse(&bytes);
-            let _ = Frame::parse(&bytes);
         }
     }
 }

@@ -15,6 +15,8 @@ mod decoder;
 mod dice;
 #[path = "../../tests/simulation/engine.rs"]
 mod engine;
+#[path = "../../tests/simulation/replica.rs"]
+mod replica;
 #[path = "../../tests/simulation/runs.rs"]
 mod runs;
 

@@ -14,7 +14,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Inflight {
     pub(super) packet_id: u16,
-    /// Number of the delivery in its session.
+    /// See [`Waiting::number`].
     pub(super) number: u64,
     pub(super) state: InflightState,
     /// The retransmission waits for space in this connection's window.

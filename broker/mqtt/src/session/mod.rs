@@ -1,26 +1,25 @@
-//! A session (MQTT 5 §4.1): the state that outlives a connection.
+//! A session (MQTT 5 §4.1): the exchanges between the broker and one client.
 //!
 //! [`Outbound`] owns the pending deliveries to the client: the inflight window and
 //! the queue behind it. [`Inbound`] owns the client's unfinished publishes:
 //! acknowledgements that wait for other nodes, and the packet identifiers of QoS 2 publishes.
 //! Neither has a clock or a socket: packets go into a [`Wire`], the outgoing half of the connection.
 //!
-//! Subscriptions are not here: the replicated table has them.
+//! Subscriptions are not here: the replicated table has them. A persistent session restores both halves from its
+//! replicated queue for each connection.
 
 mod inbound;
 mod inflight;
-mod migration;
 mod outbound;
 mod pending_delivery;
 mod queue;
+mod replicated;
 mod wire;
 
 #[cfg(test)]
 mod tests;
 
-pub use inbound::{Acceptance, AckTicket, Inbound, Released, Settled, TakenBy};
-pub use migration::packet_ids::{ID_RANGE_LEN, ID_RANGES};
-pub use migration::state::TransferredDelivery;
+pub use inbound::{Acceptance, AckTicket, Inbound};
 pub use outbound::{Delivery, DropReason, Offer, Outbound, Pumped};
 pub use pending_delivery::{InflightState, Waiting};
 pub use queue::{OutboundLimits, QueueDrop, QueuedQos0};

@@ -9,7 +9,6 @@
 use super::{
     Wire,
     inflight::{Inflight, Repeat, write},
-    migration::packet_ids::{self, ID_RANGE_LEN},
     pending_delivery::{InflightState, Waiting},
     queue::{OutboundLimits, Queue, QueuedQos0},
 };
@@ -86,15 +85,13 @@ pub enum Pumped<'a> {
 pub struct Outbound {
     /// In the order in which identifiers were assigned.
     pub(super) inflight: VecDeque<Inflight>,
-    /// Some identifiers in use are not between the front's identifier and the last one assigned. Either the counter
-    /// wrapped around and passed them, or they belong to another range.
+    /// Some identifiers in use are not between the front's identifier and the last one assigned. The counter
+    /// wrapped around and passed them.
     pub(super) has_lapped: bool,
     /// The number of deliveries in `inflight` that wait for retransmission.
     pub(super) unrepeated: usize,
     pub(super) queue: Queue,
     pub(super) last_packet_id: u16,
-    /// The last delivery number assigned. Queued and in-flight deliveries are numbered in ascending order.
-    pub(super) last_number: u64,
 }
 
 impl Outbound {
@@ -106,7 +103,6 @@ impl Outbound {
             unrepeated: 0,
             queue: Queue::new(limits),
             last_packet_id: 0,
-            last_number: 0,
         }
     }
 
@@ -150,7 +146,7 @@ impl Outbound {
             return self.enqueue(message.stored(), delivery);
         };
         message.append_to(wire, delivery, packet_id);
-        let waiting = self.numbered(message.stored(), delivery);
+        let waiting = Waiting::new(message.stored(), 0, delivery);
         self.inflight
             .push_back(Inflight::published(packet_id, waiting));
         Offer::Sent
@@ -230,8 +226,8 @@ impl Outbound {
         Some(number)
     }
 
-    /// Sends as many messages as the window allows: pending retransmissions first, then the queue. Calls `done` for
-    /// each message that leaves the queue.
+    /// Sends as many queued messages as the window allows, unless retransmissions wait for [`Outbound::repeat`]. Calls
+    /// `done` for each message that leaves the queue.
     pub fn pump(
         &mut self,
         wire: &mut Wire<'_>,
@@ -239,7 +235,6 @@ impl Outbound {
         scratch: &mut crate::fanout::Scratch,
         mut done: impl FnMut(Pumped<'_>),
     ) {
-        self.repeat(wire, now_ms, scratch, &mut done);
         if self.unrepeated > 0 {
             return;
         }
@@ -268,16 +263,15 @@ impl Outbound {
     }
 
     /// QoS 1 and 2 stay until they are acknowledged.
-    fn sent(&mut self, packet_id: u16, delivery: Waiting) {
+    pub(super) fn sent(&mut self, packet_id: u16, delivery: Waiting) {
         if delivery.qos != QoS::AtMostOnce {
             self.inflight
                 .push_back(Inflight::published(packet_id, delivery));
         }
     }
 
-    /// Resumes the session on a new connection. Retransmits the deliveries in flight in order [MQTT-4.4.0-1], then
-    /// sends from the queue as [`Outbound::pump`] does. The new connection may have a smaller window; deliveries that
-    /// exceed it wait [MQTT-3.3.4-9].
+    /// Resumes the session on a new connection. Retransmits the deliveries in flight in order [MQTT-4.4.0-1]. The
+    /// new connection may have a smaller window; deliveries that exceed it wait [MQTT-3.3.4-9].
     pub fn resume(
         &mut self,
         wire: &mut Wire<'_>,
@@ -303,11 +297,10 @@ impl Outbound {
             room -= 1;
             delivery.repeat(wire, now_ms, scratch, &mut done)
         });
-        self.pump(wire, now_ms, scratch, done);
     }
 
     /// Retransmits the deliveries that did not fit into the window when the connection began.
-    fn repeat(
+    pub fn repeat(
         &mut self,
         wire: &mut Wire<'_>,
         now_ms: u64,
@@ -329,7 +322,7 @@ impl Outbound {
         }
     }
 
-    /// Whether [`Outbound::pump`] has something to send once the window and the wire have space.
+    /// Whether [`Outbound::repeat`] or [`Outbound::pump`] has something to send once there is space.
     pub fn has_waiting(&self) -> bool {
         self.unrepeated > 0 || !self.queue.is_empty()
     }
@@ -354,48 +347,57 @@ impl Outbound {
         self.last_packet_id
     }
 
-    /// Makes delivery numbers start after `number`.
-    pub fn count_from(&mut self, number: u64) {
-        debug_assert_eq!(self.last_number, 0, "nothing has a number yet");
-        self.last_number = number;
+    /// Removes and returns queued messages, in order.
+    pub fn take_queued(&mut self, is_wanted: impl FnMut(&Waiting) -> bool) -> Vec<Waiting> {
+        self.queue.take(is_wanted)
     }
 
-    /// The last delivery number assigned; 0: none yet.
-    pub fn last_number(&self) -> u64 {
-        self.last_number
+    /// The deliveries that wait for PUBACK or PUBREC, in order.
+    pub fn unacknowledged(&self) -> impl Iterator<Item = &Waiting> {
+        self.inflight
+            .iter()
+            .filter_map(|delivery| match &delivery.state {
+                InflightState::Published(waiting) => Some(waiting),
+                InflightState::Released => None,
+            })
     }
 
-    fn enqueue(&mut self, message: Stored, delivery: Delivery<'_>) -> Offer {
-        let waiting = self.numbered(message, delivery);
-        self.queue.push(waiting)
+    /// The policy for QoS 0 messages while the client is offline.
+    pub fn queued_qos_0(&self) -> QueuedQos0 {
+        self.queue.qos_0()
     }
 
-    fn numbered(&mut self, message: Stored, delivery: Delivery<'_>) -> Waiting {
-        self.last_number += 1;
-        Waiting {
-            message,
-            number: self.last_number,
-            qos: delivery.qos,
-            retain: delivery.retain,
-            subscription_ids: boxed(delivery.subscription_ids),
-        }
+    /// Queues a message, even if it could be sent.
+    pub fn enqueue(&mut self, message: Stored, delivery: Delivery<'_>) -> Offer {
+        self.queue.push(Waiting::new(message, 0, delivery))
+    }
+
+    fn see_whether_lapped(&mut self) {
+        let front = self
+            .inflight
+            .front()
+            .map_or(1, |delivery| delivery.packet_id);
+        let given = self.inflight.iter().map(|delivery| delivery.packet_id);
+        self.has_lapped = !given
+            .chain([self.last_packet_id])
+            .is_sorted_by_key(|id| distance(front, id));
     }
 
     /// The next free identifier, `None` while the window is full. A client that never acknowledges one message
     /// still gets the others.
     /// [MQTT-2.2.1-4], [MQTT-4.3.2-1], [MQTT-4.3.3-1], [MQTT-4.9.0-1], [MQTT-4.9.0-2]
     fn next_packet_id(&mut self, window: u16) -> Option<u16> {
-        // The range always has a free identifier, so the search below ends.
-        if self.inflight.len() >= usize::from(window.min(ID_RANGE_LEN)) {
+        // A window that is not full leaves a free identifier, so the search below ends.
+        if self.inflight.len() >= usize::from(window) {
             return None;
         }
-        let mut next = packet_ids::following(self.last_packet_id);
+        let mut next = following(self.last_packet_id);
         if self.has_lapped && next < self.last_packet_id {
             self.see_whether_lapped();
         }
         while self.is_in_use(next) {
             self.has_lapped = true;
-            next = packet_ids::following(next);
+            next = following(next);
         }
         self.last_packet_id = next;
         Some(next)
@@ -415,7 +417,7 @@ impl Outbound {
     /// Acknowledgements usually arrive in order, so guess the index before searching.
     fn find(&self, packet_id: u16) -> Option<usize> {
         let front = self.inflight.front()?.packet_id;
-        let guess = usize::from(packet_ids::distance(front, packet_id));
+        let guess = usize::from(distance(front, packet_id));
         if self
             .inflight
             .get(guess)
@@ -446,6 +448,12 @@ impl Outbound {
 /// Capacity that an empty window keeps, so that a steady trickle of messages does not allocate.
 const INFLIGHT_KEPT: usize = 8;
 
-pub(super) fn boxed(ids: &[SubscriptionIdentifier]) -> Option<Box<[SubscriptionIdentifier]>> {
-    (!ids.is_empty()).then(|| ids.into())
+/// The packet identifier after this one. There is no identifier 0.
+fn following(packet_id: u16) -> u16 {
+    packet_id.checked_add(1).unwrap_or(1)
+}
+
+/// The number of steps of [`following`] from one identifier to another.
+fn distance(from: u16, to: u16) -> u16 {
+    to.wrapping_sub(from) - u16::from(to < from)
 }

@@ -38,12 +38,24 @@ pub struct Waiting {
 }
 
 impl Waiting {
+    /// A delivery of `message`; see [`Waiting::number`].
+    pub fn new(message: Stored, number: u64, delivery: Delivery<'_>) -> Waiting {
+        let ids = delivery.subscription_ids;
+        Waiting {
+            message,
+            number,
+            qos: delivery.qos,
+            retain: delivery.retain,
+            subscription_ids: (!ids.is_empty()).then(|| ids.into()),
+        }
+    }
+
     /// The message to deliver.
     pub fn message(&self) -> &Stored {
         &self.message
     }
 
-    /// Number of the delivery in its session.
+    /// Number of the delivery in the replicated queue; 0: it comes from no such queue.
     pub fn number(&self) -> u64 {
         self.number
     }

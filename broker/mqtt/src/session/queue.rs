@@ -85,10 +85,6 @@ impl Queue {
         self.messages.iter()
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Waiting> {
-        self.messages.iter_mut()
-    }
-
     /// QoS of the message that has waited longest.
     pub fn next_qos(&self) -> Option<QoS> {
         Some(self.messages.front()?.qos)
@@ -147,14 +143,6 @@ impl Queue {
         match self.limits.queue_drop {
             QueueDrop::Oldest if is_among_equals => self.pop(),
             _ => None,
-        }
-    }
-
-    /// Prepends messages that are older than all queued messages.
-    pub fn put_before(&mut self, messages: Vec<Waiting>) {
-        for message in messages.into_iter().rev() {
-            self.count(&message);
-            self.messages.push_front(message);
         }
     }
 

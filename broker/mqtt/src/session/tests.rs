@@ -1,6 +1,6 @@
 mod full_queue;
-mod gaps;
 mod receive_maximum;
+mod replicated;
 
 use super::*;
 use crate::{
@@ -28,7 +28,6 @@ fn publication(payload: &[u8]) -> Publication<'_> {
         origin: Origin::Client,
         publisher: "",
         target: None,
-        unreleased: None,
     }
 }
 
@@ -82,6 +81,7 @@ impl Peer {
 
     fn pump(&mut self) {
         let (session, mut wire, scratch) = self.split();
+        session.outbound.repeat(&mut wire, 0, scratch, &mut |_| {});
         session.outbound.pump(&mut wire, 0, scratch, |_| {});
     }
 
@@ -89,6 +89,7 @@ impl Peer {
         self.out.clear();
         let (session, mut wire, scratch) = self.split();
         session.outbound.resume(&mut wire, 0, scratch, |_| {});
+        self.pump();
     }
 
     fn pubrec(&mut self, packet_id: u16, reason: ReasonCode) -> bool {
@@ -99,11 +100,10 @@ impl Peer {
             .is_some()
     }
 
-    fn pubrel(&mut self, packet_id: u16) -> TakenBy {
+    fn pubrel(&mut self, packet_id: u16) {
         let (session, mut wire, _) = self.split();
-        let released = session.inbound.release(packet_id);
-        wire.pubcomp(packet_id, released.reason);
-        released.taken_by
+        let reason = session.inbound.release(packet_id);
+        wire.pubcomp(packet_id, reason);
     }
 
     fn sent(&mut self) -> Vec<u8> {
@@ -192,7 +192,7 @@ fn after_pubrec_only_pubrel_is_sent_until_pubcomp() {
     );
     assert_eq!(peer.sent(), [0x62, 2, 0, 1, 0x62, 2, 0, 1]);
     assert!(peer.session.outbound.puback(1).is_none());
-    assert_eq!(peer.session.outbound.pubcomp(1), Some(1));
+    assert!(peer.session.outbound.pubcomp(1).is_some());
     assert_eq!(peer.session.outbound.pubcomp(1), None);
     assert_eq!(peer.session.outbound.inflight_len(), 0);
 }
@@ -228,30 +228,6 @@ fn packet_identifiers_wrap_around_and_skip_zero_and_identifiers_in_use() {
     for id in in_use {
         assert!(peer.session.outbound.puback(id).is_some());
     }
-}
-
-#[test]
-fn a_session_that_moves_keeps_identifiers_order_and_queue() {
-    let mut here = Peer::with_window(2);
-    here.offer(ExactlyOnce, b'a');
-    here.offer(AtLeastOnce, b'b');
-    here.offer(AtLeastOnce, b'c');
-    here.pubrec(1, ReasonCode::Success);
-    let mut there = Peer::with_window(2);
-    there.offer_offline(AtLeastOnce, b'd');
-    let moved = here.session.outbound.transfer().collect();
-    there.session.outbound.begin_id_range(1);
-    there.session.outbound.restore(moved);
-    there.resume();
-    let mut expected = vec![0x62, 2, 0, 1];
-    expected.extend(publish(0x3a, 2, b'b'));
-    assert_eq!(there.sent(), expected);
-    assert!(there.session.outbound.puback(2).is_some());
-    there.pump();
-    assert_eq!(there.sent(), publish(0x32, 4096, b'c'));
-    assert!(there.session.outbound.pubcomp(1).is_some());
-    there.pump();
-    assert_eq!(there.sent(), publish(0x32, 4097, b'd'));
 }
 
 /// [MQTT-3.3.2-5]
@@ -294,11 +270,13 @@ fn sending_a_queued_message_is_reported_and_a_retransmission_is_not() {
     }
     for _ in 0..2 {
         let (session, mut wire, scratch) = peer.split();
-        session.outbound.resume(&mut wire, 0, scratch, |pumped| {
+        let mut report = |pumped: Pumped<'_>| {
             if let Pumped::Sent(packet_id, waiting) = pumped {
                 done.push((packet_id, waiting.message().origin()));
             }
-        });
+        };
+        session.outbound.resume(&mut wire, 0, scratch, &mut report);
+        session.outbound.pump(&mut wire, 0, scratch, report);
     }
     assert_eq!(done, [(1, Origin::Client)]);
 }
@@ -312,7 +290,7 @@ fn complete(peer: &mut Peer, ticket: AckTicket) {
     let (session, mut wire, _) = peer.split();
     session
         .inbound
-        .complete(ticket, ReasonCode::Success, Some(&mut wire), |_| {});
+        .complete(ticket, ReasonCode::Success, &mut wire);
 }
 
 /// [MQTT-4.6.0-2]
@@ -386,53 +364,22 @@ fn an_acknowledgement_of_the_wrong_type_is_out_of_order() {
     assert_eq!(in_order(4), [PubAck, PubRec, PubComp], "not under way");
 }
 
-/// The other receivers of the message remember its identifier until PUBREL.
 #[test]
-fn pubrel_returns_the_other_receivers_of_a_qos_2_publish() {
+fn a_new_connection_gets_no_late_acknowledgement_and_knows_only_restored_identifiers() {
     let mut peer = Peer::with_window(1);
-    for packet_id in [1, 2] {
-        accept(&mut peer, ExactlyOnce, packet_id);
-    }
-    let others = TakenBy::These([3, 4].into());
-    peer.session.inbound.spread(2, others.clone());
-    peer.session.inbound.restore_qos2([5]);
-    assert_eq!(peer.pubrel(1), TakenBy::Nobody);
-    assert_eq!(peer.pubrel(2), others);
-    assert_eq!(peer.pubrel(5), TakenBy::Anybody, "routed elsewhere");
-    assert_eq!(peer.pubrel(6), TakenBy::Nobody, "never heard of");
-    peer.session.inbound.note_gaps();
-    assert_eq!(peer.pubrel(6), TakenBy::Anybody);
-}
-
-/// [MQTT-4.6.0-1]: retransmissions come before new publishes.
-#[test]
-fn a_session_has_no_gaps_after_a_connection_that_sent_a_new_publish() {
-    let mut peer = Peer::with_window(1);
-    let inbound = &mut peer.session.inbound;
-    inbound.note_new();
-    inbound.note_gaps();
-    inbound.connection_lost();
-    assert!(inbound.has_gaps(), "nothing has been repeated yet");
-    inbound.note_new();
-    assert!(
-        inbound.has_gaps(),
-        "another thread of the client's may still repeat"
-    );
-    inbound.connection_lost();
-    assert!(!inbound.has_gaps());
-}
-
-#[test]
-fn a_lost_connection_gets_no_late_puback_but_its_qos_2_publish_stays_known() {
-    let mut peer = Peer::with_window(1);
-    accept(&mut peer, ExactlyOnce, 2);
-    let one = peer.session.inbound.defer(AtLeastOnce, 1);
-    let two = peer.session.inbound.defer(ExactlyOnce, 2);
+    let tickets = [(AtLeastOnce, 1), (ExactlyOnce, 2), (ExactlyOnce, 3)].map(|(qos, id)| {
+        accept(&mut peer, qos, id);
+        peer.session.inbound.defer(qos, id)
+    });
     peer.session.inbound.connection_lost();
-    complete(&mut peer, one);
-    complete(&mut peer, two);
-    assert_eq!(peer.sent(), [], "the resumed client has not repeated it");
+    peer.session.inbound.restore_qos2([2]);
+    for ticket in tickets {
+        assert!(!peer.session.inbound.awaits(ticket));
+        complete(&mut peer, ticket);
+    }
+    assert_eq!(peer.sent(), [], "the resumed client has repeated nothing");
     assert_eq!(accept(&mut peer, ExactlyOnce, 2), Acceptance::Repeated);
+    assert_eq!(accept(&mut peer, ExactlyOnce, 3), Acceptance::Route);
     assert_eq!(peer.sent(), [0x50, 2, 0, 2]);
 }
 
@@ -442,7 +389,6 @@ fn a_qos_2_publish_that_is_repeated_while_it_is_routed_gets_one_pubrec() {
     let mut peer = Peer::with_window(1);
     accept(&mut peer, ExactlyOnce, 2);
     let ticket = peer.session.inbound.defer(ExactlyOnce, 2);
-    peer.session.inbound.connection_lost();
     assert_eq!(accept(&mut peer, ExactlyOnce, 2), Acceptance::UnderWay);
     complete(&mut peer, ticket);
     assert_eq!(peer.sent(), [0x50, 2, 0, 2]);
@@ -450,59 +396,30 @@ fn a_qos_2_publish_that_is_repeated_while_it_is_routed_gets_one_pubrec() {
 
 /// [MQTT-4.6.0-3]
 #[test]
-fn retransmitted_qos_2_publishes_get_their_pubrecs_in_retransmission_order() {
+fn retransmitted_qos_2_publishes_get_one_pubrec_each_in_retransmission_order() {
     let mut peer = Peer::with_window(1);
-    accept(&mut peer, ExactlyOnce, 3);
-    let under_way = peer.session.inbound.defer(ExactlyOnce, 3);
-    peer.session.inbound.connection_lost();
-    peer.session.inbound.restore_qos2([2]);
+    peer.session.inbound.restore_qos2([2, 3]);
     assert_eq!(accept(&mut peer, ExactlyOnce, 1), Acceptance::Route);
-    let unknown_here = peer.session.inbound.defer(ExactlyOnce, 1);
-    assert_eq!(accept(&mut peer, ExactlyOnce, 2), Acceptance::Repeated);
-    assert_eq!(accept(&mut peer, ExactlyOnce, 3), Acceptance::UnderWay);
-    complete(&mut peer, under_way);
-    assert_eq!(peer.sent(), []);
-    complete(&mut peer, unknown_here);
-    assert_eq!(peer.sent(), [0x50, 2, 0, 1, 0x50, 2, 0, 2, 0x50, 2, 0, 3]);
-}
-
-/// [MQTT-4.6.0-3]
-#[test]
-fn the_pubrec_for_a_retransmission_of_a_stored_publish_waits_for_an_earlier_publish() {
-    let mut peer = Peer::with_window(1);
-    accept(&mut peer, ExactlyOnce, 1);
-    let first = peer.session.inbound.defer(ExactlyOnce, 1);
-    accept(&mut peer, ExactlyOnce, 2);
-    let (session, mut wire, _) = peer.split();
-    let inbound = &mut session.inbound;
-    inbound.acknowledge(ExactlyOnce, 2, ReasonCode::Success, &mut wire);
-    inbound.connection_lost();
-    for packet_id in [1, 2] {
-        let repeated = accept(&mut peer, ExactlyOnce, packet_id);
-        assert_eq!(repeated, Acceptance::UnderWay);
+    let not_stored = peer.session.inbound.defer(ExactlyOnce, 1);
+    for id in [3, 2, 3] {
+        assert_eq!(accept(&mut peer, ExactlyOnce, id), Acceptance::Repeated);
     }
-    complete(&mut peer, first);
-    assert_eq!(peer.sent(), [0x50, 2, 0, 1, 0x50, 2, 0, 2]);
+    assert_eq!(peer.sent(), []);
+    complete(&mut peer, not_stored);
+    assert_eq!(peer.sent(), [0x50, 2, 0, 1, 0x50, 2, 0, 3, 0x50, 2, 0, 2]);
 }
 
 #[test]
 fn the_outcome_of_a_retransmission_does_not_affect_the_next_message_with_its_identifier() {
     let mut peer = Peer::with_window(1);
-    let tickets = [1, 5].map(|packet_id| {
-        accept(&mut peer, ExactlyOnce, packet_id);
-        peer.session.inbound.defer(ExactlyOnce, packet_id)
-    });
-    peer.session.inbound.connection_lost();
-    for packet_id in [1, 5] {
-        accept(&mut peer, ExactlyOnce, packet_id);
-    }
-    complete(&mut peer, tickets[0]);
-    peer.session.inbound.connection_lost();
+    peer.session.inbound.restore_qos2([1]);
+    accept(&mut peer, ExactlyOnce, 5);
+    let earlier = peer.session.inbound.defer(ExactlyOnce, 5);
     assert_eq!(accept(&mut peer, ExactlyOnce, 1), Acceptance::Repeated);
     peer.pubrel(1);
     assert_eq!(accept(&mut peer, ExactlyOnce, 1), Acceptance::Route);
     peer.session.inbound.defer(ExactlyOnce, 1);
-    complete(&mut peer, tickets[1]);
+    complete(&mut peer, earlier);
     assert_eq!(accept(&mut peer, ExactlyOnce, 1), Acceptance::UnderWay);
 }
 
@@ -515,6 +432,7 @@ fn a_retransmission_does_not_exceed_the_receive_maximum() {
     peer.session.inbound.defer(AtLeastOnce, 2);
     assert!(peer.session.inbound.exceeds(AtLeastOnce, 3, 2));
     peer.session.inbound.connection_lost();
+    peer.session.inbound.restore_qos2([1]);
     assert!(!peer.session.inbound.exceeds(ExactlyOnce, 1, 2));
     assert!(!peer.session.inbound.exceeds(AtLeastOnce, 2, 2));
     assert!(peer.session.inbound.exceeds(AtLeastOnce, 2, 1));
@@ -598,6 +516,9 @@ fn a_message_in_flight_does_not_expire_and_its_exchange_continues() {
         session
             .outbound
             .resume(&mut wire, now_ms, &mut peer.scratch, |_| {});
+        session
+            .outbound
+            .pump(&mut wire, now_ms, &mut peer.scratch, |_| {});
         out
     };
     let expiring =
@@ -642,78 +563,26 @@ fn a_stored_publication_reads_back() {
     let stored = Stored::new(&publication(b"x"), 7);
     assert_eq!(stored.kept_at_ms(), 7);
     assert_eq!(stored.publication(), publication(b"x"));
-    assert!(Stored::from_frame(stored.frame(), 8).is_ok());
-    assert!(Stored::from_frame(&stored.frame()[1..], 8).is_err());
-}
-
-#[test]
-fn delivery_numbers_ascend_and_survive_a_restart() {
-    let mut before = Peer::with_window(2);
-    before.offer(ExactlyOnce, b'a');
-    before.offer(AtLeastOnce, b'b');
-    before.offer(AtLeastOnce, b'c');
-    before.pubrec(1, ReasonCode::Success);
-    let deliveries: Vec<_> = before.session.outbound.transfer().collect();
-    let numbers: Vec<_> = deliveries.iter().map(|d| (d.number, d.packet_id)).collect();
-    assert_eq!(numbers, [(1, 1), (2, 2), (3, 0)]);
-    let mut after = Peer::with_window(2);
-    let limits = OutboundLimits {
-        queue_messages_max: 3,
-        queue_drop: QueueDrop::Newest,
-        queue_qos_0: QueuedQos0::Dropped,
-    };
-    after.session.outbound = Outbound::recovered(limits, deliveries, 2, 3);
-    after.resume();
-    let mut expected = vec![0x62, 2, 0, 1];
-    expected.extend(publish(0x3a, 2, b'b'));
-    assert_eq!(after.sent(), expected);
-    assert_eq!(after.session.outbound.pubcomp(1), Some(1));
-    after.pump();
-    assert_eq!(after.sent(), publish(0x32, 3, b'c'));
-    after.offer_offline(AtLeastOnce, b'd');
-    assert_eq!(after.session.outbound.last_number(), 4);
-}
-
-/// A message whose packet identifier is lost is sent again as a new message, unless the client has sent PUBREC for it.
-#[test]
-fn requeueing_keeps_all_deliveries_except_released_ones() {
-    let mut peer = Peer::with_window(2);
-    peer.offer(ExactlyOnce, b'a');
-    peer.offer(ExactlyOnce, b'b');
-    peer.offer(AtLeastOnce, b'c');
-    peer.pubrec(1, ReasonCode::Success);
-    peer.session.outbound.requeue();
-    let outbound = &mut peer.session.outbound;
-    assert_eq!((outbound.inflight_len(), outbound.queue_len()), (0, 2));
-    let numbers: Vec<_> = outbound.queue().map(Waiting::number).collect();
-    assert_eq!(numbers, [4, 5], "not used before");
-    assert_eq!(outbound.forget_queued(3), None);
-    assert_eq!(outbound.forget_queued(4), Some(4));
+    let shared = Stored::shared(stored.frame().into(), 8).expect("one frame");
+    assert_eq!(shared.kept_at_ms(), 8);
+    assert_eq!(shared.publication(), publication(b"x"));
+    assert!(Stored::shared(stored.frame()[1..].into(), 8).is_err());
+    assert!(Stored::shared(stored.frame().repeat(2).into(), 8).is_err());
 }
 
 /// [MQTT-4.3.3-9], [MQTT-4.3.3-10]
 #[test]
-fn a_qos_2_identifier_is_reported_once_for_recording_and_forgotten_on_refusal() {
-    let mut peer = Peer::with_window(1);
-    let mut told = vec![];
-    for (packet_id, reason) in [(7, ReasonCode::Success), (8, ReasonCode::QuotaExceeded)] {
-        assert_eq!(accept(&mut peer, ExactlyOnce, packet_id), Acceptance::Route);
+fn a_deferred_qos_2_publish_keeps_its_identifier_unless_it_is_refused() {
+    for (reason, repeat) in [
+        (ReasonCode::Success, Acceptance::Repeated),
+        (ReasonCode::QuotaExceeded, Acceptance::Route),
+    ] {
+        let mut peer = Peer::with_window(1);
+        accept(&mut peer, ExactlyOnce, 7);
         let (session, mut wire, _) = peer.split();
-        let ticket = session.inbound.defer(ExactlyOnce, packet_id);
-        if packet_id == 8 {
-            assert!(session.inbound.note_recorded(packet_id));
-        }
-        let inbound = &mut session.inbound;
-        inbound.complete(ticket, reason, Some(&mut wire), |settled| {
-            told.push(settled)
-        });
+        let ticket = session.inbound.defer(ExactlyOnce, 7);
+        assert!(session.inbound.awaits(ticket));
+        session.inbound.complete(ticket, reason, &mut wire);
+        assert_eq!(accept(&mut peer, ExactlyOnce, 7), repeat);
     }
-    let refused = Settled::Refused {
-        packet_id: 8,
-        was_recorded: true,
-        taken_by: TakenBy::Nobody,
-    };
-    assert_eq!(told, [Settled::Received(7), refused]);
-    let kept: Vec<_> = peer.session.inbound.kept_qos2().collect();
-    assert_eq!(kept, [7]);
 }

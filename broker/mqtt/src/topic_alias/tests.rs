@@ -76,7 +76,6 @@ impl Reader {
             origin: Origin::Client,
             publisher: "",
             target: None,
-            unreleased: None,
         };
         let mut out = Vec::new();
         let mut wire = Wire {

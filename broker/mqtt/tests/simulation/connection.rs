@@ -4,7 +4,7 @@
 use super::{
     decoder::mutated,
     dice::Dice,
-    engine::{Engine, Line, Message, QUEUE_MAX},
+    engine::{Engine, Kind, Line, Message, QUEUE_MAX},
     runs::run,
 };
 use raftmq_mqtt::codec::{self, Packet, QoS, ReasonCode, Version};
@@ -61,19 +61,13 @@ fn check_output(engine: &mut Engine) {
 fn check_bounds(engine: &Engine) {
     let outbound = &engine.session.outbound;
     assert!(outbound.queue_len() <= QUEUE_MAX as usize);
-    let mut ids: Vec<_> = outbound
-        .transfer()
-        .map(|d| d.packet_id)
-        .filter(|id| *id != 0)
-        .collect();
-    assert!(ids.len() <= 20, "the widest window there is");
-    ids.sort_unstable();
-    assert!(
-        ids.windows(2).all(|pair| pair[0] != pair[1]),
-        "identifiers in use twice: {ids:?}"
-    );
-    let inbound = &engine.session.inbound;
-    assert!(inbound.unreleased() <= usize::from(RECEIVE_MAXIMUM));
+    assert!(outbound.inflight_len() <= 20, "the widest window there is");
+    if engine.kind == Kind::Persistent && engine.line.is_some() {
+        let begun = engine.replica.deliveries.range(..=engine.replica.read_upto);
+        assert_eq!(outbound.inflight_len(), begun.count(), "an unreported end");
+    }
+    let unreleased_max = engine.restored.max(RECEIVE_MAXIMUM.into());
+    assert!(engine.session.inbound.unreleased() <= unreleased_max);
 }
 
 fn act(engine: &mut Engine, version: Version, now_ms: &mut u64, number: &mut u32, dice: &mut Dice) {
@@ -114,7 +108,7 @@ fn act(engine: &mut Engine, version: Version, now_ms: &mut u64, number: &mut u32
             }
         }
         95..97 => {
-            if engine.line.is_none() && engine.deferred.is_empty() {
+            if engine.line.is_none() {
                 engine.moved();
             }
         }
@@ -126,7 +120,8 @@ fn act(engine: &mut Engine, version: Version, now_ms: &mut u64, number: &mut u32
 /// Simulates a random history of one client.
 pub fn any_history(dice: &mut Dice) {
     let version = dice.pick(&[Version::V3, Version::V4, Version::V5]);
-    let mut engine = Engine::new(RECEIVE_MAXIMUM);
+    let kind = dice.pick(&[Kind::Ordinary, Kind::Persistent]);
+    let mut engine = Engine::new(kind, RECEIVE_MAXIMUM);
     engine.connected(Line::any(version, dice), 0);
     let (mut now_ms, mut number) = (0, 0);
     for _ in 0..dice.below(150) {

@@ -3,7 +3,7 @@
 
 use super::{
     dice::Dice,
-    engine::{Engine, Line, Message},
+    engine::{Engine, Kind, Line, Message},
     network::Direction,
     runs::run,
 };
@@ -48,8 +48,6 @@ struct World<'d> {
     /// Messages that the session accepted, with their QoS.
     taken: BTreeMap<u32, QoS>,
     next_number: u32,
-    /// A node of the session has died, so its pending deliveries arrive after newer messages.
-    has_been_orphaned: bool,
 }
 
 impl World<'_> {
@@ -57,10 +55,11 @@ impl World<'_> {
         match self.dice.below(100) {
             0..25 => self.offer(),
             25..90 => self.let_time_pass(),
+            // An ordinary session has only one connection.
+            _ if self.engine.kind == Kind::Ordinary => {}
             90..94 => self.cut(),
             94..97 => self.connect(),
-            97 => self.engine.found(self.now_ms),
-            98 if self.dice.percent(20) => self.kill_node(),
+            97 => self.kill_node(),
             _ => self.move_session(),
         }
         self.flush();
@@ -129,10 +128,11 @@ impl World<'_> {
         }
     }
 
+    /// The next node cannot know which deliveries were sent.
     fn kill_node(&mut self) {
         self.cut();
-        self.engine.orphaned();
-        self.has_been_orphaned = true;
+        self.engine.replica.read_upto = self.engine.replica.last_number;
+        self.engine.moved();
     }
 
     fn client_receives(&mut self, mut bytes: &[u8]) {
@@ -229,17 +229,17 @@ impl World<'_> {
 
     /// Reconnects and keeps the connection up until all exchanges are complete.
     fn heal(&mut self) {
-        self.cut();
-        while !self.engine.elsewhere.is_empty() {
-            self.engine.found(self.now_ms);
+        if self.engine.kind == Kind::Persistent {
+            self.cut();
+            self.engine
+                .connected(Line::generous(self.version), self.now_ms);
         }
-        self.engine
-            .connected(Line::generous(self.version), self.now_ms);
         for _ in 0..10_000 {
             self.flush();
             self.let_time_pass();
             let outbound = &self.engine.session.outbound;
-            if outbound.inflight_len() + outbound.queue_len() == 0 && self.to_client.is_empty() {
+            let queued = outbound.queue_len() + self.engine.replica.deliveries.len();
+            if outbound.inflight_len() + queued == 0 && self.to_client.is_empty() {
                 return;
             }
         }
@@ -270,10 +270,7 @@ impl World<'_> {
             }
         }
         for (order, numbers) in &self.client.first {
-            assert!(
-                numbers.is_sorted() || self.has_been_orphaned,
-                "{order:?} out of order: {numbers:?}"
-            );
+            assert!(numbers.is_sorted(), "{order:?} out of order: {numbers:?}");
         }
         let unknown = self
             .client
@@ -286,18 +283,18 @@ impl World<'_> {
 
 fn simulate(dice: &mut Dice) {
     let version = dice.pick(&[Version::V4, Version::V5]);
+    let kind = dice.pick(&[Kind::Ordinary, Kind::Persistent, Kind::Persistent]);
     let steps = 20 + dice.below(400);
     let mut world = World {
         dice,
         now_ms: 1_000_000,
         version,
-        engine: Engine::new(u16::MAX),
+        engine: Engine::new(kind, u16::MAX),
         client: Subscriber::default(),
         to_client: Direction::default(),
         to_engine: Direction::default(),
         taken: BTreeMap::new(),
         next_number: 0,
-        has_been_orphaned: false,
     };
     world.connect();
     for _ in 0..steps {

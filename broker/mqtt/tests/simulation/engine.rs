@@ -1,18 +1,31 @@
 //! The broker's side of a connection: drives the core's session as a shard does, without a socket.
 
-use super::dice::Dice;
+use super::{dice::Dice, replica::Replica};
 use raftmq_mqtt::{
     codec::{self, Packet, QoS, ReasonCode, Version},
     fanout::{Fanout, Scratch},
     publication::{Expiry, Origin, Publication},
     session::{
-        Acceptance, AckTicket, Delivery, DropReason, ID_RANGES, Offer, OutboundLimits, Pumped,
-        QueueDrop, QueuedQos0, Session, TransferredDelivery, Waiting, Wire,
+        Acceptance, AckTicket, Delivery, DropReason, Offer, OutboundLimits, Pumped, QueueDrop,
+        QueuedQos0, Session, Waiting, Wire,
     },
 };
 
 /// The session's queue limit.
 pub const QUEUE_MAX: u32 = 25;
+
+const LIMITS: OutboundLimits = OutboundLimits {
+    queue_messages_max: QUEUE_MAX,
+    queue_drop: QueueDrop::Newest,
+    queue_qos_0: QueuedQos0::Dropped,
+};
+
+/// Whether a session outlives its connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Ordinary,
+    Persistent,
+}
 
 /// The negotiated limits of one connection, and its unsent bytes.
 pub struct Line {
@@ -77,6 +90,8 @@ pub struct Message {
 pub struct Deferred {
     pub ticket: AckTicket,
     pub number: u32,
+    /// The packet identifier, with QoS 2.
+    unreleased: Option<u16>,
 }
 
 /// The session and its connection.
@@ -93,15 +108,17 @@ pub struct Engine {
     pub deferred: Vec<Deferred>,
     /// Receive Maximum of the broker.
     pub receive_maximum: u16,
-    /// The pending deliveries on dead nodes, each list with the node's range of packet identifiers.
-    pub elsewhere: Vec<(u8, Vec<TransferredDelivery>)>,
-    id_range: u8,
+    pub kind: Kind,
+    /// Has no deliveries in an ordinary session.
+    pub replica: Replica,
+    /// The number of unreleased identifiers with which the connection began.
+    pub restored: usize,
 }
 
 impl Engine {
-    pub fn new(receive_maximum: u16) -> Engine {
+    pub fn new(kind: Kind, receive_maximum: u16) -> Engine {
         Engine {
-            session: new_session(),
+            session: Session::new(LIMITS),
             line: None,
             scratch: Scratch::default(),
             dropped: Vec::new(),
@@ -109,8 +126,9 @@ impl Engine {
             kept: Vec::new(),
             deferred: Vec::new(),
             receive_maximum,
-            elsewhere: Vec::new(),
-            id_range: 0,
+            kind,
+            replica: Replica::default(),
+            restored: 0,
         }
     }
 
@@ -131,7 +149,6 @@ impl Engine {
             origin: Origin::Client,
             publisher: "",
             target: None,
-            unreleased: None,
         };
         let delivery = Delivery {
             qos: message.qos,
@@ -139,6 +156,14 @@ impl Engine {
             subscription_ids: &[],
         };
         let mut fanout = Fanout::new(publication, now_ms, &mut self.scratch);
+        if self.kind == Kind::Persistent && message.qos != QoS::AtMostOnce {
+            if self.replica.deliveries.len() >= QUEUE_MAX as usize {
+                return Offer::Dropped(DropReason::QueueFull);
+            }
+            self.replica.push(fanout.stored(), delivery);
+            self.pump(now_ms);
+            return Offer::Queued;
+        }
         let mut wire = self.line.as_mut().map(Line::wire);
         self.session
             .outbound
@@ -147,71 +172,50 @@ impl Engine {
 
     /// The client is connected, after CONNACK.
     pub fn connected(&mut self, line: Line, now_ms: u64) {
-        let line = self.line.insert(line);
-        let dropped = &mut self.dropped;
-        let outbound = &mut self.session.outbound;
-        outbound.resume(&mut line.wire(), now_ms, &mut self.scratch, |pumped| {
-            note(dropped, pumped)
-        });
+        self.replica.restore(&mut self.session);
+        self.restored = self.replica.unreleased.len();
+        let wire = &mut self.line.insert(line).wire();
+        let done = note(&mut self.dropped, &mut self.replica);
+        self.session
+            .outbound
+            .resume(wire, now_ms, &mut self.scratch, done);
+        self.pump(now_ms);
     }
 
+    /// Ends the connection. Its publishes are stored before the next one begins, but their tickets may come later.
     pub fn disconnected(&mut self) {
         self.line = None;
+        self.kept.extend(self.deferred.iter().map(|d| d.number));
         self.session.inbound.connection_lost();
-    }
-
-    /// The node dies, and the session resumes on another node without its pending deliveries.
-    pub fn orphaned(&mut self) {
-        let range = self.id_range;
-        let old = self.begin_elsewhere(Some(range));
-        self.elsewhere
-            .push((range, old.outbound.transfer().collect()));
-    }
-
-    /// The node that died first is back.
-    pub fn found(&mut self, now_ms: u64) {
-        if !self.elsewhere.is_empty() {
-            let (_, deliveries) = self.elsewhere.remove(0);
-            self.session.outbound.take_late(deliveries);
-            self.pump(now_ms);
+        match self.kind {
+            Kind::Persistent => self.session.outbound.abandon_inflight(),
+            Kind::Ordinary => {
+                self.session.begin_anew(LIMITS);
+                self.replica = Replica::default();
+            }
         }
     }
 
-    /// The session moves to another node.
+    /// The session of an offline client continues on another node.
     pub fn moved(&mut self) {
-        let old = self.begin_elsewhere(None);
-        let deliveries = old.outbound.transfer().collect();
-        self.session.outbound.restore(deliveries);
-        self.session
-            .inbound
-            .restore_qos2(old.inbound.received_qos2());
-    }
-
-    /// Returns the previous node's session. The new node assigns identifiers from another range, which no dead node
-    /// holds.
-    fn begin_elsewhere(&mut self, held: Option<u8>) -> Session {
-        let held: Vec<_> = self
-            .elsewhere
-            .iter()
-            .map(|(range, _)| *range)
-            .chain(held)
-            .collect();
-        let others = (1..=ID_RANGES).map(|step| (self.id_range + step) % ID_RANGES);
-        let free = others.clone().find(|range| !held.contains(range));
-        self.id_range = free.unwrap_or(self.id_range);
-        let old = std::mem::replace(&mut self.session, new_session());
-        self.session.outbound.begin_id_range(self.id_range);
-        old
+        self.session = Session::new(LIMITS);
+        self.deferred.clear();
     }
 
     /// Called when the window or the socket has space.
     pub fn pump(&mut self, now_ms: u64) {
         let Some(line) = &mut self.line else { return };
-        let dropped = &mut self.dropped;
+        let (wire, scratch) = (&mut line.wire(), &mut self.scratch);
+        let (dropped, replica) = (&mut self.dropped, &mut self.replica);
         let outbound = &mut self.session.outbound;
-        outbound.pump(&mut line.wire(), now_ms, &mut self.scratch, |pumped| {
-            note(dropped, pumped)
-        });
+        outbound.repeat(wire, now_ms, scratch, &mut note(dropped, replica));
+        while let Some((id, next)) = replica.unread()
+            && outbound.can_send(id, next.number(), next.qos(), wire)
+        {
+            replica.read_upto = next.number();
+            outbound.send(id, next, wire, now_ms, scratch, note(dropped, replica));
+        }
+        outbound.pump(wire, now_ms, scratch, note(dropped, replica));
     }
 
     /// Handles complete packets from the client. `Err`: the connection must be closed.
@@ -255,16 +259,29 @@ impl Engine {
                 let packet_id = publish.packet_id.map_or(0, |id| id.get());
                 return self.publish(publish.qos, packet_id, number, dice);
             }
-            Packet::PubAck(ack) => drop(outbound.puback(ack.packet_id.get())),
+            Packet::PubAck(ack) => {
+                if let Some(delivery) = outbound.puback(ack.packet_id.get()) {
+                    self.replica.done(delivery.number());
+                }
+            }
             Packet::PubRec(ack) => {
-                drop(outbound.pubrec(ack.packet_id.get(), ack.reason_code, &mut line.wire()));
+                let reason = ack.reason_code;
+                match outbound.pubrec(ack.packet_id.get(), reason, &mut line.wire()) {
+                    Some(refused) if reason.is_failure() => self.replica.done(refused.number()),
+                    Some(delivery) => self.replica.received(delivery.number()),
+                    None => {}
+                }
             }
             Packet::PubRel(ack) => {
                 let packet_id = ack.packet_id.get();
-                let released = inbound.release(packet_id);
-                line.wire().pubcomp(packet_id, released.reason);
+                self.replica.unreleased.remove(&packet_id);
+                line.wire().pubcomp(packet_id, inbound.release(packet_id));
             }
-            Packet::PubComp(ack) => drop(outbound.pubcomp(ack.packet_id.get())),
+            Packet::PubComp(ack) => {
+                if let Some(number) = outbound.pubcomp(ack.packet_id.get()) {
+                    self.replica.done(number);
+                }
+            }
             _ => return Err(ReasonCode::ProtocolError),
         }
         self.pump(now_ms);
@@ -293,38 +310,46 @@ impl Engine {
             return Ok(());
         }
         self.routed.push((qos, number));
+        let unreleased = (qos == QoS::ExactlyOnce).then_some(packet_id);
+        self.replica.unreleased.extend(unreleased);
         if dice.percent(40) {
             self.kept.push(number);
             inbound.acknowledge(qos, packet_id, ReasonCode::Success, &mut line.wire());
         } else {
             let ticket = inbound.defer(qos, packet_id);
-            self.deferred.push(Deferred { ticket, number });
+            self.deferred.push(Deferred {
+                ticket,
+                number,
+                unreleased,
+            });
         }
         Ok(())
     }
 
     /// Completes one deferred publish.
     pub fn complete(&mut self, at: usize, reason: ReasonCode) -> u32 {
-        let Deferred { ticket, number } = self.deferred.swap_remove(at);
-        self.kept.push(number);
-        let mut wire = self.line.as_mut().map(Line::wire);
+        let deferred = self.deferred.swap_remove(at);
+        self.kept.push(deferred.number);
         let inbound = &mut self.session.inbound;
-        inbound.complete(ticket, reason, wire.as_mut(), |_| {});
-        number
+        if let Some(packet_id) = deferred.unreleased
+            && reason.is_failure()
+            && inbound.awaits(deferred.ticket)
+        {
+            self.replica.unreleased.remove(&packet_id);
+        }
+        if let Some(line) = &mut self.line {
+            inbound.complete(deferred.ticket, reason, &mut line.wire());
+        }
+        deferred.number
     }
 }
 
-fn new_session() -> Session {
-    Session::new(OutboundLimits {
-        queue_messages_max: QUEUE_MAX,
-        queue_drop: QueueDrop::Newest,
-        queue_qos_0: QueuedQos0::Dropped,
-    })
-}
-
-fn note(dropped: &mut Vec<(DropReason, u32)>, pumped: Pumped<'_>) {
-    if let Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, waiting) = pumped {
-        dropped.push((reason, number_of(waiting)));
+fn note(dropped: &mut Vec<(DropReason, u32)>, replica: &mut Replica) -> impl FnMut(Pumped<'_>) {
+    move |pumped| {
+        replica.record(pumped);
+        if let Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, waiting) = pumped {
+            dropped.push((reason, number_of(waiting)));
+        }
     }
 }
 

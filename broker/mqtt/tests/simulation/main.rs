@@ -10,4 +10,5 @@ mod dice;
 mod engine;
 mod network;
 mod publishing;
+mod replica;
 mod runs;

@@ -3,7 +3,7 @@
 
 use super::{
     dice::Dice,
-    engine::{Engine, Line},
+    engine::{Engine, Kind, Line},
     network::Direction,
     runs::run,
 };
@@ -37,7 +37,7 @@ struct World<'d> {
     refused: BTreeSet<u32>,
     next_number: u32,
     next_packet_id: u16,
-    /// Whether the broker may refuse publishes. Without refusals and moves it stores every publish.
+    /// Whether the broker may refuse publishes.
     refuses: bool,
 }
 
@@ -171,8 +171,7 @@ impl World<'_> {
         let expected = self.expected.entry(qos.number()).or_default();
         let place = expected.iter().position(|number| *number == publish.number);
         expected.remove(place.expect("it was sent on this connection, and not answered"));
-        // A publish refused while the client was offline counts as new when retransmitted, so it loses its position.
-        assert!(place == Some(0) || self.refuses, "out of order: {ack:?}");
+        assert_eq!(place, Some(0), "out of order: {ack:?}");
         assert_eq!(publish.qos, qos);
         if ack.reason_code.is_failure() {
             assert!(self.refused.contains(&publish.number), "{ack:?}");
@@ -228,7 +227,7 @@ impl World<'_> {
     }
 
     fn move_session(&mut self) {
-        if self.engine.line.is_none() && self.engine.deferred.is_empty() {
+        if self.engine.line.is_none() {
             self.engine.moved();
         }
     }
@@ -287,7 +286,7 @@ fn simulate(dice: &mut Dice) {
         dice,
         now_ms: 1_000_000,
         version,
-        engine: Engine::new(receive_maximum),
+        engine: Engine::new(Kind::Persistent, receive_maximum),
         outstanding: Vec::new(),
         expected: BTreeMap::new(),
         to_client: Direction::default(),

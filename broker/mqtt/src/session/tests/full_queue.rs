@@ -96,13 +96,3 @@ fn qos_0_does_not_overtake_queued_qos_0() {
     expected.extend([0x30, 4, 0, 1, b't', b'c', 0x30, 4, 0, 1, b't', b'd']);
     assert_eq!(peer.sent(), expected);
 }
-
-#[test]
-fn qos_0_moves_with_its_session_and_is_still_dropped_first() {
-    let here = full(QueueDrop::Newest, [AtMostOnce, AtLeastOnce, AtLeastOnce]);
-    let mut there = Peer::with_limits(1, QueueDrop::Newest, QueuedQos0::Kept);
-    let moved = here.session.outbound.transfer().collect();
-    there.session.outbound.restore(moved);
-    assert_eq!(displaced(there.offer_offline(AtLeastOnce, b'd')), b'a');
-    assert_eq!(waiting_payloads(&there), *b"bcd");
-}

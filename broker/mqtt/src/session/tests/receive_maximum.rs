@@ -26,6 +26,7 @@ fn a_resumed_client_may_repeat_all_its_qos_2_publishes() {
         complete(&mut peer, ticket);
     }
     peer.session.inbound.connection_lost();
+    peer.session.inbound.restore_qos2(1..=2);
     for packet_id in 1..=2 {
         assert!(!exceeds(&peer, ExactlyOnce, packet_id, 2), "{packet_id}");
         let repeated = accept(&mut peer, ExactlyOnce, packet_id);

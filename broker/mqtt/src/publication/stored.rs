@@ -1,0 +1,81 @@
+//! A publication in memory, shared by all sessions that still have to deliver it.
+
+use super::{FrameError, LENGTH_PREFIX_BYTES, ORIGIN_SHIFT, Origin, Publication};
+use std::{rc::Rc, sync::Arc};
+
+/// A frame, and the time at which it was stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored(Memory);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Memory {
+    /// The frame followed by the time, for the sessions of one thread.
+    Local(Rc<[u8]>),
+    /// A frame that other threads hold, too.
+    Shared { frame: Arc<[u8]>, kept_at_ms: u64 },
+}
+
+/// Size of the timestamp after a stored frame.
+const KEPT_AT_BYTES: usize = 8;
+
+impl Stored {
+    /// Copies the publication at `now_ms`, Unix milliseconds.
+    pub fn new(publication: &Publication<'_>, now_ms: u64) -> Stored {
+        Stored::laid_out_in(&mut Vec::new(), publication, now_ms)
+    }
+
+    /// Like `new`, but serializes into a reusable buffer, so that the stored copy is the only allocation.
+    pub(crate) fn laid_out_in(
+        buffer: &mut Vec<u8>,
+        publication: &Publication<'_>,
+        now_ms: u64,
+    ) -> Stored {
+        buffer.clear();
+        buffer.reserve(publication.frame_len() + KEPT_AT_BYTES);
+        publication.append_to(buffer);
+        buffer.extend_from_slice(&now_ms.to_le_bytes());
+        Stored(Memory::Local(buffer.as_slice().into()))
+    }
+
+    /// Shares a frame that was stored at `kept_at_ms`, Unix milliseconds.
+    ///
+    /// # Errors
+    /// [`FrameError`] when `frame` is not exactly one frame.
+    pub fn shared(frame: Arc<[u8]>, kept_at_ms: u64) -> Result<Stored, FrameError> {
+        match Publication::parse(&frame)? {
+            (_, []) => Ok(Stored(Memory::Shared { frame, kept_at_ms })),
+            _ => Err(FrameError::Truncated),
+        }
+    }
+
+    /// The frame with its length prefix.
+    pub fn frame(&self) -> &[u8] {
+        match &self.0 {
+            Memory::Local(bytes) => &bytes[..bytes.len() - KEPT_AT_BYTES],
+            Memory::Shared { frame, .. } => frame,
+        }
+    }
+
+    /// When this node stored the publication, Unix milliseconds.
+    pub fn kept_at_ms(&self) -> u64 {
+        match &self.0 {
+            Memory::Local(bytes) => bytes.last_chunk().map_or(0, |at| u64::from_le_bytes(*at)),
+            Memory::Shared { kept_at_ms, .. } => *kept_at_ms,
+        }
+    }
+
+    /// The source of the publication.
+    pub fn origin(&self) -> Origin {
+        Origin::from_bits(self.frame()[LENGTH_PREFIX_BYTES] >> ORIGIN_SHIFT)
+            .unwrap_or(Origin::Client)
+    }
+
+    /// A borrowed view of the publication.
+    pub fn publication(&self) -> Publication<'_> {
+        match Publication::parse(self.frame()) {
+            Ok((publication, _)) => publication,
+            // Both constructors have proved that the bytes are one frame.
+            Err(error) => unreachable!("a stored publication is a frame: {error}"),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Deliveries of a persistent session. Its replicated queue assigns numbers and packet identifiers, and [`Outbound`]
+//! holds only the deliveries in flight on the current connection.
+//!
+//! The order of calls for each connection: [`Outbound::restore`] for each delivery that an earlier connection began,
+//! [`Outbound::resume`], [`Outbound::send`] whenever [`Outbound::can_send`], and [`Outbound::abandon_inflight`].
+
+use super::{
+    InflightState, Outbound, Pumped, Waiting, Wire,
+    inflight::{Inflight, Repeat, write},
+};
+use crate::{codec::QoS, fanout::Scratch};
+
+/// The queue assigns a packet identifier again only after more deliveries than this.
+const ID_REUSE_DISTANCE: u64 = 32_768;
+
+impl Outbound {
+    /// Adds a delivery that an earlier connection began.
+    pub fn restore(&mut self, packet_id: u16, number: u64, state: InflightState) {
+        self.inflight
+            .push_back(Inflight::new(packet_id, number, state));
+    }
+
+    /// Whether the next delivery of the queue can be sent now [MQTT-3.3.4-9].
+    pub fn can_send(&self, packet_id: u16, number: u64, qos: QoS, wire: &Wire<'_>) -> bool {
+        // A full queue can drop a QoS 1 message that is in flight, and then reuse its identifier.
+        let inflight = self.inflight.iter();
+        let mut old = inflight.take_while(|d| number - d.number > ID_REUSE_DISTANCE);
+        let is_in_use = old.any(|d| d.packet_id == packet_id);
+        let has_room = self.inflight.len() < usize::from(wire.window) && !is_in_use;
+        self.unrepeated == 0 && !wire.is_congested() && (has_room || qos == QoS::AtMostOnce)
+    }
+
+    /// Sends a delivery for the first time, unless it has expired or is too large, and passes the outcome to `done`.
+    pub fn send(
+        &mut self,
+        packet_id: u16,
+        delivery: Waiting,
+        wire: &mut Wire<'_>,
+        now_ms: u64,
+        scratch: &mut Scratch,
+        done: impl FnOnce(Pumped<'_>),
+    ) {
+        let packet_id = if delivery.qos == QoS::AtMostOnce {
+            0
+        } else {
+            packet_id
+        };
+        match write(&delivery, packet_id, Repeat::First, wire, now_ms, scratch) {
+            Ok(()) => {
+                done(Pumped::Sent(packet_id, &delivery));
+                self.sent(packet_id, delivery);
+            }
+            Err(reason) => done(Pumped::Dropped(reason, &delivery)),
+        }
+    }
+
+    /// The number of the first restored delivery that this connection has not been sent.
+    pub fn first_unrepeated(&self) -> Option<u64> {
+        let first = self.inflight.iter().find(|d| d.awaits_repeat);
+        first.map(|d| d.number)
+    }
+
+    /// Forgets the deliveries in flight when the connection ends. The replicated queue still has them.
+    pub fn abandon_inflight(&mut self) {
+        self.inflight = Default::default();
+        self.unrepeated = 0;
+    }
+}
