@@ -51,6 +51,35 @@ groups:
           summary: "{{ $labels.instance }} queues {{ $value }} more messages each second"
           description: Clients read more slowly than is published for them; beyond mqtt.max_queued_messages for each session messages are dropped.
 
+      - alert: RaftmqQueuesNearlyFull
+        # Every node holds all queues, so this is one alert for the cluster.
+        expr: max(raftmq_queues_bytes / raftmq_queues_limit_bytes) > 0.8
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The queues of persistent sessions use {{ $value | humanizePercentage }} of their memory"
+          description: At mqtt.max_queued_bytes, QoS 1 and 2 messages with a persistent subscriber are refused. raftmq ctl clients --sort queue shows the longest queues.
+
+      - alert: RaftmqQueuesLackDisk
+        expr: max(raftmq_queues_lack_disk) == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: The queues of persistent sessions lack disk space
+          description: QoS 1 and 2 messages with a persistent subscriber are refused. Each disk needs room for a snapshot of all queues.
+
+      - alert: RaftmqQueuesBehind
+        # A node that does not serve at all is RaftmqNotReady.
+        expr: raftmq_queues_behind == 1 and raftmq_ready == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} is behind with the queues"
+          description: It refuses persistent sessions. Its disk, its processor or the network is too slow.
+
       - alert: RaftmqLinkNearlyFull
         expr: raftmq_link_queue_bytes > 0.8 * raftmq_link_window_bytes
         for: 1m

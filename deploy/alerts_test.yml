@@ -165,6 +165,69 @@ tests:
               summary: m1:6060 queues 1 more messages each second
               description: Clients read more slowly than is published for them; beyond mqtt.max_queued_messages for each session messages are dropped.
 
+  - name: queues that fill up on all nodes
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_bytes{instance="m1:6060"}
+        values: 500x4 900x5
+      - series: raftmq_queues_bytes{instance="m2:6060"}
+        values: 500x4 900x5
+      - series: raftmq_queues_limit_bytes{instance="m1:6060"}
+        values: 1000x10
+      - series: raftmq_queues_limit_bytes{instance="m2:6060"}
+        values: 1000x10
+    alert_rule_test:
+      - alertname: RaftmqQueuesNearlyFull
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqQueuesNearlyFull
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: The queues of persistent sessions use 90% of their memory
+              description: At mqtt.max_queued_bytes, QoS 1 and 2 messages with a persistent subscriber are refused. raftmq ctl clients --sort queue shows the longest queues.
+
+  - name: disks without room for the queues
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_lack_disk{instance="m1:6060"}
+        values: 0x4 1x5
+    alert_rule_test:
+      - alertname: RaftmqQueuesLackDisk
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqQueuesLackDisk
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: The queues of persistent sessions lack disk space
+              description: QoS 1 and 2 messages with a persistent subscriber are refused. Each disk needs room for a snapshot of all queues.
+
+  - name: a serving node that falls behind with the queues, and one that catches up after its start
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_behind{instance="m1:6060"}
+        values: 0x4 1x5
+      - series: raftmq_ready{instance="m1:6060"}
+        values: 1x10
+      - series: raftmq_queues_behind{instance="m2:6060"}
+        values: 1x10
+      - series: raftmq_ready{instance="m2:6060"}
+        values: 0x10
+    alert_rule_test:
+      - alertname: RaftmqQueuesBehind
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqQueuesBehind
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: page, instance: "m1:6060" }
+            exp_annotations:
+              summary: m1:6060 is behind with the queues
+              description: It refuses persistent sessions. Its disk, its processor or the network is too slow.
+
   - name: a link that is nearly full, and one that is half full
     interval: 1m
     input_series:

@@ -44,7 +44,7 @@ export async function showClient(id, done) {
     show(change,
       button("Ban…", close(() => askToBan({ as: "clientid", who: id }, done)), { class: "danger" }),
       button(body.connected ? "Disconnect…" : "End session…", close(() => askToEnd(body, done)), { class: "danger", "data-action": "kick" }));
-    show(content, missing(unreachable, "The state of this client and its queue are unknown."), facts(factsOf(body)));
+    show(content, missing(unreachable, "The state of this client is unknown."), facts(factsOf(body)));
   } catch (error) {
     show(content, failure(error));
   }
@@ -57,7 +57,7 @@ export async function showClient(id, done) {
  */
 function factsOf(row) {
   const will = row.last_will;
-  const known = (/** @type {string} */ text) => (row.node_answers ? text : unknownAt(row));
+  const known = (/** @type {string} */ text) => (row.mqueue_known ? text : unknownAt(row));
   return [
     ["State", stateOf(row)],
     ["Node", String(row.node_id)],
@@ -99,7 +99,7 @@ function sessionOf(row) {
  * @param {(text: string) => void} done
  */
 function askToEnd(row, done) {
-  const { clientid: id, connected, mqueue_len: queue, node_answers: isKnown, node_id: node } = row;
+  const { clientid: id, connected, mqueue_len: queue, mqueue_known: isKnown, node_id: node } = row;
   const lost = isKnown ? `${plural(queue, "message")} ${queue === 1 ? "is" : "are"} lost` : "an unknown number of messages is lost";
   const first = connected ? `${id} is disconnected, and its session with all subscriptions ends.` : `${id} is offline. This ends its session with all subscriptions.`;
   const queued = isKnown ? `${plural(queue, "queued message")} ${queue === 1 ? "is" : "are"} lost.`

@@ -43,7 +43,7 @@ export function open(view, parameters) {
     read: byCursor("/clients"),
     draw: ({ rows }, remark) => clientTable(rows, remark, form, (at, text) => list.say(at, text)),
     empty: (isFiltered) => (isFiltered ? nothingMatches("No client matches this filter.", () => form) : nobody()),
-    lost: "The queues of clients there are unknown.",
+    lost: "The state of clients there is unknown.",
   });
   show(view, heading("Clients", "Connected clients, and sessions that wait for their clients, on all nodes."), form, list.element);
   list.search(valuesOf(form));
@@ -74,8 +74,8 @@ function clientTable(rows, remark, form, say) {
     { title: "Address", kind: "fixed", phone: "hidden", cell: (row) => `${row.ip_address}:${row.port}` },
     { title: "MQTT", kind: "number", phone: "hidden", only: "widest", cell: versionOf },
     { title: "Subscriptions", kind: "number", phone: "hidden", sort: "-subscriptions_cnt", cell: (row) => count(row.subscriptions_cnt) },
-    { title: "Queue", kind: "number", sort: "-mqueue_len", cell: (row) => (row.node_answers ? count(row.mqueue_len) : "unknown") },
-    { title: "In flight", kind: "number", phone: "hidden", only: "widest", sort: "-inflight", cell: (row) => (row.node_answers ? count(row.inflight) : "unknown") },
+    { title: "Queue", kind: "number", sort: "-mqueue_len", cell: (row) => (row.mqueue_known ? count(row.mqueue_len) : "unknown") },
+    { title: "In flight", kind: "number", phone: "hidden", only: "widest", sort: "-inflight", cell: (row) => (row.mqueue_known ? count(row.inflight) : "unknown") },
     { title: "Since", kind: "fixed", phone: "hidden", only: "widest", cell: (row) => time(row.connected ? row.connected_at_ms : row.disconnected_at_ms) },
   ];
   const order = { by: valuesOf(form)._sort, choose };

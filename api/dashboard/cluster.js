@@ -124,6 +124,7 @@ function machineTable({ nodes }) {
     { title: "Load (1, 5, 15 min)", kind: "fixed", phone: "side", cell: whenKnown("machine", (row) => [row.load1, row.load5, row.load15].map((load) => load.toFixed(2)).join("  ")) },
     { title: "Memory used", kind: "fixed", cell: whenKnown("machine", (row) => `${bytes(row.memory_used)} of ${bytes(row.memory_total)}`) },
     { title: "Disk free", kind: "fixed", cell: whenKnown("machine", (row) => `${bytes(row.disk_free)} of ${bytes(row.disk_total)}`) },
+    { title: "Queues", kind: "fixed", phone: "hidden", only: "widest", cell: whenKnown("member", (row) => `${bytes(row.queues?.bytes)} of ${bytes(row.queues?.max_bytes)}`) },
     { title: "Raft log", kind: "number", phone: "hidden", only: "wide", cell: whenKnown("member", (row) => bytes(row.disk?.log)) },
     { title: "Applied", kind: "number", phone: "hidden", cell: whenKnown("member", (row) => count(row.applied_index)) },
     { title: "Behind", kind: "number", phone: "hidden", cell: whenKnown("member", (row) => count(row.lag)) },

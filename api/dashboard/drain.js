@@ -69,7 +69,7 @@ function meaning({ possible, clients, seconds, taken_by: takers, stay_behind: st
   return [
     facts([
       ["Clients", `${count(clients)} move${clients === 1 ? "s" : ""} to node ${listed(nodes)}${seconds === null ? "" : ` in about ${span(seconds * 1_000)}`}`],
-      ["Offline sessions", stay.sessions ? `${count(stay.sessions)} with ${plural(stay.messages, "queued message")} stay here until their clients come back` : "none"],
+      ["Offline sessions", stay.sessions ? `${count(stay.sessions)} with ${plural(stay.messages, "queued message")}; every node can serve them` : "none"],
       leads ? ["Leadership", "is handed to another node first"] : null,
     ]),
     stop,

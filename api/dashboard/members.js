@@ -61,11 +61,11 @@ export function askToRemove(id, done) {
  * @param {any} forecast
  * @returns {Child[]}
  */
-function meaning(id, { voters_after: left, majority_after: needed, spare_after: spare, stay_behind: stay }) {
-  const messages = stay ? plural(stay.messages, "message") : "An unknown number of messages";
+function meaning(id, { voters_after: left, majority_after: needed, spare_after: spare, unimported_sessions: unimported }) {
   return [
     facts([["Nodes after that", listed(left)], ["Needed to serve", count(needed)]]),
-    notice("warn", `${messages} queued on node ${id} ${stay && stay.messages !== 1 ? "are" : "is"} lost.`),
+    unimported ? notice("warn", `Node ${id} has not imported its data of version 0.1.0. The queued messages of ${plural(unimported, "session")} are lost.`)
+      : h("p", {}, "Persistent sessions keep their queued messages."),
     spare ? null : notice("warn", "After that, the next failure stops the service. Let another node join soon."),
   ];
 }

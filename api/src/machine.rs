@@ -27,6 +27,11 @@ pub fn read(data_dir: &Path) -> Machine {
     }
 }
 
+/// The memory of the machine, if the system reports it.
+pub fn memory_bytes() -> Option<u64> {
+    field_bytes(&std::fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
+}
+
 /// Memory that this process holds, in bytes; 0 when it cannot be read. Blocks for some microseconds.
 pub fn resident_memory_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

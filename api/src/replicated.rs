@@ -110,6 +110,10 @@ pub trait ReplicatedView: Send + Sync + 'static {
     /// Writes a log entry at which every node hashes its table ([`crate::Node::table_hash`]). Returns the index once
     /// every node that is up has applied the entry.
     fn checkpoint(&self) -> BoxFuture<'_, Result<u64, ReplicationError>>;
+    /// Writes an entry into the log of the queues, at which every node hashes them ([`crate::Node::queues_hash`]).
+    fn queues_checkpoint(&self) -> BoxFuture<'_, Result<u64, ReplicationError>>;
+    /// The number of sessions whose queues a node has not yet imported from the data of version 0.1.0.
+    fn unimported_sessions(&self, node_id: u64) -> BoxFuture<'_, u64>;
     /// Whether this node may serve, else why not.
     fn readiness(&self) -> Result<(), String>;
 }
@@ -180,7 +184,7 @@ pub enum BanRefusal {
 /// A session in the table.
 #[derive(Debug, Clone, PartialEq)]
 pub struct KnownSession {
-    /// The session's row. The table has no queue lengths, so they are 0.
+    /// The session's row. The message counts of an ordinary session are 0, because only its node knows them.
     pub row: ClientRow,
     /// Address that the client connected to, "ip:port".
     pub local_address: String,

@@ -44,7 +44,6 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
             origin: Origin::Admin,
             publisher: &admin.client_id,
             target: None,
-            unreleased: None,
         };
         check(engine, &publication, *delay_seconds)?;
         publications.push((publication, *delay_seconds));
@@ -95,8 +94,8 @@ fn not_retained(publication: &Publication<'_>, why: NotRetained) -> NodeError {
 }
 
 fn not_kept() -> NodeError {
-    let message = "the message could not be kept by all who have to keep it (a full disk, no leader, or as many \
-                   delayed messages as there may be); those who could may have it";
+    let message = "the message could not be kept for all subscribers (a full disk, no leader, mqtt.max_queued_bytes or \
+                   mqtt.max_delayed_messages); some of them may have it";
     NodeError::NotKept(message.to_owned())
 }
 

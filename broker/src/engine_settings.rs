@@ -30,6 +30,8 @@ pub struct EngineSettings {
     pub max_inflight: u16,
     /// See `mqtt.max_queued_messages`.
     pub outbound_limits: OutboundLimits,
+    /// See `mqtt.max_queued_bytes`.
+    pub queued_bytes_max: u64,
     /// See `mqtt.sessions`.
     pub durability: Durability,
     /// See `mqtt.max_qos`.
@@ -88,6 +90,7 @@ impl EngineSettings {
             connect_timeout: mqtt.connect_timeout,
             max_inflight: mqtt.max_inflight,
             outbound_limits: outbound_limits(mqtt),
+            queued_bytes_max: mqtt.max_queued_bytes.bytes(),
             durability: mqtt.sessions,
             max_qos: QoS::from_number(mqtt.max_qos).unwrap_or(QoS::ExactlyOnce),
             retain_available: mqtt.retain_available,
@@ -150,8 +153,8 @@ impl EngineSettings {
         self
     }
 
-    /// Limits for a session whose client has not connected here yet, or whose messages are queued here. A bridge has
-    /// the default bridge limit until it connects with its own.
+    /// Limits for a session whose client has not connected here yet. A bridge has the default bridge limit until it
+    /// connects with its own.
     pub fn outbound_limits_of(&self, client_id: &str) -> OutboundLimits {
         let own = self.outbound_limits;
         match connect_request::is_reserved(client_id) {
@@ -225,14 +228,6 @@ impl EngineSettings {
             Some(asked) => asked.min(self.session_expiry_seconds_max),
             None if request.clean_start => 0,
             None => self.session_expiry_default_seconds,
-        }
-    }
-
-    /// Where the session's pending messages are stored. A session that ends with its connection needs no disk.
-    pub fn durability_of(&self, request: &ConnectRequest) -> Durability {
-        match self.session_expiry_seconds(request) {
-            0 => Durability::Memory,
-            _ => self.durability,
         }
     }
 

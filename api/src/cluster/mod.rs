@@ -3,13 +3,15 @@
 //! | module | concern |
 //! | --- | --- |
 //! | [`evidence`] | asking all nodes at the same time |
+//! | [`queues`] | the Raft group of the queues, and each node's replica |
 //! | [`reason`] | parsing a node's reason for not serving |
 //! | [`service`] | whether the cluster serves clients now |
-//! | [`table_hashes`] | the tables of all nodes at one log entry |
+//! | [`table_hashes`] | the tables, or the queues, of all nodes at one log entry |
 //! | [`doctor`] | rules: evidence in, findings out |
 
 pub(crate) mod doctor;
 pub(crate) mod evidence;
+pub(crate) mod queues;
 pub(crate) mod reason;
 pub(crate) mod service;
 pub(crate) mod table_hashes;

@@ -1,4 +1,4 @@
-//! The tables of all nodes at one log entry.
+//! The tables, or the queues, of all nodes at one log entry.
 //!
 //! The nodes of a busy cluster have applied different entries, so their tables differ all the time. A comparison
 //! therefore appends a no-op log entry, and each node hashes its table right after applying that entry.
@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use tokio::sync::SemaphorePermit;
 
 use super::evidence;
 use crate::api::{Api, Asked, Member};
@@ -13,7 +14,14 @@ use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::node::Node;
 
-/// The table hash of each node at one log entry.
+/// The replicated state that is compared. Each has a log of its own.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Replica {
+    Table,
+    Queues,
+}
+
+/// The hash of each node at one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Comparison {
     /// The index of the entry.
@@ -38,17 +46,26 @@ impl Comparison {
     }
 }
 
-/// Appends the entry and queries all nodes. Comparisons run one at a time.
+/// Waits until no other request compares. Hold the permit during [`compare`].
+pub(crate) async fn turn(api: &Api) -> Result<SemaphorePermit<'_>, ApiError> {
+    let permit = api.comparing().acquire().await;
+    permit.map_err(|_| ApiError::new(Code::Stopping, "This node stops."))
+}
+
+/// Appends the entry and queries all nodes.
 ///
 /// # Errors
 /// 503 when the entry cannot be written: no leader, or this node does not serve.
-pub(crate) async fn compare(api: &Api) -> Result<Comparison, ApiError> {
-    let closed = |_| ApiError::new(Code::Stopping, "This node stops.");
-    let _turn = api.comparing().acquire().await.map_err(closed)?;
-    let index = checkpoint(api).await?;
+pub(crate) async fn compare(api: &Api, replica: Replica) -> Result<Comparison, ApiError> {
+    let index = checkpoint(api, replica).await?;
     let hash = async |member: Member| {
         let question = |node: Arc<dyn Node>| -> Asked<u64> {
-            Box::pin(async move { node.table_hash(index).await })
+            Box::pin(async move {
+                match replica {
+                    Replica::Table => node.table_hash(index).await,
+                    Replica::Queues => node.queues_hash(index).await,
+                }
+            })
         };
         let hash = evidence::ask(api, &member, question).await;
         (member.id, hash.map_err(|error| error.to_string()))
@@ -57,14 +74,18 @@ pub(crate) async fn compare(api: &Api) -> Result<Comparison, ApiError> {
     Ok(Comparison { index, nodes })
 }
 
-async fn checkpoint(api: &Api) -> Result<u64, ApiError> {
+async fn checkpoint(api: &Api, replica: Replica) -> Result<u64, ApiError> {
     let limit = api.config().peer_timeout;
-    let written = tokio::time::timeout(limit, api.replicated().checkpoint()).await;
+    let (states, writing) = match replica {
+        Replica::Table => ("tables", api.replicated().checkpoint()),
+        Replica::Queues => ("queues", api.replicated().queues_checkpoint()),
+    };
+    let written = tokio::time::timeout(limit, writing).await;
     let failed = match written {
         Ok(Ok(index)) => return Ok(index),
         Ok(Err(error)) => error.to_string(),
         Err(_) => {
-            format!("the log entry at which tables are compared was not applied in {limit:?}")
+            format!("the log entry at which {states} are compared was not applied in {limit:?}")
         }
     };
     Err(ApiError::new(Code::NoLeader, failed))

@@ -21,11 +21,11 @@ named_indices! {
         HandshakingsRate = "handshakings_rate",
         /// QoS 2 publishes received and not yet released.
         InInflights = "in_inflights",
-        /// Bytes on disk of the sessions' pending messages.
+        /// Bytes on disk of the log of the replicated queues.
         JournalBytes = "journal_bytes",
         /// Messages waiting in sessions' queues.
         MessageQueues = "message_queues",
-        /// Messages kept for sessions of other nodes.
+        /// Messages kept for sessions whose node is down.
         MessageStorages = "message_storages",
         /// Deliveries sent and not yet acknowledged.
         OutInflights = "out_inflights",

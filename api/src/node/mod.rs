@@ -20,7 +20,7 @@ use futures::future::BoxFuture;
 pub use raftmq_proto::v1::{
     AclVerdict, CertificateState, ClientLoss, DrainProgress, DrainReply, ExplainReply,
     ExplainedGroup, ExplainedSubscriber, FlushState, InspectReply, LinkState, LiveSubscriber,
-    MemberState, ShareMemberState, TakeoverCount,
+    MemberState, QueuesState, ShareMemberState, TakeoverCount,
 };
 pub use raftmq_proto::v1::{
     AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply, LinkVitals,
@@ -131,6 +131,9 @@ pub trait Node: Send + Sync + 'static {
     /// # Errors
     /// [`NodeError::Failed`] when this node never hashed its table there.
     fn table_hash(&self, index: u64) -> Answer<'_, u64>;
+
+    /// Like [`table_hash`](Self::table_hash), for the queues of persistent sessions and an index of their log.
+    fn queues_hash(&self, index: u64) -> Answer<'_, u64>;
 
     /// Where a publication would go, if it came in at this node. Nothing is published.
     ///

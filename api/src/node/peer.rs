@@ -345,6 +345,16 @@ impl Node for PeerNode {
         Box::pin(self.ask(ask, |reply: v1::TableHashReply| reply.hash))
     }
 
+    fn queues_hash(&self, index: u64) -> Answer<'_, u64> {
+        let ask = move |mut client: NodeQueryClient<_>, origin| async move {
+            let origin = Some(origin);
+            client
+                .queues_hash(v1::TableHashRequest { origin, index })
+                .await
+        };
+        Box::pin(self.ask(ask, |reply: v1::TableHashReply| reply.hash))
+    }
+
     fn explain(&self, question: ExplainQuestion) -> Answer<'_, ExplainReply> {
         let ask = move |mut client: NodeQueryClient<_>, origin| async move {
             client

@@ -326,6 +326,16 @@ impl NodeQuery for QueryService {
         Ok(Response::new(v1::TableHashReply { hash }))
     }
 
+    async fn queues_hash(
+        &self,
+        r: Request<v1::TableHashRequest>,
+    ) -> Result<Response<v1::TableHashReply>, Status> {
+        let r = r.into_inner();
+        self.admit(r.origin)?;
+        let hash = self.node.queues_hash(r.index).await.map_err(status)?;
+        Ok(Response::new(v1::TableHashReply { hash }))
+    }
+
     async fn explain(
         &self,
         r: Request<v1::ExplainRequest>,

@@ -39,7 +39,7 @@ pub(super) struct ClientJson<'a> {
     dropped_recently: u64,
     expiry_interval: u32,
     extra_attrs: u64,
-    /// Messages on their way to the client. Not known, and 0, while `node_answers` is false.
+    /// Messages on their way to the client. Has no meaning while `mqueue_known` is false.
     inflight: u64,
     ip_address: &'a str,
     keepalive: u32,
@@ -49,9 +49,11 @@ pub(super) struct ClientJson<'a> {
     max_inflight: u64,
     max_mqueue: u64,
     max_subscriptions: u64,
-    /// Messages that wait for the client. Not known, and 0, while `node_answers` is false.
+    /// False if only the node of the session has its queue, and that node does not answer.
+    mqueue_known: bool,
+    /// Messages that wait for the client. Has no meaning while `mqueue_known` is false.
     mqueue_len: u64,
-    /// Whether the node of the session answers. If not, the length of the queue is unknown.
+    /// Whether the node of the session answers.
     node_answers: bool,
     node_id: u64,
     port: u16,
@@ -115,6 +117,7 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
             max_inflight: row.inflight_max,
             max_mqueue: row.queue_max,
             max_subscriptions: row.subscriptions_max,
+            mqueue_known: *node_answers || row.queue_is_replicated,
             mqueue_len: row.queue,
             node_answers: *node_answers,
             node_id: row.node_id,

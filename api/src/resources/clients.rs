@@ -103,7 +103,7 @@ pub(super) fn parameters() -> [Parameter; 13] {
     ]
 }
 
-/// The conditions on queues: a client whose node does not answer meets none.
+/// The conditions on queues: a queue of unknown length meets none.
 pub(super) fn queue_parameters() -> [Parameter; 2] {
     [
         query::number(

@@ -1,7 +1,8 @@
-//! `/cluster`: the members of the cluster, the consistency of their tables, and the doctor's findings.
+//! `/cluster`: the members of the cluster, the consistency of their state, and the doctor's findings.
 
 use axum::extract::State;
 use axum::response::Response;
+use futures::future::OptionFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -10,8 +11,9 @@ use super::{Missing, Row};
 use crate::api::Api;
 use crate::cluster::doctor::{Evidence, Finding, Severity, diagnose};
 use crate::cluster::evidence::{self, NodeEvidence};
+use crate::cluster::queues::{QueuesGroup, QueuesReplica};
 use crate::cluster::service::Service;
-use crate::cluster::table_hashes::{Comparison, compare};
+use crate::cluster::table_hashes::{Comparison, Replica, compare, turn};
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
@@ -22,6 +24,9 @@ use crate::router::Endpoints;
 
 const OVERVIEW_SUMMARY: &str = "Return whether the cluster serves, the leader, and every node's \
     role, progress, readiness, disk and links";
+
+/// The doctor compares no larger queues. Each node reads all messages for that, and dashboards ask the doctor often.
+const DOCTOR_COMPARES_BYTES: u64 = 64 << 20;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -35,7 +40,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             consistency,
             Operation::json::<Consistency>(
                 "get_cluster_consistency",
-                "Compare the replicated tables of all nodes at one log entry",
+                "Compare the replicated tables and queues of all nodes at one log entry",
             )
             .fails([Code::NoLeader, Code::Stopping])
             .header(Header::AppliedIndex),
@@ -57,6 +62,8 @@ struct Overview<'a> {
     leader_id: Option<u64>,
     term: u64,
     service: Service,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queues: Option<QueuesGroup>,
     nodes: Vec<Row<MemberRow<'a>, SilentMember<'a>>>,
 }
 
@@ -86,6 +93,8 @@ struct MemberRow<'a> {
     drain: Option<Progress<'a>>,
     disk: Disk,
     flush: Flush,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queues: Option<QueuesReplica>,
     links: Vec<LinkRow>,
 }
 
@@ -180,6 +189,10 @@ impl<'a> MemberRow<'a> {
                 average_us: flushes.average_us,
                 slowest_us: flushes.slowest_us,
             },
+            queues: answer
+                .queues
+                .as_ref()
+                .map(|replica| QueuesReplica::new(all, replica)),
             links: answer.links.iter().map(LinkRow::from).collect(),
         }
     }
@@ -204,6 +217,7 @@ async fn overview(State(api): State<Api>) -> Response {
         leader_id: leadership.leader,
         term: leadership.term,
         service: Service::new(&nodes),
+        queues: QueuesGroup::new(&nodes),
         nodes: nodes
             .iter()
             .map(|node| member_row(&nodes, node, &known))
@@ -232,6 +246,17 @@ fn member_row<'a>(
 
 #[derive(Debug, Serialize, JsonSchema)]
 struct Consistency {
+    /// Whether all nodes have the same table and the same queues.
+    consistent: bool,
+    applied_index: u64,
+    /// The hashes of the table.
+    nodes: Vec<Row<TableRow>>,
+    queues: Hashes,
+}
+
+/// The hashes of one replicated state at one entry of its log.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Hashes {
     consistent: bool,
     applied_index: u64,
     nodes: Vec<Row<TableRow>>,
@@ -246,7 +271,7 @@ struct TableRow {
     hash: String,
 }
 
-impl From<Comparison> for Consistency {
+impl From<Comparison> for Hashes {
     fn from(compared: Comparison) -> Self {
         let applied_index = compared.index;
         let consistent = compared.is_consistent();
@@ -267,9 +292,19 @@ impl From<Comparison> for Consistency {
 }
 
 async fn consistency(State(api): State<Api>) -> Result<Response, ApiError> {
-    let compared = compare(&api).await?;
-    let applied_index = Some(compared.index);
-    let answer = reply::json(&Consistency::from(compared));
+    let _turn = turn(&api).await?;
+    let (tables, queues) = futures::try_join!(
+        compare(&api, Replica::Table),
+        compare(&api, Replica::Queues)
+    )?;
+    let (tables, queues) = (Hashes::from(tables), Hashes::from(queues));
+    let applied_index = Some(tables.applied_index);
+    let answer = reply::json(&Consistency {
+        consistent: tables.consistent && queues.consistent,
+        applied_index: tables.applied_index,
+        nodes: tables.nodes,
+        queues,
+    });
     Ok(Qualifiers {
         applied_index,
         ..Default::default()
@@ -287,15 +322,38 @@ struct Diagnosis {
     findings: Vec<Finding>,
 }
 
-async fn doctor(State(api): State<Api>) -> Response {
-    let nodes = evidence::gather(&api).await;
-    let tables = match Service::new(&nodes).available {
-        true => compare(&api).await.map_err(|error| error.message),
+/// Asks all nodes, and compares their states if the cluster serves.
+async fn examine(api: &Api) -> Evidence {
+    let nodes = evidence::gather(api).await;
+    let permit = match Service::new(&nodes).available {
+        true => turn(api).await.map_err(|error| error.message),
         false => Err("the cluster is out of service".to_owned()),
     };
-    let silent = nodes.iter().filter(|node| node.answer.is_err());
+    let are_small =
+        QueuesGroup::new(&nodes).is_some_and(|group| group.bytes <= DOCTOR_COMPARES_BYTES);
+    let (tables, queues) = match permit {
+        Ok(_turn) => {
+            let queues = OptionFuture::from(are_small.then(|| compare(api, Replica::Queues)));
+            let (tables, queues) = futures::join!(compare(api, Replica::Table), queues);
+            (
+                tables.map_err(|error| error.message),
+                queues.map(|queues| queues.map_err(|error| error.message)),
+            )
+        }
+        Err(why) => (Err(why), None),
+    };
+    Evidence {
+        nodes,
+        tables,
+        queues,
+    }
+}
+
+async fn doctor(State(api): State<Api>) -> Response {
+    let evidence = examine(&api).await;
+    let silent = evidence.nodes.iter().filter(|node| node.answer.is_err());
     let unreachable = silent.map(|node| node.id).collect();
-    let findings = diagnose(&Evidence { nodes, tables });
+    let findings = diagnose(&evidence);
     let count = |severity| findings.iter().filter(|f| f.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
     let answer = reply::json(&Diagnosis {

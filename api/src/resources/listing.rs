@@ -5,7 +5,7 @@
 //! queue lengths.
 //!
 //! The sessions of an unreachable node come from the table. Their clients count as disconnected regardless of the
-//! table, which cannot record a disconnect without a majority.
+//! table, which cannot record a disconnect without a majority. This node has the queues of the persistent ones.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -71,18 +71,17 @@ async fn by_table(api: &Api, query: ClientQuery) -> Listing {
     }
 }
 
-/// Lets the nodes select the rows, because only they know the queues. Omits sessions that have ended in the table.
+/// Lets the nodes select the rows, because only they know the queues of connected clients. Omits sessions
+/// that have ended in the table.
 async fn by_nodes(api: &Api, query: &ClientQuery, members: Vec<Member>) -> Listing {
     let mut answers = ask(api, query, members).await;
     let answering = ids(&answers.answering);
     let all = api.members().into_iter().map(|member| member.id);
     let unreachable = all.filter(|id| !answering.contains(id)).collect();
-    // An unknown length meets no condition on lengths.
-    if !query.filters_queues() {
-        let elsewhere = Sessions::Elsewhere(&answering);
-        let silent = page_from_table(api, query, &elsewhere).await;
-        answers.pages.push(silent);
-    }
+    let elsewhere = Sessions::Elsewhere(&answering);
+    answers
+        .pages
+        .push(page_from_table(api, query, &elsewhere).await);
     let page = merge(answers.pages, query.order, query.limit);
     let last = page.rows.last().filter(|_| page.more);
     let next = last.map(|row| query.order.place(row));
@@ -161,10 +160,12 @@ enum Sessions<'a> {
 }
 
 impl Sessions<'_> {
-    fn take(&self, mut row: ClientRow) -> Option<ClientRow> {
+    fn take(&self, mut row: ClientRow, query: &ClientQuery) -> Option<ClientRow> {
         match self {
             Self::All => Some(row),
             Self::Elsewhere(nodes) if nodes.contains(&row.node_id) => None,
+            // An unknown length meets no condition on lengths.
+            Self::Elsewhere(_) if query.filters_queues() && !row.queue_is_replicated => None,
             Self::Elsewhere(_) => {
                 row.connected = false;
                 Some(row)
@@ -191,7 +192,7 @@ async fn page_from_table(api: &Api, query: &ClientQuery, sessions: &Sessions<'_>
     let mut page = PageBuilder::new(query.clone());
     if let Some(client_id) = &query.filter.client_id {
         let session = api.replicated().session(client_id);
-        let row = session.and_then(|session| sessions.take(session.row));
+        let row = session.and_then(|session| sessions.take(session.row, query));
         row.into_iter().for_each(|row| page.offer(row));
         return page.finish();
     }
@@ -199,7 +200,7 @@ async fn page_from_table(api: &Api, query: &ClientQuery, sessions: &Sessions<'_>
     loop {
         let piece = sessions.piece(api, after.as_deref());
         let rows = piece.found.into_iter();
-        let rows = rows.filter_map(|session| sessions.take(session.row));
+        let rows = rows.filter_map(|session| sessions.take(session.row, query));
         rows.for_each(|row| page.offer(row));
         after = piece.next;
         if after.is_none() || page.is_complete() {

@@ -25,8 +25,8 @@ const NODE_ID_MAX: u64 = 65_535;
 
 const ADMIT_SUMMARY: &str =
     "Let a running node join, take the place of a lost one, or move to another address";
-const REMOVE_DETAIL: &str = "Messages that are queued on the node are lost: `stay_behind` counts \
-    those of offline clients.";
+const REMOVE_DETAIL: &str = "Persistent sessions keep their messages, because every node has them. \
+    The exception is `unimported_sessions`.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let dry_run =
@@ -37,7 +37,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             admit,
             Operation::json::<Changed>("put_cluster_node", ADMIT_SUMMARY)
                 .detail(
-                    "Done when the node is a learner; it becomes a voter when it has caught up.",
+                    "Waits some seconds for the node to catch up and become a voter, then answers anyway.",
                 )
                 .query([dry_run()])
                 .body::<AdmitBody>()
@@ -87,18 +87,22 @@ struct Changed {
     #[serde(flatten)]
     change: Change,
     dry_run: bool,
+    /// Sessions that lose their queued messages, because the node has not imported the data of version 0.1.0.
+    /// Absent: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unimported_sessions: Option<u64>,
     /// Of a node that leaves.
     #[serde(flatten)]
     load: Option<Load>,
 }
 
-/// The data that is lost with a removed node.
+/// The clients and sessions of a removed node.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "RemovedLoad")]
 struct Load {
     /// Clients connected to the node, which have to connect to another one; `null`: the node does not answer.
     clients: Option<u64>,
-    /// Sessions of offline clients on the node. Their queued messages are lost; `null`: the node does not answer.
+    /// Sessions of offline clients on the node. They keep their messages; `null`: the node does not answer.
     stay_behind: Option<StayBehind>,
 }
 
@@ -153,9 +157,10 @@ async fn admit(
     }
     let address = checked(body.address)?;
     let mode = mode(&parameters)?;
+    let unimported = api.replicated().unimported_sessions(id).await;
     let changed = api.replicated().admit(id, address, mode).await;
     let changed = changed.map(|change| with_moved_node_up(change, id));
-    told(id, mode, changed, None)
+    told(id, mode, changed, None, unimported)
 }
 
 /// A node that moves is down at its old address, but it has just answered the leader at the new one.
@@ -174,8 +179,9 @@ async fn remove(
 ) -> Result<Response, ApiError> {
     let mode = mode(&parameters)?;
     let load = Load::of(&api, id).await;
+    let unimported = api.replicated().unimported_sessions(id).await;
     let changed = api.replicated().remove(id, mode).await;
-    told(id, mode, changed, load)
+    told(id, mode, changed, load, unimported)
 }
 
 fn told(
@@ -183,12 +189,15 @@ fn told(
     mode: Mode,
     changed: Result<MembershipChange, MembershipError>,
     load: Option<Load>,
+    unimported: u64,
 ) -> Result<Response, ApiError> {
-    let change = changed.map_err(|error| refused(node_id, error))?.into();
+    let change: Change = changed.map_err(|error| refused(node_id, error))?.into();
+    let loses_disk = matches!(change.change.as_str(), "leaves" | "replaces");
     Ok(reply::json(&Changed {
         node_id,
         change,
         dry_run: mode == Mode::Forecast,
+        unimported_sessions: (loses_disk && unimported > 0).then_some(unimported),
         load,
     }))
 }

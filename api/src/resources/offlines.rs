@@ -88,8 +88,7 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
         limit: u32::MAX,
         ..Default::default()
     };
-    // Queue lengths are live state, and the nodes that know them may be down. The set of ended sessions must not depend
-    // on which nodes answer.
+    // The table ends a session without knowing its queue, which may have got a message since it was selected.
     if query.filters_queues() {
         let message = "Sessions cannot be ended by the length of their queues. Leave out _gte_mqueue_len and _lte_mqueue_len.";
         return Err(ApiError::new(Code::InvalidParameter, message));

@@ -17,7 +17,7 @@ use crate::counters::{Metric, Metrics, Stat, Stats};
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::segment::NodeSegment;
-use crate::node::{Machine, Node, NodeError, VitalsReply};
+use crate::node::{Machine, Node, NodeError, QueuesState, VitalsReply};
 use crate::openapi::{Header, Operation, Text};
 use crate::router::Endpoints;
 
@@ -180,6 +180,9 @@ fn up(exposition: &mut Exposition, member: &Member, answer: &Result<Told, NodeEr
 fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     tell_vitals(exposition, id, &told.vitals);
     tell_links(exposition, id, &told.vitals);
+    if let Some(queues) = &told.vitals.queues {
+        tell_queues(exposition, id, queues);
+    }
     tell_machine(exposition, id, &told.machine);
     tell_stats(exposition, &of_node(id), &told.stats);
     tell_metrics(exposition, &of_node(id), &told.metrics);
@@ -246,6 +249,53 @@ fn tell_vitals(exposition: &mut Exposition, id: u64, vitals: &VitalsReply) {
         of_node(id),
         started,
     );
+}
+
+fn tell_queues(exposition: &mut Exposition, id: u64, queues: &QueuesState) {
+    for (name, help, value) in [
+        (
+            "raftmq_queues_bytes",
+            "Memory of the messages of all persistent sessions. Every node holds all of them.",
+            queues.bytes,
+        ),
+        (
+            "raftmq_queues_limit_bytes",
+            "Memory at which the node refuses messages for persistent sessions.",
+            queues.bytes_max,
+        ),
+        (
+            "raftmq_queues_lack_disk",
+            "Whether the node refuses such messages for lack of disk space (1) or not (0).",
+            u64::from(queues.lacks_disk_space),
+        ),
+        (
+            "raftmq_queues_is_leader",
+            "Whether the node leads the Raft group of the queues (1) or not (0).",
+            u64::from(queues.leader_id == Some(id)),
+        ),
+        (
+            "raftmq_queues_applied_index",
+            "The last entry of the log of the queues that the node has applied.",
+            queues.applied_index,
+        ),
+        (
+            "raftmq_queues_lag_entries",
+            "Entries of the log of the queues that the node has stored and not applied.",
+            queues.last_log_index.saturating_sub(queues.applied_index),
+        ),
+        (
+            "raftmq_queues_behind",
+            "Whether the node is too far behind to accept persistent sessions (1) or not (0).",
+            u64::from(queues.is_behind),
+        ),
+        (
+            "raftmq_queues_outbox_messages",
+            "Due wills and delayed messages on their way into the queues.",
+            queues.outbox_messages,
+        ),
+    ] {
+        exposition.gauge(name, help, of_node(id), value as f64);
+    }
 }
 
 fn tell_links(exposition: &mut Exposition, id: u64, vitals: &VitalsReply) {

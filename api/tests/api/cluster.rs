@@ -13,7 +13,7 @@ use crate::world::{
     CLUSTER, Setup, TestNode, View, World, dead_peer, serve_as, serve_peer, silent_peer,
 };
 
-fn inspection(id: u64) -> InspectReply {
+pub fn inspection(id: u64) -> InspectReply {
     InspectReply {
         version: "0.1.0".into(),
         protocol_version: 2,
@@ -146,7 +146,10 @@ async fn equal_tables_are_consistent() {
     assert_eq!(answer.header("x-applied-index"), Some("43"));
     let row = |id: u64| json!({"node_id": id, "applied_index": 43, "hash": "00000000000000ab"});
     let expected = json!({"consistent": true, "applied_index": 43, "nodes": [row(1), row(2)]});
-    assert_eq!(answer.json(), expected);
+    let mut answer = answer.json();
+    let queues = answer.as_object_mut().unwrap().remove("queues").unwrap();
+    assert_eq!(answer, expected);
+    assert_eq!(queues["consistent"], true);
 }
 
 #[tokio::test]

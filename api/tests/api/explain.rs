@@ -19,7 +19,7 @@ fn subscriber(client_id: &str, node_id: u64, options: u32) -> ExplainedSubscribe
         subscription_ids: vec![5],
         connected: true,
         node_is_up: true,
-        is_kept: false,
+        is_persistent: false,
     }
 }
 

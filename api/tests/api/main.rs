@@ -28,6 +28,7 @@ mod openapi;
 mod peers;
 mod plugins;
 mod prometheus;
+mod queues;
 mod rates;
 mod replicated;
 mod retains;

@@ -18,6 +18,7 @@ fn node(id: u64) -> Arc<TestNode> {
         applied_index: 40 + id,
         uptime_seconds: 61,
         sockets_max: 100,
+        queues: Some(crate::queues::replica(id)),
         links: vec![LinkVitals {
             peer_id: 3 - id,
             held_bytes: 7,

@@ -46,6 +46,7 @@ pub struct View {
     /// Clients that reconnect just before their session is ended.
     pub returning: Vec<String>,
     pub no_leader: bool,
+    pub unimported_sessions: u64,
     pub not_ready: Option<&'static str>,
     /// Drain requests made through the API.
     pub drains: Mutex<BTreeMap<u64, Option<DrainOrder>>>,
@@ -69,6 +70,7 @@ impl Default for View {
             delayed: Vec::new(),
             returning: Vec::new(),
             no_leader: false,
+            unimported_sessions: 0,
             not_ready: None,
             drains: Mutex::default(),
             drain_refusal: None,
@@ -309,6 +311,13 @@ impl ReplicatedView for View {
         let written = self.replicated().map(|()| 43);
         Box::pin(async move { written })
     }
+    fn queues_checkpoint(&self) -> BoxFuture<'_, Result<u64, ReplicationError>> {
+        let written = self.replicated().map(|()| 91);
+        Box::pin(async move { written })
+    }
+    fn unimported_sessions(&self, _: u64) -> BoxFuture<'_, u64> {
+        Box::pin(async { self.unimported_sessions })
+    }
     fn readiness(&self) -> Result<(), String> {
         let drains = self.drains.lock().unwrap();
         let own = drains.get(&1).copied().flatten();
@@ -379,6 +388,7 @@ pub struct TestNode {
     pub drain: DrainReply,
     /// The hash of its table; `None`: it has none.
     pub table_hash: Option<u64>,
+    pub queues_hash: u64,
     pub explanation: ExplainReply,
     pub clock: Clock,
     pub vitals: VitalsReply,
@@ -550,6 +560,10 @@ impl Node for TestNode {
         assert_eq!(index, 43, "that of the checkpoint");
         let none = || NodeError::Failed("no hash".into());
         now(self.table_hash.ok_or_else(none))
+    }
+    fn queues_hash(&self, index: u64) -> Answer<'_, u64> {
+        assert_eq!(index, 91, "that of the checkpoint");
+        now(Ok(self.queues_hash))
     }
     fn explain(&self, question: ExplainQuestion) -> Answer<'_, ExplainReply> {
         let ExplainQuestion {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use super::listener::Listeners;
+use super::memory::MemoryLimit;
 use super::types::{
     ByteCount, Compatibility, Durability, LogFilter, LogFormat, PartitionPolicy, Peer,
     ProxyProtocol, QueueDrop, Secret, WebOrigins,
@@ -184,20 +185,24 @@ settings! {
         /// from the client more slowly; it drops nothing. `0` means no limit.
         max_bytes_per_second: ByteCount = ByteCount(0), 0 => GIB;
         /// Unacknowledged QoS 1 and 2 messages per client, in each direction. The node announces this number to
-        /// clients (Receive Maximum). It sends at most 4,095 messages ahead of their acknowledgement, even if this
-        /// setting is larger.
+        /// clients (Receive Maximum). It sends a persistent session at most 16,384 messages ahead of their
+        /// acknowledgement, even if this setting is larger.
         max_inflight: u16 = 1_000, 1 => 65_535;
         /// Messages that can wait for one session, in addition to those in flight. When the queue is full, the node
         /// drops and counts messages: QoS 0 first, then as `queue_drop` says.
         max_queued_messages: usize = 1_000, 0 => 10_000_000;
+        /// Memory for the messages of all persistent sessions of the cluster. Every node holds all of them. At the limit,
+        /// QoS 1 and 2 messages with a persistent subscriber are rejected with 0x97 (Quota exceeded). `auto` is a quarter
+        /// of the memory of the machine or of its control group. Give a size if the nodes differ in memory.
+        max_queued_bytes: MemoryLimit = MemoryLimit::Auto, KIB => 4_096 * GIB;
         /// Which QoS 1 or 2 message a full queue drops: `newest` is the one that arrives, `oldest` the one that has
         /// waited longest. With `node.compatibility = "rmqtt"` the default is `oldest`.
         queue_drop: QueueDrop = QueueDrop::Newest;
         /// Whether QoS 0 messages are queued for a session whose client is offline.
         queue_qos0: bool = false;
-        /// Where the node stores undelivered messages of sessions that outlive their connection. `durable`: on disk;
-        /// a QoS 1 or 2 PUBLISH is acknowledged after it has been written. `memory`: they are lost when the node
-        /// ends.
+        /// When a QoS 1 or 2 message for a persistent session is acknowledged. `durable`: after a majority of the nodes
+        /// has it on disk. `memory`: at once. The message is replicated and written all the same, but a node that fails
+        /// in between can lose it, or deliver a QoS 2 message twice.
         sessions: Durability = Durability::Disk;
         /// How long the session of an MQTT 3.1 or 3.1.1 client with clean session 0 is kept after the client has
         /// disconnected.
@@ -452,13 +457,6 @@ impl Config {
     /// The address on which this node listens for the other nodes.
     pub fn rpc_listen_addr(&self) -> SocketAddr {
         self.rpc.addr
-    }
-
-    /// Whether any client's session may have to be on disk.
-    pub fn keeps_sessions_on_disk(&self) -> bool {
-        let listeners = self.listeners.values();
-        let mut own = listeners.filter_map(|listener| listener.sessions);
-        self.mqtt.sessions == Durability::Disk || own.any(|sessions| sessions == Durability::Disk)
     }
 
     /// `node.name`, or `<id>@<address>` without one.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 36] = [
+const KEYS: [&str; 37] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.min_keep_alive",
@@ -14,6 +14,7 @@ const KEYS: [&str; 36] = [
     "mqtt.keep_alive_multiplier",
     "mqtt.max_inflight",
     "mqtt.max_queued_messages",
+    "mqtt.max_queued_bytes",
     "mqtt.queue_drop",
     "mqtt.queue_qos0",
     "mqtt.sessions",

@@ -226,12 +226,12 @@ pub enum QueueDrop {
     Oldest,
 }
 
-/// The storage for the undelivered messages of sessions.
+/// Whether acknowledgements wait for the replicated queue of a persistent session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// On disk: acknowledged messages survive a restart.
+    /// They wait until a majority of the nodes has the record on disk.
     Disk,
-    /// In memory only.
+    /// They do not wait.
     Memory,
 }
 

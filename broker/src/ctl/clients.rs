@@ -50,6 +50,11 @@ impl State {
     }
 }
 
+/// Whether a row's message counts have a meaning. Every node has the queue of a persistent session.
+pub fn is_queue_known(row: &Value) -> bool {
+    State::of(row) != State::Unknown || row["mqueue_known"] == true
+}
+
 /// Formats a timestamp of a row, in the local time zone if the node reports it in milliseconds.
 pub fn time(row: &Value, field: &str) -> String {
     let unix_ms = row[format!("{field}_ms")].as_u64();
@@ -65,8 +70,8 @@ fn table(rows: &[Value]) -> String {
     .of_names();
     for row in rows {
         let state = State::of(row);
-        let figure = |field: &str| match (state, &row[field]) {
-            (State::Unknown, _) | (_, Value::Null) => UNKNOWN.to_owned(),
+        let figure = |field: &str| match (is_queue_known(row), &row[field]) {
+            (false, _) | (_, Value::Null) => UNKNOWN.to_owned(),
             (_, figure) => cell(figure),
         };
         let since = match state {
@@ -126,5 +131,12 @@ mod tests {
         let mut row = row(false, true);
         row["mqueue_len"] = Value::Null;
         assert_eq!(words(row).last().map(String::as_str), Some("unknown"));
+    }
+
+    #[test]
+    fn a_replicated_queue_is_shown_without_its_node() {
+        let mut row = row(false, false);
+        row["mqueue_known"] = true.into();
+        assert_eq!(words(row)[8..], ["2", "0", "0"]);
     }
 }

@@ -13,6 +13,7 @@ use super::{
 };
 use serde_json::Value;
 
+const MIB: f64 = (1_u64 << 20) as f64;
 const GIB: f64 = (1_u64 << 30) as f64;
 
 pub async fn cluster(server: &Server, detail: Detail) -> Result<(), Failure> {
@@ -37,6 +38,9 @@ fn text(cluster: &Value, detail: Detail, page: Page) -> String {
     let nodes = nodes.map_or(&[][..], Vec::as_slice);
     let leader = cluster["leader_id"].as_u64().filter(|_| is_available);
     text += &format!("\n{}", table(nodes, leader, page));
+    if let Some(queues) = queues(&cluster["queues"]).filter(|_| is_available) {
+        text += &format!("\n{}", page.paragraph("", &queues));
+    }
     let problems: Vec<_> = nodes.iter().filter_map(problem).collect();
     let problems = problems
         .into_iter()
@@ -76,6 +80,18 @@ fn table(nodes: &[Value], leader: Option<u64>, page: Page) -> String {
     table.render()
 }
 
+fn queues(group: &Value) -> Option<String> {
+    let (used, limit) = (
+        group["bytes"].as_f64()? / MIB,
+        group["max_bytes"].as_f64()? / MIB,
+    );
+    let leader = group["leader_id"].as_u64();
+    let leader = leader.map_or_else(|| "no node".to_owned(), |id| format!("node {id}"));
+    Some(format!(
+        "Queues of persistent sessions: {used:.1} of {limit:.1} MiB, led by {leader}."
+    ))
+}
+
 fn state(node: &Value) -> &'static str {
     match (node["error"].is_null(), node["drain"].is_object()) {
         (false, _) => "no answer",
@@ -91,6 +107,9 @@ fn problem(node: &Value) -> Option<String> {
     match state(node) {
         "no answer" => Some(format!("Node {id} does not answer: {}.", why("error"))),
         "not ready" => Some(format!("Node {id} takes no clients: {}.", why("reason"))),
+        _ if node["queues"]["behind"] == true => Some(format!(
+            "Node {id} is behind with the queues, and refuses persistent sessions."
+        )),
         _ => None,
     }
 }
@@ -169,5 +188,18 @@ Node 3 does not answer: tcp connect error.
             full.contains("slowest_us") || full.contains("SLOWEST_US"),
             "{full}"
         );
+    }
+
+    #[test]
+    fn the_queues_and_a_replica_that_is_behind_are_shown() {
+        let mut overview = overview();
+        overview["queues"] = json!({"leader_id": 1, "bytes": 3 << 19, "max_bytes": 1 << 29});
+        overview["nodes"][1]["queues"] = json!({"behind": true});
+        let text = text(&overview, Detail::Short, Page::plain(80));
+        assert!(
+            text.contains(": 1.5 of 512.0 MiB, led by node 1."),
+            "{text}"
+        );
+        assert!(text.contains("Node 2 is behind with the queues"), "{text}");
     }
 }

@@ -60,7 +60,7 @@ fn clients(number: u64) -> String {
     count(number, "client", "clients")
 }
 
-/// Describes the sessions of offline clients, which a drain does not move.
+/// Describes the sessions of offline clients, which do not depend on the node.
 fn stay_behind(node: &str, stay: &Value) -> Option<String> {
     let sessions = number(&stay["sessions"]);
     if sessions == 0 {
@@ -73,10 +73,10 @@ fn stay_behind(node: &str, stay: &Value) -> Option<String> {
     );
     Some(match sessions {
         1 => format!(
-            "1 offline session with {messages} stays on node {node} until its client connects elsewhere."
+            "1 offline session with {messages} was last on node {node}. Every node can serve it."
         ),
         _ => format!(
-            "{sessions} offline sessions with {messages} stay on node {node} until their clients connect elsewhere."
+            "{sessions} offline sessions with {messages} were last on node {node}. Every node can serve them."
         ),
     })
 }
@@ -118,8 +118,12 @@ fn forecast(answer: &Value) -> Vec<String> {
     let quorum = &answer["quorum"];
     let (left, needed) = (number(&quorum["up_without"]), number(&quorum["needed"]));
     let left = count(left, "node is", "nodes are");
+    let table_keeps_majority = number(&quorum["up_without"]) >= needed;
     sentences.push(match quorum["safe_to_stop"] == true {
         true => format!("Node {node} can be stopped afterwards: {left} left then, {needed} needed."),
+        false if table_keeps_majority => format!(
+            "Do not stop node {node} yet: the queues of persistent sessions would lose their majority."
+        ),
         false => format!(
             "Do not stop node {node} afterwards: {left} left then, {needed} needed. The service would stop."
         ),
@@ -187,7 +191,7 @@ mod tests {
     fn a_forecast_is_sentences_with_numbers() {
         let expected = [
             "Node 2 disconnects its 59 clients within 1 second, 100 a second. They can connect to nodes 1 and 3.",
-            "4 offline sessions with 12 queued messages stay on node 2 until their clients connect elsewhere.",
+            "4 offline sessions with 12 queued messages were last on node 2. Every node can serve them.",
             "Node 2 leads the cluster and hands leadership over first.",
             "Node 2 can be stopped afterwards: 2 nodes are left then, 2 needed.",
         ];

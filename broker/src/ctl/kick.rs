@@ -2,7 +2,7 @@
 
 use super::{
     Consent, Extent, Failure,
-    clients::{State, time},
+    clients::{State, is_queue_known, time},
     confirmation::{self, Forecast},
     encoding::segment,
     output::{count, generic::cell, name},
@@ -43,8 +43,8 @@ fn forecast(row: &Value) -> Forecast {
             format!("Node {node} has the session of client {client} and does not answer.")
         }
     };
-    let lost = match (state, row["mqueue_len"].as_u64()) {
-        (State::Unknown, _) | (_, None) => {
+    let lost = match (is_queue_known(row), row["mqueue_len"].as_u64()) {
+        (false, _) | (_, None) => {
             format!("{subscriptions} and all queued messages, whose number is unknown, are lost.")
         }
         (_, Some(queued)) => {

@@ -87,7 +87,7 @@ fn sentences(forecast: &Value, address: &str) -> Vec<String> {
         _ => format!("Node {node}: {}.", cell(&forecast["change"])),
     };
     let mut sentences = vec![first, spare(forecast), members(forecast)];
-    sentences.extend(lost(forecast, &node));
+    sentences.extend(queued(forecast, &node));
     sentences
 }
 
@@ -123,26 +123,16 @@ fn members(forecast: &Value) -> String {
     }
 }
 
-/// Describes the queued messages that are lost when a node is removed.
-fn lost(forecast: &Value, node: &str) -> Option<String> {
-    if forecast["change"] != "leaves" {
-        return None;
+/// Describes the effect on queued messages.
+fn queued(forecast: &Value, node: &str) -> Option<String> {
+    if let Some(sessions) = forecast["unimported_sessions"].as_u64() {
+        let sessions = count(sessions, "session", "sessions");
+        return Some(format!(
+            "Node {node} has not imported its data of version 0.1.0. The queued messages of {sessions} are lost."
+        ));
     }
-    match (
-        &forecast["stay_behind"],
-        &forecast["stay_behind"]["messages"],
-    ) {
-        (Value::Object(_), Value::Number(messages)) => match messages.as_u64() {
-            None | Some(0) => None,
-            Some(messages) => {
-                let messages = count(messages, "queued message is", "queued messages are");
-                Some(format!("{messages} lost."))
-            }
-        },
-        _ => Some(format!(
-            "Messages that are queued on node {node} are lost. Their number is unknown."
-        )),
-    }
+    (forecast["change"] == "leaves")
+        .then(|| "Persistent sessions keep their queued messages.".to_owned())
 }
 
 fn done(changed: &Value) -> String {
@@ -169,28 +159,24 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_warns_of_lost_messages_and_lost_redundancy() {
+    fn a_removal_costs_redundancy_but_no_messages() {
         let mut forecast = forecast("leaves", &[1, 2], 0);
         forecast["stay_behind"] = object!({"sessions": 4, "with_messages": 2, "messages": 12});
         let expected = [
             "Node 3 is removed for good. It can return with an empty data directory only.",
             "After this the next failure stops the service.",
             "The members are then nodes 1 and 2.",
-            "12 queued messages are lost.",
+            "Persistent sessions keep their queued messages.",
         ];
         assert_eq!(sentences(&forecast, ""), expected);
-        forecast["stay_behind"]["messages"] = 0.into();
-        assert_eq!(sentences(&forecast, "").len(), 3);
     }
 
     #[test]
-    fn an_unknown_queue_length_is_not_reported_as_zero() {
-        for unknown in [Value::Null, object!({"messages": null})] {
-            let mut forecast = forecast("leaves", &[1, 2], 0);
-            forecast["stay_behind"] = unknown;
-            let text = sentences(&forecast, "").join(" ");
-            assert!(text.ends_with("Their number is unknown."), "{text}");
-        }
+    fn a_removal_in_the_middle_of_an_upgrade_warns_of_lost_messages() {
+        let mut forecast = forecast("leaves", &[1, 2], 0);
+        forecast["unimported_sessions"] = 4.into();
+        let text = sentences(&forecast, "").join(" ");
+        assert!(text.ends_with("of 4 sessions are lost."), "{text}");
     }
 
     #[test]

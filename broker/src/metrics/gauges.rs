@@ -3,8 +3,8 @@
 //! - Values that change rarely (connections, handshakes, table sizes) are updated on each change, so their peaks are
 //!   exact.
 //! - Values that change with every message (queues, messages in flight) are reported by each shard at the end of its
-//!   turn. The peak is that of the sum of the shards' latest reports.
-//! - Other values (backlogs, the journal) are sampled once a second and on request. A peak between two samples is
+//!   turn. The peak is that of the sum of the shards' latest reports. Offline sessions are added after each log entry.
+//! - Other values (links, the size of the log) are sampled once a second and on request. A peak between two samples is
 //!   missed.
 
 use raftmq_api::counters::{Stat, Stats};
@@ -19,6 +19,8 @@ use std::sync::{
 struct Gauge {
     now: AtomicU64,
     highest: AtomicU64,
+    /// The part of `now` that offline sessions contribute.
+    offline: AtomicU64,
 }
 
 impl Gauge {
@@ -88,6 +90,12 @@ impl Gauges {
                 gauge.now.fetch_sub(before - now, Relaxed);
             }
         }
+    }
+
+    /// Sets the contribution of offline sessions. Concurrent callers must pass the same value.
+    pub fn set_offline(&self, stat: Stat, now: u64) {
+        let before = self.0[stat as usize].offline.swap(now, Relaxed);
+        self.change(stat, before, now);
     }
 
     /// Records a peak without changing the current value.
@@ -161,5 +169,15 @@ mod tests {
         });
         gauges.set_table(Counts::default());
         assert_eq!(count_and_max(&gauges, Stat::Sessions), (0, 3));
+    }
+
+    #[test]
+    fn offline_sessions_are_added_to_the_counts_of_the_shards() {
+        let (gauges, queues) = (Gauges::default(), Stat::MessageQueues);
+        gauges.change(queues, 0, 2);
+        for offline in [5, 5, 1] {
+            gauges.set_offline(queues, offline);
+        }
+        assert_eq!(count_and_max(&gauges, queues), (3, 7));
     }
 }

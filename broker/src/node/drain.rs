@@ -15,12 +15,17 @@ pub(super) async fn reply(engine: &Engine) -> DrainReply {
     let asked = shards.map(|mailbox| mailbox.ask(|shard| shard.drain_load()));
     let loads = join_all(asked).await.into_iter().flatten();
     let load = loads.fold(DrainLoad::default(), |sum, load| sum + load);
+    let offline = engine
+        .store
+        .queues()
+        .read()
+        .offline_on(|node| node == engine.node_id);
     DrainReply {
         clients: load.clients,
         persistent_clients: load.persistent_clients,
-        offline_sessions: load.offline_sessions,
-        offline_with_messages: load.offline_with_messages,
-        offline_messages: load.offline_messages,
+        offline_sessions: offline.sessions,
+        offline_with_messages: offline.sessions_with_messages,
+        offline_messages: offline.deliveries(),
         leads: engine.store.leads(),
         progress: progress(engine, load.clients),
     }

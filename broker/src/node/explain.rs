@@ -1,7 +1,7 @@
 //! A dry run of a publication at this node: the router's decisions, and how this node's sessions would handle the
 //! message.
 
-use super::{explain_access, local::LocalNode, member_status::link_states};
+use super::{explain_access, local::LocalNode, member_status::link_states, queue_view};
 use crate::{
     ids::shard_of,
     plugin::{Extensions, Judgement},
@@ -46,11 +46,13 @@ impl LocalNode {
             router::explain(&table, &run)
         };
         let live = self.receiver_states(&explanation, &extensions).await;
-        let mut reply = reply(explanation, live, link_states(engine));
-        if engine.journal.is_none() {
-            // A node without a journal stores no backlog for the sessions of other nodes.
-            reply.subscribers.iter_mut().for_each(|s| s.is_kept = false);
-        }
+        let mut reply = ExplainReply {
+            stranded: self.stranded(&explanation, &extensions),
+            queues_refuse: explanation.needs_queues && engine.are_queues_full(),
+            ..reply(explanation, live, link_states(engine))
+        };
+        queue_view::complete_subscribers(engine, &mut reply.live);
+        queue_view::complete_subscribers(engine, &mut reply.stranded);
         reply.share_strategy = extensions.share_strategy.name().to_owned();
         (reply.topic, reply.delay_seconds) = (question.topic.clone(), delay_seconds);
         reply.publisher_is_here = publisher.is_some();
@@ -95,6 +97,24 @@ impl LocalNode {
         let asked = self.engine.mailboxes[shard.index()]
             .ask(move |shard| shard.publish_decision(&publisher, &topic));
         asked.await.flatten()
+    }
+
+    /// The persistent subscribers whose nodes are down, still without the state of their queues.
+    fn stranded(&self, explanation: &Explanation, extensions: &Extensions) -> Vec<LiveSubscriber> {
+        let settings = &self.engine.settings;
+        let members = explanation.groups.iter().flat_map(|group| &group.members);
+        let all = explanation.subscribers.iter().chain(members);
+        let offline = |explained: &Explained| {
+            let state = ReceiverState {
+                client_id: explained.subscriber.client_id.clone(),
+                inflight_max: settings.max_inflight,
+                ..ReceiverState::default()
+            };
+            live(state, settings.outbound_limits, extensions)
+        };
+        all.filter(|explained| explained.is_persistent && !explained.node_is_up)
+            .map(offline)
+            .collect()
     }
 
     /// Asks each shard how its subscribers would handle the message.
@@ -151,6 +171,7 @@ fn live(
         queue_max: limits.queue_messages_max.into(),
         queues_qos0: limits.queue_qos_0 == QueuedQos0::Kept,
         drops_oldest: limits.queue_drop == QueueDrop::Oldest,
+        queue_is_full: None,
     }
 }
 
@@ -167,6 +188,7 @@ fn reply(
         subscribers: explanation.subscribers.into_iter().map(row).collect(),
         groups: groups.map(group).collect(),
         more: explanation.more,
+        publisher_is_persistent: explanation.publisher_is_persistent,
         live,
         links,
         ..ExplainReply::default()
@@ -197,6 +219,6 @@ fn row(explained: Explained) -> ExplainedSubscriber {
         subscription_ids: ids.map(|id| id.get()).collect(),
         connected: explained.connected,
         node_is_up: explained.node_is_up,
-        is_kept: explained.is_durable && !explained.node_is_up,
+        is_persistent: explained.is_persistent,
     }
 }

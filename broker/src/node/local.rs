@@ -243,6 +243,15 @@ impl Node for LocalNode {
         })
     }
 
+    fn queues_hash(&self, index: u64) -> Answer<'_, u64> {
+        Box::pin(async move {
+            let hash = self.engine.store.queues().hash_at(index).await;
+            hash.map_err(|_| {
+                NodeError::Failed("this node has no hash of its queues at that index".to_owned())
+            })
+        })
+    }
+
     fn explain(&self, question: ExplainQuestion) -> Answer<'_, ExplainReply> {
         Box::pin(self.explanation(question))
     }

@@ -1,6 +1,6 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
-use super::{drain, local::LocalNode, share_members, vitals};
+use super::{drain, local::LocalNode, queue_view, share_members, vitals};
 use crate::{config::Config, engine::Engine, link::LinkStatus, plugin::HttpControl};
 use raftmq_api::{
     TlsFiles, Validity, machine,
@@ -84,6 +84,7 @@ impl LocalNode {
             plugin_notices: engine.plugins.notices().await,
             peers_outside: peers_outside(engine),
             protocol_version: engine.store.peer_versions().own().newest_version,
+            queues: Some(queue_view::state(engine)),
         }
     }
 }

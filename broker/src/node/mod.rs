@@ -15,6 +15,7 @@ mod local;
 mod member_status;
 mod preparation;
 mod query_threads;
+mod queue_view;
 mod reload;
 mod replicated;
 mod retained;

@@ -64,6 +64,7 @@ impl Preparation {
             return Err(StartError::all(problems));
         };
         notes.extend(of_upgrade);
+        notes.extend(config.remarks().into_iter().map(Note::info));
         Ok(Preparation {
             tls,
             http_control,

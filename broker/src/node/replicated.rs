@@ -1,6 +1,6 @@
 //! The replicated table, as the HTTP API reads it.
 
-use super::{bans, drain, listing, retained, vitals};
+use super::{bans, drain, listing, queue_view, retained, vitals};
 use crate::{engine::Engine, events::worded};
 use futures::future::BoxFuture;
 use raftmq_api::{
@@ -61,6 +61,7 @@ pub(super) fn row(session: &Session, engine: &Engine, now_ms: u64) -> ClientRow 
         will: session.will().and_then(will_row),
         listener: attributes.listener,
         dropped_recently: 0,
+        queue_is_replicated: false,
     }
 }
 
@@ -85,6 +86,14 @@ fn will_row(will: &v1::Will) -> Option<WillRow> {
 }
 
 impl TableView {
+    fn with_queues(&self, mut sessions: Vec<KnownSession>) -> Vec<KnownSession> {
+        queue_view::complete_rows(
+            &self.engine,
+            sessions.iter_mut().map(|known| &mut known.row),
+        );
+        sessions
+    }
+
     fn known(&self, session: &Session) -> KnownSession {
         KnownSession {
             row: row(session, &self.engine, crate::clock::wall_clock_ms()),
@@ -116,21 +125,17 @@ impl ReplicatedView for TableView {
     }
 
     fn session(&self, client_id: &str) -> Option<KnownSession> {
-        self.engine
-            .store
-            .table()
-            .read()
-            .session(client_id)
-            .map(|session| self.known(session))
+        let mut known = self.known(self.engine.store.table().read().session(client_id)?);
+        queue_view::complete_rows(&self.engine, [&mut known.row]);
+        Some(known)
     }
 
     fn sessions_after(&self, after: Option<&str>, count: usize) -> Vec<KnownSession> {
         let table = self.engine.store.table().read();
-        table
-            .sessions_from(after)
-            .take(count)
-            .map(|session| self.known(session))
-            .collect()
+        let sessions = table.sessions_from(after).take(count);
+        let found = sessions.map(|session| self.known(session)).collect();
+        drop(table);
+        self.with_queues(found)
     }
 
     fn sessions_elsewhere(
@@ -149,6 +154,8 @@ impl ReplicatedView for TableView {
                 piece.next = Some(session.client_id.to_string());
             }
         }
+        drop(table);
+        piece.found = self.with_queues(piece.found);
         piece
     }
 
@@ -320,6 +327,17 @@ impl ReplicatedView for TableView {
             let written = self.engine.store.checkpoint().await;
             written.map_err(|error| ReplicationError(error.to_string()))
         })
+    }
+
+    fn queues_checkpoint(&self) -> BoxFuture<'_, Result<u64, ReplicationError>> {
+        Box::pin(async {
+            let written = self.engine.store.queues().checkpoint().await;
+            written.map_err(|error| ReplicationError(error.to_string()))
+        })
+    }
+
+    fn unimported_sessions(&self, node_id: u64) -> BoxFuture<'_, u64> {
+        Box::pin(queue_view::unimported_sessions(&self.engine, node_id))
     }
 
     fn readiness(&self) -> Result<(), String> {

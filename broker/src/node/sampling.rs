@@ -54,17 +54,11 @@ impl Sampler {
     async fn sample(&self) {
         let engine = &self.engine;
         let mailboxes = engine.mailboxes.iter();
-        let asked = mailboxes.map(|mailbox| {
-            mailbox.ask(|shard| {
-                shard.update_gauges();
-                shard.backlog_messages()
-            })
-        });
-        let owed = join_all(asked).await.into_iter().flatten();
+        join_all(mailboxes.map(|mailbox| mailbox.ask(|shard| shard.update_gauges()))).await;
+        // Snapshots and the death of nodes change these counts without an entry in the queues' log.
+        crate::queues::count_offline(engine, &engine.store.queues().read());
         let gauges = &engine.gauges;
-        gauges.set(Stat::MessageStorages, owed.sum());
-        let journal = engine.journal.as_ref();
-        gauges.set(Stat::JournalBytes, journal.map_or(0, |j| j.bytes()));
+        gauges.set(Stat::JournalBytes, engine.store.queues().status().log_bytes);
         let links = engine.links.list();
         let forwards = links.iter().map(|link| link.under_way());
         gauges.set(Stat::Forwards, forwards.sum());

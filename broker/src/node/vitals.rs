@@ -1,6 +1,7 @@
 //! A node's readiness and features, for the HTTP API.
 
-use crate::engine::Engine;
+use super::queue_view;
+use crate::{config::Durability, engine::Engine};
 use raftmq_api::{
     Phase, machine,
     node::{FeaturesReply, LinkVitals, VitalsReply},
@@ -36,6 +37,7 @@ pub(super) fn vitals(
         sockets_max: engine.admission.open_max() as u64,
         links: links.collect(),
         started_at_ms,
+        queues: Some(queue_view::state(engine)),
         draining: phase == Phase::Draining || engine.draining.order().is_some(),
     }
 }
@@ -56,10 +58,11 @@ const AUTO_SUBSCRIPTION: &str = "rmqtt-auto-subscription";
 pub(super) async fn features(engine: &Engine) -> FeaturesReply {
     let settings = &engine.settings;
     let plugins = engine.plugins.rows().await;
+    let mut listeners = engine.listeners.iter();
     let is_active = |name: &str| plugins.iter().any(|row| row.name == name && row.active);
     FeaturesReply {
         retain: settings.retain_available && engine.extensions.current().retain.is_some(),
-        message_storage: engine.journal.is_some(),
+        message_storage: listeners.any(|listener| listener.settings.durability == Durability::Disk),
         session_storage: true,
         delayed: settings.delayed_publish,
         shared_subscription: settings.shared_subscription_available,

@@ -5,7 +5,7 @@
 //! receiving node decides the same way from its copy of the table, so one table shows the whole route.
 
 use super::{
-    Choice, ShareStrategy,
+    Choice, GroupMember, Recipient, ShareStrategy,
     destinations::{LocalSubscriber, Resolver, local_subscriber},
     merging::merge_overlapping,
 };
@@ -29,6 +29,10 @@ pub struct Explanation {
     pub groups: Vec<ExplainedGroup>,
     /// Whether subscribers or members were left out.
     pub more: bool,
+    /// Whether a subscriber or an eligible member gets QoS 1 and 2 from a replicated queue.
+    pub needs_queues: bool,
+    /// Whether the publisher has a persistent session.
+    pub publisher_is_persistent: bool,
 }
 
 /// A subscriber and its session.
@@ -46,8 +50,8 @@ pub struct Explained {
     pub connected: bool,
     /// Whether the session's node is up.
     pub node_is_up: bool,
-    /// Whether the session is durable, so that other nodes store a backlog for it while its node is down.
-    pub is_durable: bool,
+    /// Whether the session has a replicated queue.
+    pub is_persistent: bool,
 }
 
 /// A share group and its choice.
@@ -113,6 +117,9 @@ pub fn explain(table: &Table, run: &DryRun<'_>) -> Explanation {
         },
     );
     merge_overlapping(&mut all);
+    let mut eligible = destinations.groups.iter().flat_map(|group| &group.members);
+    let is_queued = |s: &LocalSubscriber| Recipient::of(table, &s.client_id).is_queued(s.options);
+    let needs_queues = all.iter().any(is_queued) || eligible.any(GroupMember::is_queued);
     let mut left = limit;
     let more = all.len() > left;
     all.truncate(left);
@@ -125,6 +132,8 @@ pub fn explain(table: &Table, run: &DryRun<'_>) -> Explanation {
         applied_index: table.applied_index(),
         subscribers: subscribers.collect(),
         more,
+        needs_queues,
+        publisher_is_persistent: Recipient::of(table, run.publisher).is_persistent,
         ..Explanation::default()
     };
     // The router advances the round-robin counter from group to group, in the order in which it finds them.
@@ -152,9 +161,6 @@ pub fn explain(table: &Table, run: &DryRun<'_>) -> Explanation {
         })
         .collect();
     for ((filter, share), mut members) in groups(table, topic) {
-        // While no member is reachable, messages are stored for the first durable session.
-        let keeper = members.iter().find(|member| member.is_durable);
-        let keeper = keeper.map(|member| member.subscriber.client_id.clone());
         explanation.more |= members.len() > left;
         members.truncate(left);
         left -= members.len();
@@ -162,7 +168,7 @@ pub fn explain(table: &Table, run: &DryRun<'_>) -> Explanation {
         let (picked, candidates) = chosen
             .get(&(filter.clone(), share.clone()))
             .cloned()
-            .unwrap_or((keeper, 0));
+            .unwrap_or_default();
         explanation.groups.push(ExplainedGroup {
             share,
             filter,
@@ -187,7 +193,7 @@ fn explained(
         epoch: session.epoch.into(),
         connected: session.connected,
         node_is_up: table.is_node_up(session.node),
-        is_durable: session.is_durable(),
+        is_persistent: session.is_persistent,
         subscriber,
     })
 }
@@ -434,12 +440,13 @@ mod tests {
         log.down(2);
         let found = log.explain("t", 0, 10);
         assert!(!found.subscribers[0].node_is_up);
+        assert!(found.needs_queues && !log.explain("other", 0, 10).needs_queues);
         assert_eq!(
             (
                 found.groups[0].picked.as_deref(),
                 found.groups[0].candidates
             ),
-            (Some("b"), 0),
+            (Some("b"), 1),
             "messages for the group are queued for it"
         );
         assert_eq!(ids(&found.groups[0].members), ["b"]);

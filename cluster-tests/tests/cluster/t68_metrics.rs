@@ -3,5 +3,6 @@
 mod counters;
 mod deltas;
 mod gauges;
+mod replicated_queues;
 mod traffic;
 mod unavailable;

@@ -19,6 +19,7 @@ mod non_member;
 mod peers;
 mod plugin_notices;
 mod plugins;
+mod queues;
 mod quorum;
 mod settings;
 mod share_groups;
@@ -43,6 +44,8 @@ pub(crate) struct Evidence {
     pub(crate) nodes: Vec<NodeEvidence>,
     /// The tables side by side, or why they could not be compared.
     pub(crate) tables: Result<Comparison, String>,
+    /// The same for the queues; `None` if no comparison was tried.
+    pub(crate) queues: Option<Result<Comparison, String>>,
 }
 
 impl Evidence {
@@ -128,12 +131,13 @@ const OF_MEMBERS: [Rule; 9] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 9] = [
+const OF_NODES: [Rule; 10] = [
     flushes::findings,
     plugin_notices::findings,
     takeovers::findings,
     losses::findings,
     disks::findings,
+    queues::findings,
     exposure::findings,
     connections::findings,
     certificates::findings,
@@ -154,6 +158,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
             let alone = Evidence {
                 nodes: vec![node.clone()],
                 tables: evidence.tables.clone(),
+                queues: None,
             };
             let mut findings = apply(&OF_NODES, &alone);
             findings.insert(0, finding);

@@ -123,6 +123,7 @@ pub(crate) fn of_another_version(id: u64) -> NodeEvidence {
 pub(crate) fn healthy() -> Evidence {
     Evidence {
         nodes: (1..=3).map(|id| node(id, |_| {})).collect(),
+        queues: None,
         tables: Ok(Comparison {
             index: 50,
             nodes: (1..=3).map(|id| (id, Ok(7))).collect(),

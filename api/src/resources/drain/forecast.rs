@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::{StayBehind, seconds};
 use crate::api::Member;
 use crate::cluster::evidence::{self, NodeEvidence};
+use crate::cluster::queues::QueuesGroup;
 use crate::node::DrainReply;
 use crate::replicated::KnownNode;
 
@@ -18,7 +19,7 @@ pub(super) struct Forecast {
     /// Whether the order would be taken.
     possible: bool,
     clients: u64,
-    /// Clients whose sessions move with them.
+    /// Clients that find their sessions on every other node.
     persistent_clients: u64,
     clients_per_second: u32,
     /// `null`: clients stay.
@@ -48,6 +49,7 @@ struct Quorum {
     needed: usize,
     /// Voters that are up without this node.
     up_without: usize,
+    /// Whether both the table and the queues keep a majority. A new node gets its vote for the queues separately.
     safe_to_stop: bool,
 }
 
@@ -115,9 +117,19 @@ impl Quorum {
             up,
             needed,
             up_without,
-            safe_to_stop: up_without >= needed,
+            safe_to_stop: up_without >= needed && queues_keep_majority(drained, nodes),
         }
     }
+}
+
+fn queues_keep_majority(drained: u64, nodes: &[NodeEvidence]) -> bool {
+    QueuesGroup::new(nodes).is_none_or(|group| {
+        let members = evidence::members(nodes).iter();
+        let left = members.filter(|member| member.is_up && member.node_id != drained);
+        left.filter(|member| group.voters.contains(&member.node_id))
+            .count()
+            > group.voters.len() / 2
+    })
 }
 
 #[cfg(test)]
@@ -167,5 +179,17 @@ mod tests {
         assert!(!narrow.safe_to_stop);
         let of_the_dead = Quorum::without(3, &[down(1), down(2)]);
         assert!(of_the_dead.safe_to_stop, "it is down anyway");
+    }
+
+    #[test]
+    fn the_queues_need_a_majority_of_their_own() {
+        let is_safe = |voters: &[u64]| {
+            let leader = node(1, |n| {
+                n.queues.get_or_insert_default().voters = voters.to_vec()
+            });
+            Quorum::without(1, &[leader]).safe_to_stop
+        };
+        assert!(is_safe(&[1, 2, 3]));
+        assert!(!is_safe(&[1, 2]));
     }
 }

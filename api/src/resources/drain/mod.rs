@@ -101,7 +101,7 @@ impl<'a> Progress<'a> {
     }
 }
 
-/// Offline sessions, which stay on the node. A session moves when its client connects to another node.
+/// Offline sessions whose clients last connected to the node. All nodes have their messages.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub(super) struct StayBehind {
     sessions: u64,

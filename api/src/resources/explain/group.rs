@@ -6,9 +6,6 @@ use crate::node::{ExplainedGroup, ExplainedSubscriber};
 /// A strategy name in the settings of rmqtt-shared-subscription.
 const RANDOM: &str = "random";
 
-const WHY_STORED: &str = "no member is on a node that is up: what is to be kept is kept for the \
-    first one with a durable session";
-
 /// The choice in one group.
 pub(super) struct Picking<'a> {
     group: &'a ExplainedGroup,
@@ -27,7 +24,7 @@ impl<'a> Picking<'a> {
     }
 
     pub(super) fn choice(&self, member: &ExplainedSubscriber) -> Choice {
-        let can_be_chosen = member.node_is_up && (member.connected || !self.somebody_is_connected);
+        let can_be_chosen = (member.node_is_up && member.connected) || !self.somebody_is_connected;
         match &self.group.picked {
             Some(picked) if *picked == member.client_id => Choice::ThisMember,
             None if can_be_chosen && self.strategy == RANDOM => Choice::AnyMember,
@@ -39,10 +36,9 @@ impl<'a> Picking<'a> {
     pub(super) fn why(&self) -> String {
         let n = self.group.candidates;
         match (&self.group.picked, n, self.strategy) {
-            (None, 0, _) => {
-                "no member is on a node that is up, and none has a durable session".to_owned()
+            (_, 0, _) => {
+                "no member is on a node that is up, and none has a persistent session".to_owned()
             }
-            (Some(_), 0, _) => WHY_STORED.to_owned(),
             (None, ..) => format!("each message goes to any of {n} members, at random"),
             (Some(_), 1, _) => {
                 "it is the only one that can be chosen: connected members come first".to_owned()

@@ -323,6 +323,8 @@ struct Scene<'a> {
     from: u64,
     links: BTreeMap<u64, &'a LinkState>,
     live: BTreeMap<(u64, &'a str), &'a LiveSubscriber>,
+    /// Persistent sessions of nodes that are down, as the publisher's node knows them.
+    stranded: BTreeMap<&'a str, &'a LiveSubscriber>,
     /// Whether the access rules allow the publication.
     publish: Acl<'a>,
     /// How members of share groups are chosen.
@@ -346,19 +348,26 @@ impl<'a> Scene<'a> {
                 qos: asked.qos,
                 publisher: &asked.question.publisher,
                 is_denied: publish.denies(),
+                is_refused: view.queues_refuse && asked.qos > 0,
+                avoids_links: view.publisher_is_persistent && asked.qos == 2,
             },
             publish,
             strategy: &view.share_strategy,
             from,
             links: view.links.iter().map(|link| (link.peer, link)).collect(),
             live: live.flatten().collect(),
+            stranded: view
+                .stranded
+                .iter()
+                .map(|live| (live.client_id.as_str(), live))
+                .collect(),
         }
     }
 
     fn row(&self, subscriber: &'a ExplainedSubscriber, choice: Choice) -> SubscriberRow<'a> {
-        let live = self
-            .live
-            .get(&(subscriber.node_id, subscriber.client_id.as_str()));
+        let client_id = subscriber.client_id.as_str();
+        let reported = self.live.get(&(subscriber.node_id, client_id));
+        let live = self.stranded.get(client_id).or(reported);
         let verdict = self.publication.verdict(&Subscriber {
             table: subscriber,
             live: live.copied(),

@@ -49,6 +49,10 @@ pub(super) struct Publication<'a> {
     pub(super) publisher: &'a str,
     /// The access rules deny the publication.
     pub(super) is_denied: bool,
+    /// The publication needs the replicated queues, and they are full.
+    pub(super) is_refused: bool,
+    /// It reaches all subscribers through the log of the queues.
+    pub(super) avoids_links: bool,
 }
 
 /// Whether this subscriber is chosen to get the message.
@@ -84,7 +88,7 @@ impl Publication<'_> {
         let qos = self.qos.min(granted_qos(subscriber.table.options));
         let (outcome, reason, why) = self
             .not_meant(subscriber)
-            .or_else(|| self.not_forwarded(subscriber))
+            .or_else(|| self.not_forwarded(subscriber, qos))
             .unwrap_or_else(|| taken(subscriber.live, qos));
         Verdict {
             outcome,
@@ -101,8 +105,9 @@ impl Publication<'_> {
             let why = "the publisher may not publish on this topic".to_owned();
             return Some((Outcome::NotDelivered, "publish_denied", why));
         }
-        if !table.node_is_up && subscriber.is_elsewhere {
-            return Some(self.for_dead_node(subscriber));
+        if self.is_refused {
+            let why = "the queues of persistent sessions are full: the publisher gets 0x97";
+            return Some((Outcome::NotDelivered, "queues_full", why.to_owned()));
         }
         if subscriber.choice == Choice::AnotherMember {
             let why = "another member of the share group is picked".to_owned();
@@ -121,35 +126,15 @@ impl Publication<'_> {
         None
     }
 
-    /// The outcome when the replicated table lists the subscriber's node as down.
-    fn for_dead_node(&self, subscriber: &Subscriber<'_>) -> Reason {
-        let table = subscriber.table;
-        let node = table.node_id;
-        // If the nodes of all members of a share group are down, the message is stored for one picked member.
-        let is_meant = matches!(subscriber.choice, Choice::Everybody | Choice::ThisMember);
-        let is_kept = table.is_kept && is_meant;
-        if is_kept && self.qos.min(granted_qos(table.options)) > 0 {
-            let why = format!(
-                "node {node} is down; the publisher's node keeps it until that is back or the client comes elsewhere"
-            );
-            return (Outcome::Queued, "node_down", why);
+    /// Why the message does not reach the subscriber's node. `qos` is that of the delivery.
+    fn not_forwarded(&self, subscriber: &Subscriber<'_>, qos: u8) -> Option<Reason> {
+        let (table, node) = (subscriber.table, subscriber.table.node_id);
+        if subscriber.is_elsewhere && !table.node_is_up {
+            return Some(for_dead_node(subscriber, qos));
         }
-        let why = match is_kept {
-            true => format!("node {node} is down, and QoS 0 is not kept"),
-            false => format!(
-                "node {node} is down, and nothing is kept for sessions in memory (mqtt.sessions), and for share \
-                 groups only while all their members' nodes are down, for one of them"
-            ),
-        };
-        (Outcome::NotDelivered, "node_down", why)
-    }
-
-    /// Why the message does not reach the subscriber's node.
-    fn not_forwarded(&self, subscriber: &Subscriber<'_>) -> Option<Reason> {
-        if !subscriber.is_elsewhere {
+        if !subscriber.is_elsewhere || self.avoids_links || (table.is_persistent && qos > 0) {
             return None;
         }
-        let node = subscriber.table.node_id;
         let Some(link) = subscriber.link else {
             let why = format!(
                 "the publisher's node has no link to node {node}: it is not in its cluster.peers"
@@ -170,6 +155,32 @@ impl Publication<'_> {
         }
         None
     }
+}
+
+/// The outcome when the replicated table lists the subscriber's node as down.
+fn for_dead_node(subscriber: &Subscriber<'_>, qos: u8) -> Reason {
+    let node = subscriber.table.node_id;
+    if qos == 0 || !subscriber.table.is_persistent {
+        let why = format!("node {node} is down; only QoS 1 and 2 for persistent sessions are kept");
+        return (Outcome::NotDelivered, "node_down", why);
+    }
+    subscriber
+        .live
+        .and_then(dropped_by_queue)
+        .unwrap_or_else(|| {
+            let why =
+                format!("node {node} is down; the client gets it when it connects to any node");
+            (Outcome::Queued, "node_down", why)
+        })
+}
+
+fn dropped_by_queue(live: &LiveSubscriber) -> Option<Reason> {
+    let (queue, most) = (live.queue, live.queue_max);
+    let is_full = live.queue_is_full.unwrap_or(queue >= most);
+    (is_full && (most == 0 || !live.drops_oldest)).then(|| {
+        let why = format!("the queue of the session is full: {queue} of {most}");
+        (Outcome::NotDelivered, "queue_full", why)
+    })
 }
 
 /// How the session handles the message.
@@ -212,9 +223,8 @@ fn taken(live: Option<&LiveSubscriber>, qos: u8) -> Reason {
             "the client is connected".to_owned(),
         );
     }
-    if queue >= most && (most == 0 || !live.drops_oldest) {
-        let why = format!("the queue of the session is full: {queue} of {most}");
-        return (Outcome::NotDelivered, "queue_full", why);
+    if let Some(dropped) = dropped_by_queue(live) {
+        return dropped;
     }
     let (reason, what) = match live.connected {
         false => ("offline", "the client is offline"),
@@ -286,6 +296,8 @@ mod tests {
             qos: case.qos,
             publisher: case.publisher,
             is_denied: case.is_denied,
+            is_refused: false,
+            avoids_links: false,
         };
         let verdict = publication.verdict(&Subscriber {
             table: &case.table,
@@ -400,23 +412,26 @@ mod tests {
     }
 
     #[test]
-    fn for_a_node_that_is_down_qos_1_is_stored_for_durable_sessions_and_one_group_member() {
-        let down = |qos, is_kept, choice| {
+    fn for_a_node_that_is_down_qos_1_is_queued_up_to_the_limit() {
+        let down = |qos, queue| {
             case(|c| {
-                (c.qos, c.choice) = (qos, choice);
-                (c.table.node_is_up, c.table.is_kept) = (false, is_kept);
+                (c.qos, c.live) = (qos, Some(LiveSubscriber { queue, ..live() }));
+                (c.table.node_is_up, c.table.is_persistent) = (false, true);
             })
         };
-        let (queued, lost) = (Outcome::Queued, Outcome::NotDelivered);
-        for (qos, is_kept, choice, outcome) in [
-            (1, true, Choice::Everybody, queued),
-            (0, true, Choice::Everybody, lost),
-            (1, false, Choice::Everybody, lost),
-            (1, true, Choice::ThisMember, queued),
-            (1, true, Choice::AnotherMember, lost),
-        ] {
-            assert_eq!(down(qos, is_kept, choice), (outcome, "node_down", qos));
-        }
+        assert_eq!(down(1, 4), (Outcome::Queued, "node_down", 1));
+        assert_eq!(down(0, 4), (Outcome::NotDelivered, "node_down", 0));
+        assert_eq!(down(1, 5), (Outcome::NotDelivered, "queue_full", 1));
+    }
+
+    #[test]
+    fn a_replicated_queue_needs_no_link_and_takes_a_burst() {
+        let unlinked = |qos| case(|c| (c.qos, c.link, c.table.is_persistent) = (qos, None, true)).1;
+        assert_eq!((unlinked(0), unlinked(1)), ("no_link", "online"));
+        let burst = with_live(1, |live| {
+            (live.queue, live.queue_is_full) = (9, Some(false))
+        });
+        assert_eq!(burst, (Outcome::Queued, "busy"));
     }
 
     #[test]

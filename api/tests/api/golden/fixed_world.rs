@@ -11,6 +11,7 @@ use raftmq_store::table::{Ban, BanOf};
 
 use super::cases::Case;
 use crate::live::Clock;
+use crate::queues::replica;
 use crate::world::{
     CONNECTED_AT_MS, Reply, Setup, TestNode, View, World, dead_peer, row, serve_peer, session,
     subscription,
@@ -113,6 +114,7 @@ fn node(id: u64, clock: Clock) -> TestNode {
             applied_index: 40 + id,
             uptime_seconds: 61,
             sockets_max: 100,
+            queues: Some(replica(id)),
             links: vec![LinkVitals {
                 peer_id: 3 - id,
                 held_bytes: 7,
@@ -306,6 +308,7 @@ fn inspection(id: u64) -> InspectReply {
         connections_max: 100,
         http_address: "127.0.0.1:6060".into(),
         heartbeat_ms: 100,
+        queues: Some(replica(id)),
         ..Default::default()
     }
 }
@@ -334,7 +337,7 @@ fn explanation(id: u64) -> ExplainReply {
         subscription_ids: vec![5],
         connected: true,
         node_is_up: true,
-        is_kept: false,
+        is_persistent: false,
     };
     let live = |client_id: &str| LiveSubscriber {
         client_id: client_id.into(),

@@ -24,23 +24,18 @@ fn a_listener_is_a_table_with_a_name_and_later_layers_win() {
     assert_eq!(again.config, loaded.config);
 }
 
-/// The node opens the journal if any listener has durable sessions.
 #[test]
-fn a_listener_overrides_or_inherits_session_durability() {
+fn sessions_in_memory_are_accepted_with_a_remark() {
     let listener = |sessions: &str| format!("[listener.a]\naddr = \"0.0.0.0:1\"\n{sessions}");
     for (group, own, expected) in [
-        ("durable", "", true),
-        ("durable", "sessions = \"memory\"", true),
-        ("memory", "", false),
-        ("memory", "sessions = \"memory\"", false),
-        ("memory", "sessions = \"durable\"", true),
+        ("durable", "", ""),
+        ("durable", "sessions = \"memory\"", "listener.a.sessions"),
+        ("memory", "sessions = \"durable\"", "mqtt.sessions"),
     ] {
         let loaded = accepted(&listener(own), &[], &[("mqtt.sessions", group)]);
-        assert_eq!(
-            loaded.config.keeps_sessions_on_disk(),
-            expected,
-            "{group}, {own}"
-        );
+        let remarks = loaded.config.remarks();
+        let keys = remarks.iter().filter_map(|remark| remark.split(' ').next());
+        assert_eq!(keys.collect::<String>(), expected);
     }
 }
 

@@ -1,7 +1,12 @@
-//! This node's sessions as the HTTP API lists them: from the table, completed by the shards.
+//! This node's sessions as the HTTP API lists them: from the table, completed by the queues and the shards.
 
 use super::LocalNode;
-use crate::{clock::wall_clock_ms, ids::shard_of, node::replicated::row, shard::LiveSession};
+use crate::{
+    clock::wall_clock_ms,
+    ids::shard_of,
+    node::{queue_view, replicated::row},
+    shard::LiveSession,
+};
 use futures::future::join_all;
 use raftmq_api::node::{ClientPage, ClientQuery, ClientRow, PageBuilder};
 use std::{
@@ -68,9 +73,10 @@ impl LocalNode {
         (rows, last.filter(|_| count == PIECE_SESSIONS))
     }
 
-    /// Fills in the fields that only the shards know.
+    /// Fills in the fields that the table lacks. For a connected client, its shard's counts replace those of the replica.
     async fn complete(&self, rows: &mut [ClientRow]) {
         let live = self.live_sessions(rows).await;
+        queue_view::complete_rows(&self.engine, rows.iter_mut());
         // Without a lease this node disconnects its clients and cannot write that into the table.
         let connected = match self.engine.lease.is_held() {
             true => None,

@@ -37,7 +37,7 @@ impl Shard {
         route.map_or(self.first_round_robin, |route| route.peek_round_robin())
     }
 
-    /// The current state of these sessions. A session without an entry is reported as offline and empty.
+    /// The current state of these sessions. The counts omit the replicated queue of an offline session.
     pub fn receiver_states(&mut self, clients: Vec<Receiver>) -> Vec<ReceiverState> {
         self.extensions.refresh();
         let receiver_states = clients
@@ -88,10 +88,7 @@ impl Shard {
                 ..ReceiverState::default()
             };
         };
-        let (inflight, queue) = (
-            entry.session.outbound.inflight_len(),
-            entry.session.outbound.queue_len(),
-        );
+        let (inflight, queue) = (entry.session.outbound.inflight_len(), entry.queue_len());
         let connection = entry.connection.as_deref_mut();
         let window = connection.as_deref().map(|connection| connection.window);
         ReceiverState {

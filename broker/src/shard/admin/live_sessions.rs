@@ -36,18 +36,15 @@ pub enum SubscribeRefusal {
 }
 
 impl Shard {
-    /// The live state of a session.
+    /// The live state of a session, if its client is connected here.
     pub fn live_session(&self, client_id: &str) -> Option<LiveSession> {
         let entry = self.sessions.get(self.sessions.find(client_id)?)?;
-        let window = entry
-            .connection
-            .as_ref()
-            .map_or(self.engine.settings.max_inflight, |c| c.window);
+        let window = entry.connection.as_ref()?.window;
         Some(LiveSession {
             client_id: entry.client_id.clone(),
             inflight: entry.session.outbound.inflight_len(),
             inflight_max: window,
-            queue: entry.session.outbound.queue_len(),
+            queue: entry.queue_len(),
         })
     }
 
@@ -56,7 +53,7 @@ impl Shard {
         self.sessions.connected()
     }
 
-    /// The live state of these sessions. Skips sessions that this shard does not have.
+    /// The live state of these sessions. Skips clients that are not connected here.
     pub fn live_sessions(&self, client_ids: &[Arc<str>]) -> Vec<LiveSession> {
         let live = client_ids.iter().filter_map(|id| self.live_session(id));
         live.collect()
@@ -65,7 +62,7 @@ impl Shard {
     /// Up to `count` sessions with the longest non-empty queues, in no particular order.
     pub fn longest_queues(&self, count: usize) -> Vec<LiveSession> {
         let queues = self.sessions.iter().filter_map(|(_, entry)| {
-            let queue = entry.session.outbound.queue_len();
+            let queue = entry.queue_len();
             (queue > 0).then_some((queue, &entry.client_id))
         });
         let mut queues: Vec<_> = queues.collect();

@@ -1,26 +1,19 @@
-//! Disconnects clients during a drain, and counts sessions for the forecast of a drain.
+//! Disconnects clients during a drain, and counts them for the forecast of a drain.
 
 use super::disconnect::End;
 use crate::shard::Shard;
 
-/// The clients and sessions of one shard that a drain affects.
+/// The clients of one shard that a drain affects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DrainLoad {
     /// Connected clients.
     pub clients: u64,
     /// Connected clients with persistent sessions.
     pub persistent_clients: u64,
-    /// Sessions whose clients are not connected.
-    pub offline_sessions: u64,
-    /// Offline sessions that hold messages.
-    pub offline_with_messages: u64,
-    /// Messages in offline sessions.
-    pub offline_messages: u64,
 }
 
 impl Shard {
-    /// Disconnects up to `count` clients, and returns how many it disconnected. Persistent sessions stay here until
-    /// their clients reconnect to another node.
+    /// Disconnects up to `count` clients, and returns how many it disconnected.
     pub fn disconnect_for_drain(&mut self, count: usize) -> usize {
         self.begin_turn();
         let connected = self.sessions.iter().filter(|(_, s)| s.connection.is_some());
@@ -35,20 +28,14 @@ impl Shard {
         keys.len()
     }
 
-    /// Counts connected clients, offline sessions, and the messages that a drain would leave on this node.
+    /// Counts the connected clients.
     pub fn drain_load(&self) -> DrainLoad {
         let mut load = DrainLoad::default();
         for (_, entry) in self.sessions.iter().filter(|(_, entry)| entry.epoch != 0) {
             if entry.connection.is_some() {
                 load.clients += 1;
                 load.persistent_clients += u64::from(entry.expiry_seconds > 0);
-                continue;
             }
-            let outbound = &entry.session.outbound;
-            let messages = (outbound.inflight_len() + outbound.queue_len()) as u64;
-            load.offline_sessions += 1;
-            load.offline_with_messages += u64::from(messages > 0);
-            load.offline_messages += messages;
         }
         load
     }
@@ -61,9 +48,6 @@ impl std::ops::Add for DrainLoad {
         DrainLoad {
             clients: self.clients + other.clients,
             persistent_clients: self.persistent_clients + other.persistent_clients,
-            offline_sessions: self.offline_sessions + other.offline_sessions,
-            offline_with_messages: self.offline_with_messages + other.offline_with_messages,
-            offline_messages: self.offline_messages + other.offline_messages,
         }
     }
 }

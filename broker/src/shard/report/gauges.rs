@@ -5,6 +5,8 @@
 //! changed, and recounts it once at the end of the turn. This happens before the flusher writes, because a write frees
 //! buffer space and so drains the queue. A peak that passes within one turn is not recorded.
 //!
+//! A shard counts connected clients. `queues/gauges` counts offline sessions, which need no entry in a shard.
+//!
 //! [`Sessions`]: crate::shard::sessions::Sessions
 
 use crate::shard::{Shard, ShardRef, output, sessions::SessionEntry};
@@ -23,7 +25,7 @@ pub(in crate::shard) fn held(entry: &SessionEntry) -> Held {
     let session = &entry.session;
     [
         session.outbound.inflight_len(),
-        session.outbound.queue_len(),
+        entry.queue_len(),
         session.inbound.unreleased(),
     ]
     .map(|count| count as u32)

@@ -50,7 +50,7 @@ async fn a_dead_node_is_removed_after_confirmation() {
         .await;
     page.wait_for_text("dialog", "the next failure stops the service", SOON)
         .await;
-    page.wait_for_text("dialog", "An unknown number of messages", SOON)
+    page.wait_for_text("dialog", "keep their queued messages", SOON)
         .await;
     page.click(CONFIRM, SOON).await;
     page.wait_for_text(".said", "Node 3 was removed.", SOON)

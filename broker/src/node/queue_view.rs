@@ -1,0 +1,115 @@
+//! This node's replica of the queues, as the HTTP API reads it.
+
+use crate::{clock::wall_clock_ms, engine::Engine};
+use raftmq_api::node::{ClientRow, LiveSubscriber, QueuesState};
+use raftmq_store::{
+    queues::{DropPolicy, Queue, Queues},
+    table::{Session, Table},
+};
+
+/// Sessions read per lock, so that neither log waits for long.
+const PIECE_SESSIONS: usize = 1_024;
+
+/// The progress and the size of the replica.
+pub(super) fn state(engine: &Engine) -> QueuesState {
+    let log = engine.store.queues();
+    let status = log.status();
+    let outbox_messages = engine.store.table().read().outbox_after(0).count() as u64;
+    let unimported = log.read().offline_on(|node| node == 0).sessions;
+    QueuesState {
+        leader_id: status.leader,
+        term: status.term,
+        last_log_index: status.last_log_index,
+        applied_index: status.applied_index,
+        log_bytes: status.log_bytes,
+        voters: status.voters,
+        bytes: log.bytes(),
+        bytes_max: engine.settings.queued_bytes_max,
+        is_behind: log.is_behind(),
+        lacks_disk_space: log.lacks_disk_space(),
+        outbox_messages,
+        unimported,
+    }
+}
+
+/// Fills in the counts of persistent sessions. The caller must not hold the table's lock.
+pub(super) fn complete_rows<'r>(
+    engine: &Engine,
+    rows: impl IntoIterator<Item = &'r mut ClientRow>,
+) {
+    let queues = engine.store.queues().read();
+    let table = engine.store.table().read();
+    for row in rows {
+        let Some(queue) = queue_of(&queues, &table, &row.client_id) else {
+            continue;
+        };
+        let counts = queue.counts();
+        (row.inflight, row.queue) = (counts.in_flight, counts.waiting);
+        if is_complete(queue) {
+            row.queue_is_replicated = true;
+            row.queue_max = queue.limits().waiting_max.into();
+        }
+    }
+}
+
+/// Fills in the limits of persistent sessions, and the counts of those that are offline.
+pub(super) fn complete_subscribers(engine: &Engine, subscribers: &mut [LiveSubscriber]) {
+    let now_ms = wall_clock_ms();
+    for piece in subscribers.chunks_mut(PIECE_SESSIONS) {
+        let queues = engine.store.queues().read();
+        let table = engine.store.table().read();
+        for live in piece {
+            let Some(queue) = queue_of(&queues, &table, &live.client_id) else {
+                continue;
+            };
+            live.queue_is_full = Some(queues.is_at_limit(queue, now_ms));
+            if !live.connected {
+                let counts = queue.counts();
+                (live.inflight, live.queue) = (counts.in_flight, counts.waiting);
+            }
+            if is_complete(queue) {
+                live.queue_max = queue.limits().waiting_max.into();
+                live.drops_oldest = queue.limits().policy == DropPolicy::Oldest;
+            }
+        }
+    }
+}
+
+/// The number of sessions whose queues are still only in the journal that version 0.1.0 wrote on this node.
+pub(super) async fn unimported_sessions(engine: &Engine, node_id: u64) -> u64 {
+    let (mut count, mut after) = (0, None::<String>);
+    loop {
+        let last = {
+            let queues = engine.store.queues().read();
+            let table = engine.store.table().read();
+            let is_unimported = |session: &Session| {
+                u64::from(session.node) == node_id
+                    && table.is_inherited(session)
+                    && !queues.queue(session.id).is_some_and(is_complete)
+            };
+            let mut last = None;
+            for session in table.sessions_from(after.as_deref()).take(PIECE_SESSIONS) {
+                count += u64::from(is_unimported(session));
+                last = Some(session);
+            }
+            last.map(|session| session.client_id.to_string())
+        };
+        if last.is_none() {
+            return count;
+        }
+        after = last;
+        tokio::task::yield_now().await;
+    }
+}
+
+fn queue_of<'q>(queues: &'q Queues, table: &Table, client_id: &str) -> Option<&'q Queue> {
+    if !table.has_persistent_sessions() {
+        return None;
+    }
+    queues.queue(table.session(client_id)?.id)
+}
+
+/// A queue that awaits its import lacks its limits and its older messages.
+fn is_complete(queue: &Queue) -> bool {
+    queue.epoch() != 0
+}

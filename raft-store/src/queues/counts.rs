@@ -1,0 +1,108 @@
+//! Message counts for operators. They are derived from the queues, and are in no snapshot or hash.
+//!
+//! Only offline sessions are summed up. No record reports a single PUBLISH, so only the serving node can count the
+//! messages of a connected client.
+
+use super::{Queue, Queues};
+
+/// The counts of one session, or their sum over several.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Sessions.
+    pub sessions: u64,
+    /// Sessions with at least one delivery.
+    pub sessions_with_messages: u64,
+    /// Incomplete deliveries that the client was sent, or may have been sent.
+    pub in_flight: u64,
+    /// All other deliveries.
+    pub waiting: u64,
+    /// QoS 2 messages of the client between PUBLISH and PUBREL.
+    pub unreleased: u64,
+}
+
+impl Counts {
+    /// All deliveries.
+    pub fn deliveries(&self) -> u64 {
+        self.in_flight + self.waiting
+    }
+
+    fn combined(self, other: Counts, by: impl Fn(u64, u64) -> u64) -> Counts {
+        Counts {
+            sessions: by(self.sessions, other.sessions),
+            sessions_with_messages: by(self.sessions_with_messages, other.sessions_with_messages),
+            in_flight: by(self.in_flight, other.in_flight),
+            waiting: by(self.waiting, other.waiting),
+            unreleased: by(self.unreleased, other.unreleased),
+        }
+    }
+}
+
+impl Queue {
+    /// The counts of this session. A connected client is assumed to have been sent a whole window.
+    pub fn counts(&self) -> Counts {
+        let all = self.delivery_count();
+        let in_flight = self.in_flight().min(all);
+        Counts {
+            sessions: 1,
+            sessions_with_messages: u64::from(all > 0),
+            in_flight: in_flight as u64,
+            waiting: (all - in_flight) as u64,
+            unreleased: self.unreleased.len() as u64,
+        }
+    }
+}
+
+impl Queues {
+    /// The counts of offline sessions for each [`Queue::node`], in an order that differs between nodes.
+    pub fn offline_by_node(&self) -> &[(u64, Counts)] {
+        &self.offline.0
+    }
+
+    /// The sum of [`Queues::offline_by_node`] over the selected nodes.
+    pub fn offline_on(&self, is_selected: impl Fn(u64) -> bool) -> Counts {
+        let selected = self.offline.0.iter().filter(|(node, _)| is_selected(*node));
+        selected.fold(Counts::default(), |sum, (_, counts)| {
+            sum.combined(*counts, u64::saturating_add)
+        })
+    }
+
+    /// Whether a message that arrives at `now_ms` would exceed the limit of a queue of this state.
+    pub fn is_at_limit(&self, queue: &Queue, now_ms: u64) -> bool {
+        queue.is_full(now_ms, &self.messages)
+    }
+}
+
+/// The sums by node. Every change of a queue stands between [`Offline::subtract`] and [`Offline::add`].
+#[derive(Clone, Debug, Default)]
+pub(super) struct Offline(Vec<(u64, Counts)>);
+
+impl Offline {
+    #[inline]
+    pub fn add(&mut self, queue: &Queue) {
+        if !queue.is_connected() {
+            self.combine(queue, u64::saturating_add);
+        }
+    }
+
+    #[inline]
+    pub fn subtract(&mut self, queue: &Queue) {
+        if !queue.is_connected() {
+            self.combine(queue, u64::saturating_sub);
+        }
+    }
+
+    /// Changes a queue, and keeps the sums right.
+    pub fn change<T>(&mut self, queue: &mut Queue, change: impl FnOnce(&mut Queue) -> T) -> T {
+        self.subtract(queue);
+        let result = change(queue);
+        self.add(queue);
+        result
+    }
+
+    fn combine(&mut self, queue: &Queue, by: impl Fn(u64, u64) -> u64) {
+        match self.0.iter_mut().find(|(node, _)| *node == queue.node()) {
+            Some((_, sum)) => *sum = sum.combined(queue.counts(), by),
+            None => self.0.push((queue.node(), queue.counts())),
+        }
+    }
+}
