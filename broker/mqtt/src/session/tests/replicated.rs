@@ -115,6 +115,7 @@ fn an_expired_delivery_is_dropped_and_takes_no_place_in_the_window() {
 #[test]
 fn abandoned_deliveries_leave_nothing_for_the_next_connection() {
     let mut peer = resumed(1);
+    assert_eq!(peer.session.outbound.first_unrepeated(), Some(2));
     peer.session.outbound.abandon_inflight();
     assert!(!peer.session.outbound.has_waiting());
     peer.resume();
