@@ -3,11 +3,11 @@
 
 use crate::{
     connection_limit::ConnectionLimit,
+    disk_watch::DiskWatch,
     drain::Draining,
     engine_settings::EngineSettings,
     events::{EventSink, Order},
     ids::ShardId,
-    journal::{DiskWatch, Journal},
     link::{self, Links},
     listener::Listener,
     metrics::{
@@ -31,9 +31,6 @@ use tokio::sync::{Notify, Semaphore, watch};
 /// How long a command waits for a proposal permit.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a session migration waits for a node's messages in transit.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// One node's MQTT engine.
 pub struct Engine {
     /// This node.
@@ -48,9 +45,9 @@ pub struct Engine {
     pub lease: Lease,
     /// The mailbox of each shard.
     pub mailboxes: Vec<Arc<Mailbox>>,
-    /// Stores the sessions' pending messages on disk; `None`: they are in memory only.
-    pub journal: Option<Arc<Journal>>,
-    /// Whether the disk of a node without a journal is nearly full.
+    /// Work for this node while it leads the queues' group.
+    pub queue_duties: Arc<crate::queues::Duties>,
+    /// Whether this node's disk is nearly full.
     pub(crate) disk_watch: DiskWatch,
     /// Links to the other members.
     pub links: Arc<Links>,
@@ -108,10 +105,13 @@ impl Engine {
 
     /// Whether this node's disk is nearly full. The node then refuses requests that need more disk space.
     pub fn is_disk_full(&self) -> bool {
-        match &self.journal {
-            Some(journal) => journal.is_disk_full(),
-            None => self.disk_watch.is_disk_full(),
-        }
+        self.disk_watch.is_disk_full()
+    }
+
+    /// Whether the replicated queues take no more messages, for lack of memory or of disk space.
+    pub fn are_queues_full(&self) -> bool {
+        let queues = self.store.queues();
+        queues.bytes() >= self.settings.queued_bytes_max || queues.lacks_disk_space()
     }
 
     /// Identifier of the cluster; empty before the node belongs to one.
@@ -169,19 +169,6 @@ impl Engine {
         }
     }
 
-    /// Asks another node for the state of a session that has moved here.
-    ///
-    /// # Errors
-    /// The node is unknown or does not answer.
-    pub async fn take_session(
-        &self,
-        node: u64,
-        request: v1::TakeSessionRequest,
-    ) -> Result<v1::TakeSessionReply, tonic::Status> {
-        let place = self.links.place_of(node);
-        link::take_session(self, &self.links.list()[place], request).await
-    }
-
     /// Asks another node to process the remaining packets on the old connection of a client that has connected here.
     ///
     /// # Errors
@@ -195,52 +182,13 @@ impl Engine {
         link::hear_out(self, &self.links.list()[place], request).await
     }
 
-    /// Confirms to a session's previous node that the migrated state is on this node's disk.
-    ///
-    /// # Errors
-    /// The node is unknown or does not answer.
-    pub async fn confirm_session(
-        &self,
-        node: u64,
-        request: v1::ConfirmSessionRequest,
-    ) -> Result<(), tonic::Status> {
-        let place = self.links.place_of(node);
-        link::confirm_session(self, &self.links.list()[place], request).await
-    }
-
-    /// Hands over everything that this node's shards have staged for each other and for other nodes.
-    pub async fn flush_shards(&self) {
-        let flushing = self
-            .mailboxes
-            .iter()
-            .map(|mailbox| mailbox.ask(|shard| shard.flush()));
-        futures::future::join_all(flushing).await;
-    }
-
-    /// Waits for all messages that other nodes routed here before they saw the current table. A node that does not
-    /// answer in time is skipped.
-    pub async fn settle_all(&self) {
-        let up: Vec<u64> = {
-            let table = self.store.table().read();
-            let others = table
-                .nodes()
-                .filter(|(id, node)| node.is_up && u64::from(*id) != self.node_id);
-            others.map(|(id, _)| u64::from(id)).collect()
-        };
-        // Any node that is up may have routed messages here, even if this node has never sent to it.
-        let places: Vec<_> = up.iter().map(|node| self.links.place_of(*node)).collect();
-        let links = self.links.list();
-        let settling = places.iter().map(|place| {
-            let link = &links[*place];
-            let request = v1::SettleRequest {
-                origin: self.link_origin(),
-                from_node_id: self.node_id,
-                to_node_id: link.peer(),
-            };
-            tokio::time::timeout(SETTLE_TIMEOUT, link::settle(self, link, request))
-        });
-        futures::future::join_all(settling).await;
-        self.flush_shards().await;
+    /// Waits until all records that the shards have staged for the queues are applied or lost.
+    pub async fn records_applied(&self) {
+        for mailbox in &self.mailboxes {
+            if let Some(applied) = mailbox.ask(|shard| shard.records_applied()).await {
+                let _ = applied.await;
+            }
+        }
     }
 
     /// The mailbox of the shard that owns a client identifier.

@@ -46,6 +46,8 @@ pub struct TableObserver {
     pub counters: Arc<ShardCounters>,
     /// Notified when delayed messages are due.
     pub delayed_due: Arc<Notify>,
+    /// Told of changes that the queues must follow.
+    pub queue_duties: Arc<crate::queues::Duties>,
     /// Updated with the sizes of the table.
     pub gauges: Gauges,
     /// Determines which events are reported to plugins.
@@ -81,6 +83,7 @@ impl Observer for TableObserver {
                 self.watch_flapping(event);
                 self.leave_to_others(event);
             }
+            self.queue_duties.follow(event);
             self.event(index, event, &lost);
         }
         self.tell_lost(lost);
@@ -94,6 +97,7 @@ impl Observer for TableObserver {
         // Epochs reveal the sessions that other nodes claimed while this node was behind: the shards' next proposals
         // are refused, and routes are read from the new table.
         tracing::debug!("the replicated table was read anew");
+        self.queue_duties.examine_all();
         self.lost_life();
     }
 
@@ -241,7 +245,7 @@ impl TableObserver {
     }
 
     /// Every node delivers a will to its own subscribers when it applies the entry, so the cluster
-    /// as a whole publishes it exactly once (guarantee G5).
+    /// as a whole publishes it exactly once (guarantee G5). Persistent sessions get it from the table's outbox.
     fn deliver_will(&self, will: &DueWill, index: u64) {
         let Some(publication) = crate::shard::publication_of(&will.message, Origin::Will) else {
             return;
@@ -260,24 +264,12 @@ impl TableObserver {
                 group: &member.group,
                 options: member.options,
                 packed_ids: &packed_ids,
-                sent_before: &[],
-                kept_as: 0,
-                asked_of: 0,
             };
             let directed = Publication {
                 target: Some(target),
                 ..publication
             };
             put_publication(self.mailbox_of(&member.client_id), &directed, index);
-        }
-        if will.keeper == Some(me) {
-            let (message, up) = (will.message.clone(), will.nodes.clone());
-            let mailbox = self.mailbox_of(&message.client_id);
-            mailbox.put(Mail::Run(Box::new(move |shard| {
-                shard
-                    .borrow_mut()
-                    .add_will_to_backlogs(&message, index, &up);
-            })));
         }
     }
 

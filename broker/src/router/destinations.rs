@@ -1,54 +1,27 @@
 //! Reading the table for one topic: this node's subscribers, its shards, the other nodes.
 
 use super::{
-    PendingSubscription,
+    PendingSubscription, Recipient,
     merging::{merge_overlapping, own_messages},
 };
 use crate::ids::{ShardId, shard_of};
 use raftmq_mqtt::codec::SubscriptionIdentifier;
 use raftmq_store::table::{self, NodeId, ShareMember, Table};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
-/// The lifetime of a subscriber's session, shortest first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lifetime {
-    /// The session ends with its connection.
-    Connection,
-    /// The session outlives its connection, but its pending messages are lost with the node's process.
-    Process,
-    /// The session's pending messages are on disk.
-    Durable,
-}
-
-impl Lifetime {
-    /// The lifetime of a session in the table. `None` stands for a session that has just ended.
-    fn of(session: Option<&table::Session>) -> Lifetime {
-        match session {
-            Some(session) if session.is_durable() => Lifetime::Durable,
-            Some(session) if session.expiry_seconds > 0 => Lifetime::Process,
-            _ => Lifetime::Connection,
-        }
-    }
-}
-
-/// A set of shards of this node, each with the longest lifetime among its subscribers.
+/// A set of shards of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShardSet(Vec<(ShardId, Lifetime)>);
+pub struct ShardSet(Vec<ShardId>);
 
 impl ShardSet {
-    fn add(&mut self, shard: ShardId, lifetime: impl FnOnce() -> Lifetime) {
-        match self.0.iter_mut().find(|(known, _)| *known == shard) {
-            Some((_, Lifetime::Durable)) => {}
-            Some((_, longest)) => *longest = lifetime().max(*longest),
-            None => self.0.push((shard, lifetime())),
+    fn add(&mut self, shard: ShardId) {
+        if !self.0.contains(&shard) {
+            self.0.push(shard);
         }
     }
 
     /// The shards.
-    pub fn iter(&self) -> impl Iterator<Item = (ShardId, Lifetime)> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = ShardId> + '_ {
         self.0.iter().copied()
     }
 
@@ -73,22 +46,15 @@ pub struct LocalSubscriber {
     pub only_own: bool,
 }
 
-/// A subscriber whose session outlives its connection, on another node.
-#[derive(Clone, Debug)]
-pub struct RemoteSubscriber {
-    /// The subscriber.
-    pub subscriber: LocalSubscriber,
-    /// The creation time of the session, in Unix milliseconds.
-    pub created_at_ms: u64,
-    /// Whether the subscriber represents a share group.
-    pub is_member: bool,
-}
-
 /// One member of a share group.
 #[derive(Clone, Debug)]
 pub struct GroupMember {
     /// Client identifier.
     pub client_id: Arc<str>,
+    /// Whether the member's node is down. Only a persistent session outlives that.
+    pub is_stranded: bool,
+    /// The member's session.
+    pub recipient: Recipient,
     /// The member's node.
     pub node: NodeId,
     /// Subscription options.
@@ -121,6 +87,8 @@ pub struct Destinations {
     pub nodes: Vec<NodeId>,
     /// Matching share groups.
     pub groups: Vec<ShareGroup>,
+    /// Whether the only subscribers are persistent sessions of nodes that are down.
+    pub has_only_stranded: bool,
 }
 
 /// Reads the table on behalf of one shard, or of none.
@@ -153,85 +121,20 @@ impl Resolver {
         collector.add_pending();
         let own_messages = own_messages(&mut collector.found.own);
         merge_overlapping(&mut collector.found.own);
-        collector.found.own.extend(own_messages);
-        collector.found
-    }
-
-    /// Subscribers of `topic` whose sessions have left this node since the log entry `routed_at`. A publication routed
-    /// at that entry belongs to the state that they had here. `or_back` includes sessions that have returned since.
-    pub fn moved_away(
-        &self,
-        table: &Table,
-        topic: &str,
-        routed_at: u64,
-        or_back: bool,
-    ) -> Vec<LocalSubscriber> {
-        let (mut moved, now) = (Vec::new(), table.applied_index());
-        let has_left = |session: &table::Session| {
-            session.was_on(self.node, routed_at)
-                && !session.has_stayed_on(self.node, routed_at, now)
-        };
-        let on = |node| or_back || node != self.node;
-        table.for_each_subscriber(topic, on, |subscriber| {
-            if table.session(subscriber.client_id).is_some_and(has_left) {
-                moved.push(local_subscriber(subscriber));
-            }
-        });
-        merge_overlapping(&mut moved);
-        moved
-    }
-
-    /// Subscribers of `topic` with durable sessions on nodes that are down, and one member of each share group that has
-    /// no reachable member. Other sessions lost their pending messages with their node.
-    pub fn unreachable(&self, table: &Table, topic: &str) -> Vec<RemoteSubscriber> {
-        let elsewhere = |node| node != self.node;
-        let mut unreachable = lasting(table, topic, elsewhere, |session| {
-            session.is_durable() && !table.is_node_up(session.node)
-        });
-        unreachable.extend(stranded(table, topic, |member| {
-            Some(table.is_node_up(member.node))
-        }));
-        unreachable
-    }
-
-    /// Like `unreachable`, but as of the log entry `index`, when the nodes in `up` were up.
-    pub fn unreachable_at(
-        &self,
-        table: &Table,
-        topic: &str,
-        index: u64,
-        up: &[NodeId],
-    ) -> Vec<RemoteSubscriber> {
-        let was_left = |session: &table::Session| {
-            let stay = session.stay_at(index);
-            session.is_durable() && stay.is_some_and(|stay| !up.contains(&stay.node))
-        };
-        let mut unreachable = lasting(table, topic, |_| true, was_left);
-        unreachable.extend(stranded(table, topic, |member| {
-            let stay = table.session(member.client_id)?.stay_at(index)?;
-            Some(up.contains(&stay.node))
-        }));
-        unreachable
-    }
-
-    /// Subscribers of `topic` with durable sessions on one node.
-    pub fn durable_on(&self, table: &Table, topic: &str, node: NodeId) -> Vec<RemoteSubscriber> {
-        lasting(table, topic, |on| on == node, table::Session::is_durable)
-    }
-
-    /// Subscribers of `topic` whose sessions were on `node` when the log entry `index` had been applied, and have not ended
-    /// with its process.
-    pub fn had_by(
-        &self,
-        table: &Table,
-        topic: &str,
-        node: NodeId,
-        index: u64,
-    ) -> Vec<RemoteSubscriber> {
-        let everywhere = |_| true;
-        lasting(table, topic, everywhere, |session| {
-            session.was_on(node, index) && (session.is_durable() || session.node != node)
-        })
+        let mut found = collector.found;
+        found.own.extend(own_messages);
+        if found.own.is_empty()
+            && found.shards.is_empty()
+            && found.nodes.is_empty()
+            && table.has_persistent_sessions()
+        {
+            table.for_each_subscriber(
+                topic,
+                |node| !table.is_node_up(node),
+                |_| found.has_only_stranded = true,
+            );
+        }
+        found
     }
 
     /// The shards of this node that have subscribers of `topic`. Ignores share groups, because the publisher's node has
@@ -247,72 +150,6 @@ impl Resolver {
         table.resolve(topic, self.node, &mut collector);
         collector.found.shards
     }
-}
-
-/// The first durable member of each share group whose members are all on nodes that are down. `is_up` returns whether a
-/// member's node is up, or `None` if the client was not a member yet.
-fn stranded(
-    table: &Table,
-    topic: &str,
-    is_up: impl Fn(&ShareMember<'_>) -> Option<bool>,
-) -> Vec<RemoteSubscriber> {
-    let mut is_any_down = false;
-    table.for_each_share_member(topic, |_, member| {
-        is_any_down |= is_up(&member) == Some(false);
-    });
-    if !is_any_down {
-        return Vec::new();
-    }
-    let mut groups: BTreeMap<(Arc<str>, Arc<str>), Option<RemoteSubscriber>> = BTreeMap::new();
-    let mut reachable = BTreeSet::new();
-    table.for_each_share_member(topic, |share, member| {
-        let group = (member.filter.clone(), share.clone());
-        if is_up(&member) != Some(false) {
-            reachable.extend(is_up(&member).map(|_| group));
-            return;
-        }
-        let session = table.session(member.client_id);
-        let Some(session) = session.filter(|session| session.is_durable()) else {
-            return;
-        };
-        let keeper = groups.entry(group).or_default();
-        keeper.get_or_insert_with(|| RemoteSubscriber {
-            subscriber: local_subscriber(table::Subscriber {
-                client_id: member.client_id,
-                filter: member.filter,
-                options: member.options,
-                subscription_id: member.subscription_id,
-            }),
-            created_at_ms: session.created_at_ms,
-            is_member: true,
-        });
-    });
-    groups.retain(|group, _| !reachable.contains(group));
-    groups.into_values().flatten().collect()
-}
-
-/// Subscribers of `topic` on these nodes whose sessions outlive their connections.
-fn lasting(
-    table: &Table,
-    topic: &str,
-    on: impl Fn(NodeId) -> bool,
-    is_meant: impl Fn(&table::Session) -> bool,
-) -> Vec<RemoteSubscriber> {
-    let mut found = Vec::new();
-    table.for_each_subscriber(topic, on, |subscriber| {
-        let session = table.session(subscriber.client_id);
-        if session.is_some_and(|s| s.expiry_seconds > 0 && is_meant(s)) {
-            found.push(local_subscriber(subscriber));
-        }
-    });
-    merge_overlapping(&mut found);
-    let created_at_ms = |client_id: &str| table.session(client_id).map_or(0, |s| s.created_at_ms);
-    let left = found.into_iter().map(|subscriber| RemoteSubscriber {
-        created_at_ms: created_at_ms(&subscriber.client_id),
-        subscriber,
-        is_member: false,
-    });
-    left.collect()
 }
 
 struct Collector<'t> {
@@ -349,6 +186,8 @@ impl Collector<'_> {
             let name = format!("{share}/{}", pending.filter);
             let member = GroupMember {
                 client_id: pending.client_id.clone(),
+                recipient: Recipient::of(self.table, &pending.client_id),
+                is_stranded: false,
                 node: self.resolver.node,
                 options: pending.options,
                 subscription_id: pending.subscription_id,
@@ -370,9 +209,7 @@ impl Collector<'_> {
     fn add_local(&mut self, subscriber: table::Subscriber<'_>) {
         let shard = shard_of(subscriber.client_id, self.resolver.shards);
         if self.shard != Some(shard) {
-            let table = self.table;
-            let lifetime = || Lifetime::of(table.session(subscriber.client_id));
-            self.found.shards.add(shard, lifetime);
+            self.found.shards.add(shard);
             return;
         }
         self.found.own.push(local_subscriber(subscriber));
@@ -407,6 +244,8 @@ impl table::Visitor for Collector<'_> {
                     m.connected,
                     GroupMember {
                         client_id: m.client_id.clone(),
+                        recipient: Recipient::of(self.table, m.client_id),
+                        is_stranded: !m.connected && !self.table.is_node_up(m.node),
                         node: m.node,
                         options: m.options,
                         subscription_id: m.subscription_id,

@@ -4,9 +4,9 @@ use super::LocalSubscriber;
 use std::collections::BTreeSet;
 
 /// Bits of the subscription options.
-const QOS_BITS: u8 = 0b11;
-const NO_LOCAL: u8 = 1 << 2;
-const RETAIN_AS_PUBLISHED: u8 = 1 << 3;
+pub(super) const QOS_BITS: u8 = 0b11;
+pub(super) const NO_LOCAL: u8 = 1 << 2;
+pub(super) const RETAIN_AS_PUBLISHED: u8 = 1 << 3;
 
 /// Handles clients that have subscriptions both with and without No Local. Returns the deliveries for their own
 /// messages, which ignore the No Local subscriptions [MQTT-3.8.3-3]. Then sets No Local on all their entries in

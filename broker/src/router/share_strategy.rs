@@ -110,6 +110,8 @@ mod tests {
         (0..count)
             .map(|number| GroupMember {
                 client_id: format!("member-{number}").into(),
+                is_stranded: false,
+                recipient: Default::default(),
                 node: (1 + number % 3).into(),
                 options: 1,
                 subscription_id: 0,

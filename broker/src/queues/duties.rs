@@ -1,0 +1,117 @@
+//! The task that makes the queues follow the table. Only the leader of their group works, but every record of this task
+//! counts once, so two leaders do no harm. A new leader derives all open work from the two states.
+
+use super::{ends::Suspects, forwarding};
+use crate::engine::Engine;
+use parking_lot::Mutex;
+use raftmq_store::{
+    RecordsLost, Urgency,
+    queues::{Records, SessionId},
+    table::{Countable, TableEvent},
+};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::Notify;
+
+/// The longest pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Hints that save the task from comparing all sessions in each round.
+#[derive(Default)]
+pub struct Duties {
+    hints: Mutex<Hints>,
+    wake: Notify,
+}
+
+#[derive(Default)]
+struct Hints {
+    sessions: Vec<SessionId>,
+    all: bool,
+}
+
+impl Duties {
+    /// Notes the work that an event of the table causes.
+    pub fn follow(&self, event: &TableEvent) {
+        match event {
+            TableEvent::Counted {
+                what: Countable::SessionTerminated { session, .. },
+                ..
+            } if session.is_persistent => self.examine(session.id),
+            TableEvent::NodeUp { .. } | TableEvent::NodeDown { .. } => self.examine_all(),
+            TableEvent::Outgoing => {}
+            _ => return,
+        }
+        self.wake();
+    }
+
+    /// Has the next round compare all queues with the table.
+    pub fn examine_all(&self) {
+        self.hints.lock().all = true;
+    }
+
+    pub(super) fn examine(&self, session: SessionId) {
+        self.hints.lock().sessions.push(session);
+    }
+
+    pub(super) fn wake(&self) {
+        self.wake.notify_one();
+    }
+}
+
+/// Runs until the node has ended.
+pub(super) async fn run(engine: Arc<Engine>) {
+    let duties = &engine.queue_duties;
+    // `None` while this node is not on duty.
+    let mut on_duty: Option<Suspects> = None;
+    while !*engine.ended.borrow() {
+        let _ = tokio::time::timeout(PAUSE, duties.wake.notified()).await;
+        let (mut hints, earlier) = (std::mem::take(&mut *duties.hints.lock()), on_duty.take());
+        if !engine.store.queues().leads() || !engine.lease.is_held() {
+            continue;
+        }
+        if hints.all || earlier.is_none() {
+            hints.sessions.extend(
+                engine
+                    .store
+                    .queues()
+                    .read()
+                    .iter()
+                    .map(|(session, _)| session),
+            );
+        }
+        let mut suspects = earlier.unwrap_or_default();
+        suspects.add(hints.sessions, Instant::now());
+        on_duty = round(&engine, &mut suspects)
+            .await
+            .is_ok()
+            .then_some(suspects);
+    }
+}
+
+async fn round(engine: &Engine, suspects: &mut Suspects) -> Result<(), RecordsLost> {
+    let mut records = Records::default();
+    let unwanted = {
+        let queues = engine.store.queues().read();
+        let table = engine.store.table().read();
+        if suspects.examine(&queues, &table, Instant::now(), &mut records) {
+            engine.queue_duties.wake();
+        }
+        forwarding::carry(&queues, &table, &mut records);
+        forwarding::reassign(&queues, &table, engine.resolver(), &mut records)
+    };
+    if !records.is_empty() {
+        engine
+            .store
+            .queues()
+            .proposer()
+            .propose(records, Urgency::Awaited)
+            .await?;
+        forwarding::report_unwanted(engine, unwanted);
+        engine.queue_duties.wake();
+    }
+    forwarding::forget_carried(engine);
+    tokio::task::yield_now().await;
+    Ok(())
+}

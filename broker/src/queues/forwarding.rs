@@ -1,0 +1,236 @@
+//! Messages that enter a queue without a publisher's connection: wills and delayed messages from the table's outbox, and
+//! the messages of a share group member that has ended (§4.8.2).
+
+use super::publication_in;
+use crate::{
+    clock::wall_clock_ms,
+    engine::Engine,
+    ids::ShardId,
+    router::{GroupMember, Resolver},
+    shard::{event_loop::mailbox::Mail, publication_of},
+};
+use raftmq_mqtt::publication::{Origin, Publication};
+use raftmq_proto::v1;
+use raftmq_store::{
+    queues::{Delivery, Message, Queues, Record, Records, Source, TABLE_LOG},
+    table::{OutgoingKind, Table},
+};
+
+/// A round carries no further message when its records have this size.
+const ROUND_BYTES: usize = 1 << 20;
+
+/// The most orphans that one round reassigns.
+const ROUND_ORPHANS: usize = 512;
+
+/// Appends the next messages of the table's outbox.
+pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) {
+    let mut frame = Vec::new();
+    for outgoing in table.outbox_after(queues.carried(TABLE_LOG)) {
+        let origin = match outgoing.kind {
+            OutgoingKind::Will => Origin::Will,
+            OutgoingKind::Delayed => Origin::Client,
+            OutgoingKind::DelayedByApi => Origin::Admin,
+        };
+        let Some(publication) = publication_of(&outgoing.message, origin) else {
+            continue;
+        };
+        frame.clear();
+        publication.append_to(&mut frame);
+        records.push(&Record::Published {
+            source: Source::Carried {
+                log: TABLE_LOG,
+                place: outgoing.place,
+            },
+            at_ms: outgoing.message.received_at_ms,
+            frame: &frame,
+            targets: &outgoing.targets,
+        });
+        if records.as_bytes().len() >= ROUND_BYTES {
+            return;
+        }
+    }
+}
+
+/// Removes the carried messages from the table's outbox. A later round repeats the command if it is lost.
+pub(super) fn forget_carried(engine: &Engine) {
+    let upto = engine.store.queues().read().carried(TABLE_LOG);
+    let first = engine
+        .store
+        .table()
+        .read()
+        .outbox_after(0)
+        .next()
+        .map(|first| first.place);
+    if first.is_some_and(|first| first <= upto) {
+        let kind = Some(v1::op::Kind::ForgetOutgoing(v1::ForgetOutgoing { upto }));
+        drop(engine.store.propose(v1::Op { kind }));
+    }
+}
+
+/// Gives each orphan to another member of its group. Returns the messages that have expired or found none.
+pub(super) fn reassign(
+    queues: &Queues,
+    table: &Table,
+    resolver: Resolver,
+    records: &mut Records,
+) -> Vec<Message> {
+    let (mut unwanted, mut targets) = (Vec::new(), Vec::new());
+    let is_fresh = |p: &Publication<'_>| {
+        p.expiry
+            .is_none_or(|expiry| expiry.remaining_seconds(wall_clock_ms()).is_some())
+    };
+    for orphan in queues.orphans().take(ROUND_ORPHANS) {
+        let message = queues.message(orphan);
+        targets.clear();
+        if let Some(publication) = publication_in(message).filter(is_fresh)
+            && let Some(member) = heir(queues, table, resolver, orphan, publication.topic)
+        {
+            member.append_target(orphan.options().group, &publication, &mut targets);
+        } else {
+            unwanted.push(message.clone());
+        }
+        records.push(&Record::Reassigned {
+            number: orphan.number,
+            targets: &targets,
+        });
+    }
+    unwanted
+}
+
+/// The members take turns, whatever the strategy of share groups.
+fn heir(
+    queues: &Queues,
+    table: &Table,
+    resolver: Resolver,
+    orphan: &Delivery,
+    topic: &str,
+) -> Option<GroupMember> {
+    let mut groups = resolver
+        .destinations(table, topic, ShardId(0), Vec::new())
+        .groups
+        .into_iter();
+    let mut members = groups
+        .find(|group| *group.name == *orphan.options().group)?
+        .members;
+    // The message would return at once from a member without a queue.
+    members.retain(|member| {
+        !member.is_queued()
+            || member.recipient.is_inherited
+            || queues.queue(member.recipient.session).is_some()
+    });
+    let turn = (orphan.number as usize).checked_rem(members.len())?;
+    Some(members.swap_remove(turn))
+}
+
+pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {
+    if unwanted.is_empty() {
+        return;
+    }
+    engine.mailboxes[0].put(Mail::Run(Box::new(move |shard| {
+        for publication in unwanted.iter().filter_map(publication_in) {
+            shard.borrow_mut().lose_unaddressed(&publication);
+        }
+    })));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::router::testing::{Cluster, RESOLVER, message};
+    use raftmq_store::queues::{Claim, Options, Path, SessionId, Target};
+
+    fn subscriber(cluster: &mut Cluster, client_id: &str, filter: &str) -> Claim {
+        let claim = cluster.connect(1, client_id, 60);
+        cluster.subscribe(client_id, filter, 1, 0);
+        claim
+    }
+
+    /// The origin and the share group of each queued message.
+    fn queued(cluster: &Cluster, claim: Claim) -> Vec<(Origin, &str)> {
+        let queue = cluster.queues.queue(claim.session).expect("a queue");
+        let all = queue.after(0).map(|delivery| {
+            let publication = publication_in(cluster.queues.message(delivery)).expect("a frame");
+            (publication.origin, delivery.options().group)
+        });
+        all.collect()
+    }
+
+    /// Publishes to a member of `g/t` that has no queue, and reassigns the message. Returns whether it found an heir.
+    fn inherit(cluster: &mut Cluster, message: &v1::Message) -> bool {
+        let (mut frame, mut targets) = (Vec::new(), Vec::new());
+        let publication = publication_of(message, Origin::Client).expect("a QoS");
+        publication.append_to(&mut frame);
+        let gone = Target {
+            session: SessionId(1),
+            path: Path::Queue,
+            options: Options {
+                qos: 1,
+                group: "g/t",
+                ..Options::default()
+            },
+        };
+        gone.append_to(&mut targets);
+        cluster.record(Record::Published {
+            source: Source::Unchecked,
+            at_ms: 0,
+            frame: &frame,
+            targets: &targets,
+        });
+        let mut records = Records::default();
+        let unwanted = reassign(&cluster.queues, &cluster.table, RESOLVER, &mut records);
+        // Two leaders may propose the same records.
+        cluster.apply(&records);
+        cluster.apply(&records);
+        assert_eq!(cluster.queues.orphans().count(), 0);
+        unwanted.is_empty()
+    }
+
+    #[test]
+    fn a_will_enters_a_queue_once_even_with_two_leaders() {
+        let mut cluster = Cluster::up().formed();
+        let claim = subscriber(&mut cluster, "a", "t");
+        let dying = v1::ClaimSession {
+            client_id: "publisher".into(),
+            node_id: 2,
+            will: Some(v1::Will {
+                message: Some(message(1)),
+                delay_seconds: 0,
+            }),
+            ..Default::default()
+        };
+        cluster.run(2, v1::op::Kind::ClaimSession(dying));
+        cluster.lose_node_2();
+        let (mut first, mut later) = (Records::default(), Records::default());
+        carry(&cluster.queues, &cluster.table, &mut first);
+        cluster.apply(&first);
+        cluster.apply(&first);
+        assert_eq!(queued(&cluster, claim), [(Origin::Will, "")]);
+        carry(&cluster.queues, &cluster.table, &mut later);
+        assert!(later.is_empty());
+    }
+
+    #[test]
+    fn orphans_go_in_turn_to_the_members_of_their_group_that_have_a_queue() {
+        let mut cluster = Cluster::up().formed();
+        let stranger = subscriber(&mut cluster, "stranger", "f/t");
+        let [a, b, ended] = ["a", "b", "c"].map(|id| subscriber(&mut cluster, id, "g/t"));
+        cluster.record(Record::Ended(ended.session));
+        for _ in 0..4 {
+            assert!(inherit(&mut cluster, &message(1)));
+        }
+        for member in [a, b] {
+            assert_eq!(queued(&cluster, member), [(Origin::Client, "g/t"); 2]);
+        }
+        assert!(queued(&cluster, stranger).is_empty());
+    }
+
+    #[test]
+    fn an_orphan_is_given_up_if_its_group_is_empty_or_it_has_expired() {
+        let (mut cluster, mut message) = (Cluster::up().formed(), message(1));
+        assert!(!inherit(&mut cluster, &message));
+        let member = subscriber(&mut cluster, "a", "g/t");
+        message.expiry_seconds = Some(1);
+        assert!(!inherit(&mut cluster, &message));
+        assert!(queued(&cluster, member).is_empty());
+    }
+}

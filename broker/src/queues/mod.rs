@@ -1,0 +1,43 @@
+//! Connects the replicated queues of persistent sessions to the rest of the node.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `observer` | passes the effects of applied records to the shards |
+//! | `gauges` | counts the messages of offline sessions |
+//! | `duties` | the task that makes the queues follow the table, on the node that leads their group |
+//! | `ends` | finds queues whose session or connection has ended |
+//! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
+
+mod duties;
+mod ends;
+mod forwarding;
+mod gauges;
+mod observer;
+
+pub use duties::Duties;
+pub(crate) use gauges::count_offline;
+pub(crate) use observer::{News, Passed};
+
+use crate::engine::Engine;
+use raftmq_mqtt::publication::Publication;
+use raftmq_store::queues::Message;
+use std::sync::Arc;
+
+/// Starts to observe the queues, and spawns the task for the leader's duties.
+pub fn start(engine: &Arc<Engine>) {
+    engine
+        .store
+        .queues()
+        .observe(Box::new(observer::Observer::new(engine)));
+    tokio::spawn(duties::run(engine.clone()));
+}
+
+/// The publication of a queued message. Only nodes write frames, so a damaged one is a bug.
+pub(crate) fn publication_in(message: &Message) -> Option<Publication<'_>> {
+    let parsed = Publication::parse(&message.frame).inspect_err(log_damaged);
+    parsed.ok().map(|(publication, _)| publication)
+}
+
+pub(crate) fn log_damaged(error: &raftmq_mqtt::publication::FrameError) {
+    tracing::error!(%error, "a queued message is damaged, and is lost: a bug in raftmq");
+}

@@ -1,0 +1,167 @@
+//! Sorts the effects of applied records by shard. Each shard gets one mail for a whole log entry.
+
+use super::{Duties, gauges::OfflineWatch};
+use crate::{
+    engine::Engine,
+    events::NoticeKind,
+    ids::shard_of,
+    plugin::ExtensionsView,
+    shard::event_loop::mailbox::{Mail, Mailbox},
+};
+use raftmq_store::{
+    QueueObserver,
+    queues::{Effects, Loss, Message, Options, Path, Queue, SessionId, Target},
+    table::SharedTable,
+};
+use rustc_hash::FxHashSet;
+use std::sync::Arc;
+
+/// The effects of log entries for one shard.
+#[derive(Default)]
+pub(crate) struct News {
+    /// Connected clients whose queues have more to send.
+    pub sendable: Vec<Arc<str>>,
+    pub passed: Vec<Passed>,
+    /// Messages that these clients will never get.
+    pub lost: Vec<(Arc<str>, Message, Loss)>,
+    /// Messages that were queued for these offline clients, if a plugin asks for them.
+    pub offline: Vec<(Arc<str>, Message, Options<'static>)>,
+}
+
+/// A message for receivers that have no queue. Most of them can be on other nodes.
+pub(crate) struct Passed {
+    pub message: Message,
+    /// Encoded [`Target`]s.
+    pub targets: Vec<u8>,
+}
+
+pub(super) struct Observer {
+    node_id: u64,
+    table: Arc<SharedTable>,
+    duties: Arc<Duties>,
+    offline: OfflineWatch,
+    extensions: ExtensionsView,
+    mailboxes: Vec<Arc<Mailbox>>,
+    news: Vec<Option<Box<News>>>,
+    /// The sessions that `news` lists as sendable.
+    listed: FxHashSet<SessionId>,
+    /// The nodes that are up, ascending. Read at most once for an entry.
+    up: Option<Vec<u64>>,
+}
+
+impl Observer {
+    pub fn new(engine: &Arc<Engine>) -> Observer {
+        Observer {
+            node_id: engine.node_id,
+            table: engine.store.table().clone(),
+            duties: engine.queue_duties.clone(),
+            offline: OfflineWatch::new(engine),
+            extensions: ExtensionsView::new(engine.extensions.clone()),
+            mailboxes: engine.mailboxes.clone(),
+            news: engine.mailboxes.iter().map(|_| None).collect(),
+            listed: FxHashSet::default(),
+            up: None,
+        }
+    }
+
+    fn news_for(&mut self, client_id: &str) -> &mut News {
+        self.news[shard_of(client_id, self.mailboxes.len()).index()].get_or_insert_default()
+    }
+
+    /// Every node applies a record, but only one reports it: the session's node, or the lowest that is up.
+    fn reports(&mut self, queue: &Queue) -> bool {
+        let up = self.up.get_or_insert_with(|| {
+            let table = self.table.read();
+            table
+                .nodes()
+                .filter(|(_, node)| node.is_up)
+                .map(|(id, _)| id.into())
+                .collect()
+        });
+        up.iter().find(|node| **node == queue.node()).or(up.first()) == Some(&self.node_id)
+    }
+}
+
+impl Effects for Observer {
+    fn created(&mut self, session: SessionId) {
+        self.duties.examine(session);
+    }
+
+    fn queued(
+        &mut self,
+        queue: &Queue,
+        message: &Message,
+        Options { qos, retain, .. }: Options<'_>,
+    ) {
+        if queue.is_connected() {
+            return;
+        }
+        self.extensions.refresh();
+        if self
+            .extensions
+            .get()
+            .listeners
+            .have(NoticeKind::OfflineMessage)
+            && self.reports(queue)
+        {
+            let (client_id, options) = (
+                queue.client_id(),
+                Options {
+                    qos,
+                    retain,
+                    ..Options::default()
+                },
+            );
+            self.news_for(client_id)
+                .offline
+                .push((client_id.clone(), message.clone(), options));
+        }
+    }
+
+    fn sendable(&mut self, session: SessionId, queue: &Queue) {
+        if queue.node() == self.node_id && self.listed.insert(session) {
+            let client_id = queue.client_id();
+            self.news_for(client_id).sendable.push(client_id.clone());
+        }
+    }
+
+    fn lost(&mut self, queue: &Queue, message: &Message, loss: Loss) {
+        if self.reports(queue) {
+            let client_id = queue.client_id();
+            self.news_for(client_id)
+                .lost
+                .push((client_id.clone(), message.clone(), loss));
+        }
+    }
+
+    fn passed(&mut self, target: Target<'_>, message: &Message) {
+        let Path::Direct(client_id) = target.path else {
+            return;
+        };
+        let passed = &mut self.news_for(client_id).passed;
+        let same = passed.pop_if(|last| Arc::ptr_eq(&last.message.frame, &message.frame));
+        let mut last = same.unwrap_or_else(|| Passed {
+            message: message.clone(),
+            targets: Vec::new(),
+        });
+        target.append_to(&mut last.targets);
+        passed.push(last);
+    }
+
+    fn orphaned(&mut self) {
+        self.duties.wake();
+    }
+}
+
+impl QueueObserver for Observer {
+    fn applied(&mut self) {
+        self.offline.update();
+        self.listed.clear();
+        self.up = None;
+        for (mailbox, news) in self.mailboxes.iter().zip(&mut self.news) {
+            if let Some(news) = news.take() {
+                mailbox.put(Mail::Queues(news));
+            }
+        }
+    }
+}
