@@ -410,7 +410,6 @@ mod tests {
             origin: Origin::System,
             publisher: "",
             target: None,
-            unreleased: None,
         };
         assert!(NoticedMessage::of(&system, 0).is_none());
         let of_client = Publication {

@@ -5,7 +5,7 @@ use crate::{
     ids::shard_of,
     router::{ShardSet, TopicCache},
     shard::{
-        event_loop::mailbox::{AckGate, Mail},
+        event_loop::mailbox::Mail,
         finish_old_connection,
     },
 };
@@ -240,7 +240,7 @@ impl LinkService {
                 mailbox.put(Mail::Publications {
                     frames,
                     routed_at: batch.routed_at,
-                    gate: Some(AckGate::Link(gate.clone())),
+                    gate: Some(gate.clone()),
                 });
             }
         }

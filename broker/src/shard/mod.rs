@@ -20,31 +20,25 @@
 //! | [`subscribe`] | SUBSCRIBE and UNSUBSCRIBE |
 //! | [`publish`] | from PUBLISH to its destinations; acknowledgements; share groups; retained and delayed messages; wills |
 //! | [`proposals`] | the commands of a turn for the replicated table |
-//! | [`migration`] | sessions that move between nodes |
-//! | [`qos2_repeats`] | QoS 2 messages that a publisher repeats on another node |
-//! | [`backlog`] | messages stored here for sessions of other nodes |
-//! | [`deliver`] | into the sessions of this shard: send, queue, retained messages |
+//! | [`deliver`] | into the sessions of this shard: send, queue, replicated queues, retained messages |
 //! | [`policy`] | access rules, topic rewriting, full disk |
-//! | [`journal_buffer`] | persistent sessions on disk |
 //! | [`report`] | events for `/tail`, plugins and metrics |
 //! | [`output`] | buffers that are written once per turn |
+//! | [`records`] | the records of a turn for the replicated queues |
 //! | [`sessions`] | the sessions by client identifier |
 //!
 //! No shard expires sessions. The table does, in `raft-store/src/table/apply`, and the shard gets an event.
 
 mod admin;
-mod backlog;
 pub(crate) mod connect;
 mod connection;
 mod deliver;
 pub(crate) mod event_loop;
-mod journal_buffer;
-mod migration;
 mod output;
 mod policy;
 mod proposals;
 mod publish;
-mod qos2_repeats;
+mod records;
 mod report;
 mod sessions;
 mod subscribe;
@@ -65,7 +59,6 @@ use raftmq_mqtt::fanout::Scratch;
 use sessions::{SessionKey, Sessions};
 use std::{
     cell::RefCell,
-    collections::HashMap,
     rc::{Rc, Weak},
     sync::Arc,
     task::Waker,
@@ -82,7 +75,6 @@ pub(crate) use connect::old_connection::finish_old_connection;
 pub use connection::drain::DrainLoad;
 pub(crate) use deliver::retained::publication_of;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
-pub(crate) use migration::outgoing::{forget_session, hand_out_session};
 pub use publish::pending_acks::PublishOutcome;
 pub use publish::retain::NotRetained;
 pub(crate) use publish::retain::{Candidate, fits_table, may_retain};
@@ -101,29 +93,14 @@ pub struct Shard {
     sessions: Sessions,
     /// This shard's current contribution to the node's gauges.
     reported_load: report::gauges::Load,
-    cache: TopicCache<publish::routing::Route>,
+    cache: TopicCache<publish::route::Route>,
     /// The initial round-robin counter for the share groups of the next new route.
     first_round_robin: usize,
     extensions: ExtensionsView,
-    /// States of sessions that moved to another node, by client identifier and epoch, until that node fetches them.
-    outgoing_states: HashMap<(Arc<str>, u64), migration::outgoing::OutgoingState>,
-    /// Keys of sessions that moved away while QoS 2 publishes of their clients were still being routed.
-    unsettled: migration::outgoing::Unsettled,
-    imports: migration::incoming::Imports,
-    qos2_repeats: qos2_repeats::Qos2Repeats,
-    /// When the shard last began to serve, by the shard's clock.
-    serving_since_seconds: u32,
     pending_releases: connect::old_connection::PendingReleases,
     left_members: deliver::share_group_leavers::LeftMembers,
-    /// Backlogs: messages stored here for sessions of other nodes.
-    backlogs: backlog::Backlogs,
-    /// Backlog messages received from other nodes, remembered to detect duplicates.
-    received_backlog: backlog::Arrived,
-    /// The log index of the last route change that triggered a check for backlogs to forward.
-    backlog_checked_at: u64,
-    journal_buffer: journal_buffer::buffer::JournalBuffer,
-    /// Whether the recovered sessions have been compared with the table.
-    is_reconciled: bool,
+    records: records::RecordBuffer,
+    parked: publish::parked::Parked,
     pending_acks: publish::pending_acks::PendingAcks,
     /// The links as of this turn, by link index.
     links: LinkList,
@@ -170,12 +147,9 @@ impl Shard {
             me: Weak::new(),
             output: output::Output::new(&engine),
             proposals: proposals::Proposals::default(),
-            backlogs: backlog::Backlogs::new(),
-            received_backlog: backlog::Arrived::default(),
-            backlog_checked_at: 0,
-            journal_buffer: journal_buffer::buffer::JournalBuffer::new(engine.journal.clone(), id),
-            is_reconciled: false,
-            pending_acks: publish::pending_acks::PendingAcks::new(engine.mailboxes.len()),
+            records: records::RecordBuffer::new(engine.clone()),
+            parked: publish::parked::Parked::default(),
+            pending_acks: publish::pending_acks::PendingAcks::default(),
             links: LinkList::default(),
             sessions: Sessions::default(),
             reported_load: report::gauges::Load::default(),
@@ -184,11 +158,6 @@ impl Shard {
             lost_clients: report::dead_node_clients::LostClients::new(),
             is_reported_by_others: false,
             notices: Vec::new(),
-            outgoing_states: HashMap::new(),
-            unsettled: migration::outgoing::Unsettled::default(),
-            imports: migration::incoming::Imports::default(),
-            qos2_repeats: qos2_repeats::Qos2Repeats::default(),
-            serving_since_seconds: 0,
             pending_releases: connect::old_connection::PendingReleases::default(),
             left_members: deliver::share_group_leavers::LeftMembers::default(),
             paused: Vec::new(),

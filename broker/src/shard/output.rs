@@ -2,17 +2,11 @@
 //! once.
 
 use super::{
-    Shard, ShardRef,
-    connection::state::Written,
-    event_loop::mailbox::{AckGate, Mail},
-    sessions::SessionKey,
+    Shard, ShardRef, connection::state::Written, event_loop::mailbox::Mail, sessions::SessionKey,
 };
 use crate::{engine::Engine, ids::ShardId, link::Chunk};
 use raftmq_api::counters::Metric;
-use raftmq_mqtt::{
-    codec::QoS,
-    publication::{Publication, Release},
-};
+use raftmq_mqtt::{codec::QoS, publication::Publication};
 use std::task::{Poll, Waker};
 
 /// The staged output of a turn.
@@ -20,7 +14,7 @@ pub(super) struct Output {
     /// Connections with bytes to be written.
     dirty: Vec<SessionKey>,
     /// Publications for the other shards, by shard.
-    shards: Vec<Staged>,
+    shards: Vec<Vec<u8>>,
     /// Publications for the other nodes, by link.
     links: Vec<Staged>,
     has_staged: bool,
@@ -32,17 +26,15 @@ pub(super) struct Output {
 #[derive(Default)]
 struct Staged {
     frames: Vec<u8>,
-    /// Number of the last publication staged for this link or shard, counted from 1.
+    /// Number of the last publication staged for this link, counted from 1.
     position: u64,
-    /// Whether a pending acknowledgement needs the other shard to confirm these frames.
-    is_awaited: bool,
 }
 
 impl Output {
     pub fn new(engine: &Engine) -> Output {
         Output {
             dirty: Vec::new(),
-            shards: engine.mailboxes.iter().map(|_| Staged::default()).collect(),
+            shards: vec![Vec::new(); engine.mailboxes.len()],
             links: Vec::new(),
             has_staged: false,
             routed_at: 0,
@@ -79,12 +71,12 @@ pub(super) async fn flusher(shard: ShardRef) {
     std::future::poll_fn::<(), _>(|cx| {
         let mut shard = shard.borrow_mut();
         shard.propose_staged();
-        if !shard.output.is_empty() || shard.journal_buffer.has_staged() {
+        if !shard.output.is_empty() || shard.records.staged_bytes() > 0 {
             shard.flush();
         }
         shard.hand_over_notices();
         // A fully written out-buffer is refilled from its session's queue. The next turn writes those bytes.
-        if !shard.output.is_empty() {
+        if !shard.output.is_empty() || shard.records.staged_bytes() > 0 {
             cx.waker().wake_by_ref();
         }
         shard.output.flusher = Some(cx.waker().clone());
@@ -107,14 +99,8 @@ impl Shard {
         }
     }
 
-    /// Stages a publication for another shard. The shard's confirmation becomes a condition of the pending
-    /// acknowledgement `waiting`.
-    pub(super) fn stage_for_shard(
-        &mut self,
-        shard: ShardId,
-        publication: &Publication<'_>,
-        waiting: Option<usize>,
-    ) {
+    /// Stages a publication for another shard.
+    pub(super) fn stage_for_shard(&mut self, shard: ShardId, publication: &Publication<'_>) {
         let full = self.engine.mailboxes[shard.index()].is_full();
         if full && publication.qos == QoS::AtMostOnce {
             self.counters.add(Metric::MessagesDropped, 1);
@@ -123,13 +109,7 @@ impl Shard {
             return;
         }
         self.begin_staging();
-        let staged = &mut self.output.shards[shard.index()];
-        publication.append_to(&mut staged.frames);
-        staged.position += 1;
-        if let Some(waiting) = waiting {
-            staged.is_awaited = true;
-            self.pending_acks.add_shard(waiting, shard, staged.position);
-        }
+        publication.append_to(&mut self.output.shards[shard.index()]);
         self.output.has_staged = true;
         self.output.wake();
     }
@@ -160,40 +140,6 @@ impl Shard {
         self.output.wake();
     }
 
-    /// Stages the release of a QoS 2 publish for a shard or a link. `place` is a destination number from
-    /// [`super::publish::routing::Route::places`].
-    pub(super) fn stage_release(
-        &mut self,
-        place: u16,
-        release: &Release<'_>,
-        waiting: Option<usize>,
-    ) {
-        // With a stale cache, a node that is up again would still count as down.
-        self.cache.refresh();
-        self.begin_staging();
-        let shards = self.output.shards.len();
-        let place = usize::from(place);
-        let link = place.checked_sub(shards);
-        let staged = match link {
-            None => &mut self.output.shards[place],
-            Some(link) => &mut self.output.links[link],
-        };
-        release.append_to(&mut staged.frames);
-        staged.position += 1;
-        if let Some(waiting) = waiting {
-            match link {
-                None => {
-                    staged.is_awaited = true;
-                    let shard = ShardId(place as u16);
-                    self.pending_acks.add_shard(waiting, shard, staged.position);
-                }
-                Some(link) => self.pending_acks.add_link(waiting, link, staged.position),
-            }
-        }
-        self.output.has_staged = true;
-        self.output.wake();
-    }
-
     /// Hands over the staged frames if the routes have changed, because a batch has only one `routed_at`.
     fn begin_staging(&mut self) {
         let routed_at = self.cache.routed_at();
@@ -203,8 +149,14 @@ impl Shard {
         }
     }
 
-    pub(crate) fn flush(&mut self) {
-        self.journal_buffer.hand_over();
+    /// Resolves when all records so far are applied, and fails if one is lost.
+    pub(crate) fn records_applied(&mut self) -> tokio::sync::oneshot::Receiver<()> {
+        self.output.wake();
+        self.records.barrier()
+    }
+
+    pub(super) fn flush(&mut self) {
+        self.records.hand_over();
         self.hand_over();
         let mut dirty = std::mem::take(&mut self.output.dirty);
         for key in dirty.drain(..) {
@@ -217,19 +169,17 @@ impl Shard {
         self.hand_over_notices();
     }
 
-    pub(super) fn hand_over(&mut self) {
+    fn hand_over(&mut self) {
         if !std::mem::take(&mut self.output.has_staged) {
             return;
         }
         let routed_at = self.output.routed_at;
         for (mailbox, staged) in self.engine.mailboxes.iter().zip(&mut self.output.shards) {
-            if !staged.frames.is_empty() {
-                let (from, upto) = (self.id, staged.position);
-                let is_awaited = std::mem::take(&mut staged.is_awaited);
+            if !staged.is_empty() {
                 mailbox.put(Mail::Publications {
-                    frames: std::mem::take(&mut staged.frames),
+                    frames: std::mem::take(staged),
                     routed_at,
-                    gate: is_awaited.then_some(AckGate::Shard { from, upto }),
+                    gate: None,
                 });
             }
         }
@@ -257,14 +207,14 @@ impl Shard {
         if connection.blocked {
             return;
         }
-        match connection.write(self.journal_buffer.durable()) {
-            Ok(Written::Held) => self.journal_buffer.hold(key),
+        match connection.write(self.records.applied()) {
+            Ok(Written::Held) => self.records.held.push(key),
             Ok(Written::All) => {
                 if connection.out.capacity() > OUT_KEPT_BYTES {
                     connection.out = Vec::new();
                 }
                 // Continue with the messages that the full buffer held back.
-                if entry.session.outbound.has_waiting() || entry.replay.is_some() {
+                if entry.has_pending() {
                     self.send_pending(key);
                 }
             }

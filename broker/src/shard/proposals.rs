@@ -182,7 +182,7 @@ impl Shard {
                     } else {
                         Condition::Failed
                     };
-                    self.resolve_condition(waiting, part);
+                    self.table_decided(waiting, part);
                 }
             }
         }

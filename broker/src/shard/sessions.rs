@@ -2,10 +2,11 @@
 
 use super::{
     connection::state::Connection,
-    deliver::retained::Replay,
+    deliver::{cursor::Cursor, retained::Replay},
     report::gauges::{self, Held, Load},
 };
 use raftmq_mqtt::session::Session;
+use raftmq_store::table::SessionId;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -24,21 +25,12 @@ pub(crate) struct SessionEntry {
     /// The highest epoch that is known to have ended. The shard can learn that a claim was lost before it learns that
     /// the claim was won, and must not establish its connection then.
     pub lost_epoch: u64,
-    /// Everything in this entry belongs to a claim newer than this epoch. Older state of the session is stored
-    /// separately.
-    pub after: u64,
-    /// The epoch of the claim for which the session's state was fetched from its previous node, or is being fetched.
-    pub fetched_epoch: u64,
     /// The number of this client's claims in flight. The entry is not removed while there are any.
     pub claims: u32,
     /// The arrival number (see `connect/old_connection`) of the latest CONNECT that began a claim, or 0.
     pub last_claim_arrival: u64,
-    /// The epoch of the claim for which the session's state is being fetched right now, or 0.
-    pub importing: u64,
-    /// When the session was created, in Unix milliseconds, or 0 if unknown. Distinguishes sessions of the same client.
-    pub created_at_ms: u64,
-    /// The session's number in the journal, or `None` if the session is in memory only.
-    pub journaled: Option<u64>,
+    /// Set for a persistent session.
+    pub cursor: Option<Box<Cursor>>,
     /// Session Expiry Interval in seconds; 0: the session ends with its connection.
     pub expiry_seconds: u32,
     pub session: Session,
@@ -54,13 +46,9 @@ impl SessionEntry {
             client_id,
             epoch: 0,
             lost_epoch: 0,
-            after: 0,
-            fetched_epoch: 0,
             claims: 0,
             last_claim_arrival: 0,
-            importing: 0,
-            created_at_ms: 0,
-            journaled: None,
+            cursor: None,
             expiry_seconds: 0,
             session,
             connection: None,
@@ -68,14 +56,24 @@ impl SessionEntry {
         }
     }
 
-    /// An exclusive lower bound for the epochs of the state in this entry.
-    pub fn epoch_lower_bound(&self) -> u64 {
-        self.after.max(self.epoch.saturating_sub(1))
+    /// The session's id. An ordinary session has only one claim.
+    pub fn id(&self) -> SessionId {
+        self.cursor
+            .as_ref()
+            .map_or(SessionId(self.epoch), |cursor| cursor.claim.session)
     }
 
-    /// The epoch to write to the journal. A lower bound until the real epoch is known.
-    pub fn recorded_epoch(&self) -> u64 {
-        self.epoch.max(self.after)
+    /// The number of messages behind those in flight. The replicated queue counts only while the client is connected.
+    pub fn queue_len(&self) -> usize {
+        let cursor = self.cursor.as_ref().filter(|_| self.connection.is_some());
+        self.session.outbound.queue_len() + cursor.map_or(0, |cursor| cursor.unread)
+    }
+
+    /// Whether messages wait that the connection may be able to take.
+    pub fn has_pending(&self) -> bool {
+        self.session.outbound.has_waiting()
+            || self.replay.is_some()
+            || self.cursor.as_ref().is_some_and(|cursor| cursor.has_more)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::tree::{code_lines, is_test, read, report, sources_in};
 const SHARD: &str = "broker/src/shard";
 
 /// Folders and single files, from the top to the bottom.
-const ORDER: [&str; 16] = [
+const ORDER: [&str; 13] = [
     "event_loop",
     "admin",
     "connect",
@@ -19,14 +19,11 @@ const ORDER: [&str; 16] = [
     "subscribe",
     "publish",
     "proposals",
-    "migration",
-    "qos2_repeats",
-    "backlog",
     "deliver",
     "policy",
-    "journal_buffer",
     "report",
     "output",
+    "records",
     "sessions",
 ];
 
@@ -35,7 +32,7 @@ const ORDER: [&str; 16] = [
 const EXCEPTIONS: &str = include_str!("upward_calls.txt");
 
 /// The number of exceptions. Only ever lower it.
-const EXCEPTIONS_COUNT: usize = 57;
+const EXCEPTIONS_COUNT: usize = 23;
 
 /// A source file, without comments and tests.
 struct Source {

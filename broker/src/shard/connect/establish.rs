@@ -1,7 +1,7 @@
 //! From a complete CONNECT to an established connection: the claim of the client identifier.
 //!
 //! The replicated table decides which node owns the identifier (guarantee G1). The shard sends CONNACK after every
-//! serving node has applied the claim, and after it has fetched the session's state from the previous node. Messages
+//! serving node has applied the claim, and for a persistent session after the queues have applied it. Messages
 //! for the client can arrive between the claim and CONNACK. They wait in the session entry, which is created before the
 //! claim is proposed.
 
@@ -11,7 +11,7 @@ use super::{
     bans, claim,
     connack::ConnAckInputs,
     handshake::{self, Connecting, HandedOver, send_refusal},
-    old_connection,
+    old_connection, queue_claim,
     wait_until_serving::ServingWait,
 };
 use crate::{
@@ -27,7 +27,6 @@ use crate::{
             read_loop,
             state::{Connection, ConnectionId},
         },
-        migration::incoming,
         policy::{access::ClientIdentity, disk_full::check_disk_space},
         proposals,
         sessions::SessionKey,
@@ -41,7 +40,11 @@ use raftmq_mqtt::{
     },
     topic_alias::OutboundAliases,
 };
-use raftmq_store::{ProposeError, table::Outcome};
+use raftmq_store::{
+    ProposeError,
+    queues::Claim,
+    table::{Outcome, Previous},
+};
 use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
 /// Takes over a connection that another shard accepted.
@@ -57,8 +60,10 @@ pub(in crate::shard) fn adopt(shard: &ShardRef, handed_over: HandedOver) {
 pub(in crate::shard) struct WonClaim {
     pub epoch: u64,
     pub session_present: bool,
-    /// The range from which the client gets packet identifiers.
-    pub id_range: u8,
+    /// The claim of a persistent session's queue.
+    pub queue: Option<Claim>,
+    /// The previous owner of a resumed session.
+    pub previous: Option<Previous>,
 }
 
 /// Runs the claim and establishes the connection, or refuses it.
@@ -231,23 +236,26 @@ async fn claim(
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
     check_disk_space(&engine, request, listener)?;
+    queue_claim::check(&engine, request, &listener.settings).await?;
     let mut op = claim::claim_op(request, listener, engine.node_id, stream, peer);
     claim::set_superuser(&mut op, authorized.identity.superuser);
-    let durability = listener.settings.durability_of(request);
-    let key = shard
-        .borrow_mut()
-        .begin_claim(&request.client_id, durability, arrival);
+    let key = shard.borrow_mut().begin_claim(&request.client_id, arrival);
     let outcome = proposals::ask(shard, op).await;
     let won = match outcome {
         Ok(Outcome::Claimed {
             epoch,
             session_present,
-            id_range,
-            ..
+            session,
+            is_persistent,
+            previous,
         }) => WonClaim {
             epoch: epoch.into(),
             session_present,
-            id_range,
+            previous: previous.filter(|_| session_present),
+            queue: is_persistent.then_some(Claim {
+                session,
+                epoch: epoch.into(),
+            }),
         },
         Ok(other) => {
             shard.borrow_mut().abandon_claim(key);
@@ -264,15 +272,12 @@ async fn claim(
             return Err(not_claimed(&error));
         }
     };
-    incoming::import(
-        shard,
-        key,
-        &request.client_id,
-        won.epoch,
-        won.session_present,
-        durability,
-    )
-    .await;
+    if let Err(refusal) = queue_claim::claim(shard, key, request, &won, &listener.settings).await {
+        shard.borrow_mut().lost_before_established(key, &won);
+        shard.borrow_mut().abandon_claim(key);
+        claim::release_unanswered(shard, &request.client_id);
+        return Err(refusal);
+    }
     if let Some(refusal) = bans::withdrawn(shard, request, peer, won.epoch) {
         let settings = &listener.settings;
         shard.borrow_mut().forgo(key, request, &won, settings);
@@ -401,7 +406,6 @@ impl Shard {
             sent: 0,
             holds: Default::default(),
             requests: 0,
-            releases: 0,
             dirty: false,
             blocked: false,
             paused: false,

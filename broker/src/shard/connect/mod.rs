@@ -13,6 +13,7 @@
 //! | `auth_exchange` | enhanced authentication with AUTH packets |
 //! | `old_connection` | waits for the last packets of the client's previous connection |
 //! | `claim` | the command that claims the client identifier in the table |
+//! | `queue_claim` | claims the replicated queue of a persistent session |
 //! | `ownership` | updates the session entry when a claim is won or lost |
 //! | `connack` | writes CONNACK |
 
@@ -28,4 +29,5 @@ pub(super) mod handshake;
 pub(super) mod old_connection;
 mod ownership;
 mod prelude;
+mod queue_claim;
 pub(crate) mod wait_until_serving;

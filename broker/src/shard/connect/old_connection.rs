@@ -8,7 +8,7 @@
 
 use crate::{
     engine::Engine,
-    shard::{Shard, ShardRef, event_loop::mailbox::Mail, migration::outgoing::ARRIVAL_POLL},
+    shard::{Shard, ShardRef, event_loop::mailbox::Mail},
 };
 use raftmq_proto::v1;
 use std::{
@@ -26,6 +26,9 @@ const OLD_CONNECTION_TIMEOUT: Duration = Duration::from_millis(500);
 /// Yields to the runtime that let a connection read the bytes already in the kernel. One pass polls the sockets, and
 /// the next runs the woken tasks.
 const YIELDS: u32 = 3;
+
+/// The polling interval of the short waits before CONNACK.
+pub(super) const ARRIVAL_POLL: Duration = Duration::from_millis(5);
 
 /// Releases of sessions that are proposed and not yet decided.
 #[derive(Default)]
@@ -119,21 +122,23 @@ async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
             )
             .await;
         }
-        Some(node) => {
-            let request = v1::HearOutRequest {
-                origin: engine.link_origin(),
-                client_id: client_id.to_owned(),
-            };
-            let asking = engine.hear_out(node, request);
-            if let Ok(Err(error)) = tokio::time::timeout(OLD_CONNECTION_TIMEOUT, asking).await {
-                tracing::debug!(client_id, node, %error, "the client's old connection was not heard out");
-            }
-        }
+        Some(node) => ask_old_node(&engine, node, client_id).await,
     }
 }
 
-/// Waits until the client has no claim in flight on this node. Messages for the new claim must not mix with the state
-/// that an earlier claim is still fetching.
+/// Waits until the packets of the client's old connection on another node have taken effect, or that node is too slow.
+pub(super) async fn ask_old_node(engine: &Engine, node: u64, client_id: &str) {
+    let request = v1::HearOutRequest {
+        origin: engine.link_origin(),
+        client_id: client_id.to_owned(),
+    };
+    let asking = engine.hear_out(node, request);
+    if let Ok(Err(error)) = tokio::time::timeout(OLD_CONNECTION_TIMEOUT, asking).await {
+        tracing::debug!(client_id, node, %error, "the client's old connection was not heard out");
+    }
+}
+
+/// Waits until the client has no claim in flight on this node.
 async fn until_claimed(shard: &ShardRef, client_id: &str) {
     let is_claiming = || {
         let shard = shard.borrow();
@@ -178,6 +183,17 @@ async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
 async fn hear_out(shard: &ShardRef, client_id: &str) {
     let finishing = async {
         read_received_bytes(shard, client_id).await;
+        let engine = shard.borrow().engine.clone();
+        let is_persistent = engine
+            .store
+            .table()
+            .read()
+            .session(client_id)
+            .is_some_and(|session| session.is_persistent);
+        if is_persistent {
+            let applied = shard.borrow_mut().records_applied();
+            let _ = applied.await;
+        }
         loop {
             let Some(decided) = shard.borrow().pending_releases.awaited(client_id) else {
                 return;

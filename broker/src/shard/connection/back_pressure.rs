@@ -1,10 +1,10 @@
-//! Back-pressure from a full link to another node.
+//! Back-pressure from a full link to another node, and from the log of the replicated queues.
 //!
-//! The shard pauses only clients whose next QoS 1 or 2 message needs that link. It drops and counts QoS 0 messages for
-//! the link.
+//! The shard pauses only clients whose next QoS 1 or 2 message needs the full path. It drops and counts QoS 0 messages
+//! for a full link.
 
-use super::state::ConnectionId;
-use crate::shard::{Shard, sessions::SessionKey};
+use super::{packets::Next, state::ConnectionId};
+use crate::shard::{Shard, publish::pending_acks::ReplyTo, sessions::SessionKey};
 use raftmq_mqtt::{
     codec::{Publish, QoS},
     topic,
@@ -19,14 +19,13 @@ pub(in crate::shard) struct Paused {
 }
 
 impl Shard {
-    /// The index of a full link that this PUBLISH may need.
-    pub(super) fn full_link_for(
-        &mut self,
-        key: SessionKey,
-        publish: &Publish<'_>,
-    ) -> Option<usize> {
-        // Fast path: usually no link is full.
-        if publish.qos == QoS::AtMostOnce || !self.links.iter().any(|link| link.is_full()) {
+    /// The pause for a PUBLISH that may need a full path.
+    pub(super) fn pause_for(&mut self, key: SessionKey, publish: &Publish<'_>) -> Option<Next> {
+        if publish.qos == QoS::AtMostOnce {
+            return None;
+        }
+        let is_congested = self.engine.store.queues().is_congested();
+        if !is_congested && !self.links.iter().any(|link| link.is_full()) {
             return None;
         }
         let topic = match self.undelayed_name(self.known_name(key, publish)?) {
@@ -36,14 +35,22 @@ impl Shard {
         };
         topic::validate_name(&topic).ok()?;
         let route = self.route(&topic);
+        let reply_to = ReplyTo::Client {
+            key,
+            qos: publish.qos,
+            packet_id: 0,
+        };
+        if is_congested && self.needs_queues(&topic, publish.qos, &route, &reply_to) {
+            return Some(Next::Pause);
+        }
         // The member of a share group is chosen later, so check the links of all members.
         let members = route.others.groups.iter().flat_map(|group| &group.members);
         let nodes: Vec<u64> = members.map(|member| member.node.into()).collect();
         let mut links = self.links.iter().enumerate();
         let full = links.find(|(place, link)| {
-            link.is_full() && (route.links.contains(place) || nodes.contains(&link.peer()))
+            link.is_full() && (route.lanes.links.contains(place) || nodes.contains(&link.peer()))
         });
-        full.map(|(place, _)| place)
+        full.map(|(place, _)| Next::PauseFor(place))
     }
 
     /// Whether the connection waits for a link that is still full.

@@ -139,10 +139,10 @@ impl Shard {
                 (false, None, why.to_owned())
             }
         };
+        self.end_exchanges(key);
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        entry.session.inbound.connection_lost();
         entry.expiry_seconds = expiry_seconds.unwrap_or(entry.expiry_seconds);
         let client_id = entry.client_id.clone();
         let release = v1::ReleaseSession {
@@ -221,7 +221,7 @@ impl Shard {
     }
 
     fn say(&self, mut connection: Connection, goodbye: &Disconnect<'_>) {
-        connection.drop_held(self.journal_buffer.durable());
+        connection.drop_held(self.records.applied());
         let is_sent =
             self.engine.settings.disconnect_at_stop || !should_reconnect(goodbye.reason_code);
         if connection.version == Version::V5 && is_sent {
@@ -233,35 +233,32 @@ impl Shard {
 
     /// Sends the remaining output and closes the connection.
     fn finish(&self, mut connection: Connection) {
-        let _ = connection.write(self.journal_buffer.durable());
+        let _ = connection.write(self.records.applied());
         // The connection's task exits when it finds that the session entry no longer has this connection.
         connection.wake();
         let stream: Rc<Transport> = connection.stream;
         tokio::task::spawn_local(async move { linger(&stream).await });
     }
 
-    /// Closes all connections after the cluster declared this running node down, and discards sessions that end with
-    /// their connection. Proposes nothing, because the cluster has already released the sessions.
+    /// Closes all connections after the cluster declared this running node down, and discards the session
+    /// entries. Proposes nothing, because the cluster has already released the sessions.
     pub(in crate::shard) fn lost_life(&mut self) {
-        self.is_reconciled = false;
-        self.qos2_repeats.end_life();
         for key in self.sessions.keys() {
             self.drop_connection(key, ReasonCode::ServerBusy);
             let Some(entry) = self.sessions.get(key) else {
                 continue;
             };
-            if entry.expiry_seconds == 0 && entry.claims == 0 {
+            if entry.claims == 0 {
                 self.discard(key);
             }
         }
+        self.cache.forget_all();
         self.is_reported_by_others = false;
     }
 
-    /// Removes the session from this node, and drops its pending messages.
+    /// Removes the session's entry, and drops the messages in this shard's memory.
     pub(in crate::shard) fn discard(&mut self, key: SessionKey) {
         if let Some(entry) = self.sessions.remove(key) {
-            self.record_ended(entry.journaled);
-            self.cancel_imports(&entry.client_id);
             self.count_discarded(client_of(&entry), &entry.session);
         }
     }
@@ -283,8 +280,6 @@ impl Shard {
         self.counters.add(Metric::ClientDisconnected, 1);
         self.report_disconnected(key, &connection, reasons::of_end(reason), Some(reason));
         self.send_disconnect(*connection, reason);
-        if let Some(entry) = self.sessions.get_mut(key) {
-            entry.session.inbound.connection_lost();
-        }
+        self.end_exchanges(key);
     }
 }

@@ -2,7 +2,6 @@
 
 use super::state::ConnectionId;
 use crate::{
-    journal::record::Record,
     metrics::counters,
     shard::{Shard, publish::read_barrier::NotPublished, report::reasons, sessions::SessionKey},
 };
@@ -11,6 +10,7 @@ use raftmq_mqtt::{
     codec::{self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode},
     session::Waiting,
 };
+use raftmq_store::queues::Record;
 
 /// The read loop's next step after a packet.
 pub(in crate::shard) enum Next {
@@ -42,6 +42,15 @@ impl Shard {
         id: ConnectionId,
         bytes: &[u8],
     ) -> (usize, Next) {
+        let (used, next) = self.each_packet(key, id, bytes);
+        // All acknowledgements of a read open the window together, so the replicated queue is locked once.
+        if !matches!(next, Next::Close(..) | Next::Disconnect { .. }) {
+            self.send_pending(key);
+        }
+        (used, next)
+    }
+
+    fn each_packet(&mut self, key: SessionKey, id: ConnectionId, bytes: &[u8]) -> (usize, Next) {
         let Some(connection) = self.connection_of(key, id) else {
             return (bytes.len(), Next::More);
         };
@@ -107,8 +116,8 @@ impl Shard {
                 {
                     return Next::Pause;
                 }
-                if let Some(link) = self.full_link_for(key, publish) {
-                    return Next::PauseFor(link);
+                if let Some(pause) = self.pause_for(key, publish) {
+                    return pause;
                 }
                 match self.publish_packet(key, publish) {
                     Ok(()) => Next::More,
@@ -130,7 +139,7 @@ impl Shard {
             }
             Packet::PubAck(ack) => self.puback(key, ack.packet_id.get()),
             Packet::PubRec(ack) => self.pubrec(key, ack.packet_id.get(), ack.reason_code),
-            Packet::PubRel(_) if self.is_at_pubrel_limit(key) => Next::Pause,
+            Packet::PubRel(ack) if self.parked.has(key, ack.packet_id.get()) => Next::Pause,
             Packet::PubRel(ack) => self.pubrel(key, ack.packet_id.get()),
             Packet::PubComp(ack) => self.pubcomp(key, ack.packet_id.get()),
             Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.is_at_request_limit(key) => {
@@ -169,13 +178,6 @@ impl Shard {
         self.requests_of(key) >= max
     }
 
-    /// Whether the client has reached its limit of PUBREL packets that wait for other shards or nodes.
-    fn is_at_pubrel_limit(&self, key: SessionKey) -> bool {
-        let entry = self.sessions.get(key);
-        let connection = entry.and_then(|entry| entry.connection.as_deref());
-        connection.is_some_and(|connection| connection.releases >= PUBRELS_PER_CLIENT_MAX)
-    }
-
     fn requests_of(&self, key: SessionKey) -> u16 {
         let entry = self.sessions.get(key);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
@@ -183,7 +185,7 @@ impl Shard {
     }
 
     /// Whether a PUBLISH must wait regardless of its topic: the client has too many pending acknowledgements, or a
-    /// mailbox or the journal is full.
+    /// mailbox is full.
     fn must_wait(&self, key: SessionKey) -> bool {
         let pending_acks = self
             .sessions
@@ -198,12 +200,10 @@ impl Shard {
     }
 
     pub(in crate::shard) fn destinations_are_full(&self) -> bool {
-        self.journal_buffer.is_full()
-            || self
-                .engine
-                .mailboxes
-                .iter()
-                .any(|mailbox| mailbox.is_full())
+        self.engine
+            .mailboxes
+            .iter()
+            .any(|mailbox| mailbox.is_full())
     }
 
     fn is_out_of_order(&self, key: SessionKey, answer: AckType, ack: &Ack<'_>) -> bool {
@@ -216,11 +216,11 @@ impl Shard {
             return Next::More;
         };
         let acked = entry.session.outbound.puback(packet_id);
-        if let Some(delivery) = &acked {
-            self.record_done(key, delivery.number());
+        if let (Some(cursor), Some(delivery)) = (&entry.cursor, &acked) {
+            cursor.done(delivery.number(), &mut self.records);
         }
         self.acked(key, packet_id, acked);
-        self.send_pending(key);
+        self.window_opened(key);
         Next::More
     }
 
@@ -236,21 +236,19 @@ impl Shard {
             .session
             .outbound
             .pubrec(packet_id, reason, &mut connection.wire());
-        if let Some(session) = entry.journaled {
-            if let Some(number) = acked.as_ref().map(|delivery| delivery.number()) {
-                self.journal_buffer.record(&match reason.is_failure() {
-                    true => Record::Done { session, number },
-                    false => Record::Released { session, number },
-                });
-                self.output.wake();
+        if let Some(cursor) = &mut entry.cursor {
+            match &acked {
+                Some(refused) if reason.is_failure() => {
+                    cursor.skip(key, refused.number(), refused.qos(), &mut self.records)
+                }
+                Some(delivery) => cursor.received(delivery.number(), &mut self.records),
+                None => {}
             }
-            // PUBREL waits for the journal. The client then forgets the packet identifier, so a restart must not resend
-            // the message.
-            self.hold_output(key, before);
+            cursor.hold(connection, before, &self.records);
         }
         self.acked(key, packet_id, acked);
         self.mark_dirty(key);
-        self.send_pending(key);
+        self.window_opened(key);
         Next::More
     }
 
@@ -262,35 +260,55 @@ impl Shard {
         }
     }
 
+    /// [MQTT-4.3.3-11]
     fn pubrel(&mut self, key: SessionKey, packet_id: u16) -> Next {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Next::More;
         };
-        let Some(connection) = entry.connection.as_deref().map(|c| c.id) else {
+        let Some(connection) = entry.connection.as_deref_mut() else {
             return Next::More;
         };
-        let released = entry.session.inbound.release(packet_id);
-        if let (Some(session), ReasonCode::Success) = (entry.journaled, released.reason) {
-            self.journal_buffer
-                .record(&Record::Forgotten { session, packet_id });
-            self.output.wake();
+        let (reason, before) = (
+            entry.session.inbound.release(packet_id),
+            connection.out.len(),
+        );
+        connection.wire().pubcomp(packet_id, reason);
+        if let (Some(cursor), ReasonCode::Success) = (&entry.cursor, reason) {
+            self.records.push(&Record::Released {
+                claim: cursor.claim,
+                packet_id,
+            });
+            cursor.hold(connection, before, &self.records);
         }
-        self.released(key, connection, packet_id, released);
+        self.mark_dirty(key);
         Next::More
     }
 
     fn pubcomp(&mut self, key: SessionKey, packet_id: u16) -> Next {
-        let entry = self.sessions.get_mut(key);
-        let done = entry.and_then(|entry| entry.session.outbound.pubcomp(packet_id));
-        if let Some(number) = done {
-            self.record_done(key, number);
+        if let Some(entry) = self.sessions.get_mut(key)
+            && let Some(number) = entry.session.outbound.pubcomp(packet_id)
+            && let Some(cursor) = &entry.cursor
+        {
+            cursor.done(number, &mut self.records);
         }
-        self.send_pending(key);
+        self.window_opened(key);
         Next::More
+    }
+
+    /// Sends from the queue in memory at once, because the client's next packet may add to it.
+    fn window_opened(&mut self, key: SessionKey) {
+        if self
+            .sessions
+            .get(key)
+            .is_some_and(|entry| entry.session.outbound.queue_len() > 0)
+        {
+            self.send_pending(key);
+        }
     }
 
     /// [MQTT-3.12.4-1]
     fn pingreq(&mut self, key: SessionKey) -> Next {
+        self.send_pending(key);
         if let Some(connection) = self
             .sessions
             .get_mut(key)
@@ -329,8 +347,6 @@ const REQUESTS_PER_CLIENT_MAX: u16 = 256;
 const REQUESTS_OF_BUSY_SHARD: usize = 1024;
 /// Replaces [`REQUESTS_PER_CLIENT_MAX`] on a busy shard, so that each client still makes progress.
 const REQUESTS_PER_CLIENT_WHEN_BUSY: u16 = 10;
-/// The most PUBREL packets of one client that may wait for other shards or nodes.
-const PUBRELS_PER_CLIENT_MAX: u16 = 1_000;
 /// A publisher with this many pending acknowledgements is paused.
 const PENDING_ACKS_PER_CLIENT_MAX: usize = 4096;
 

@@ -56,12 +56,10 @@ pub(crate) struct Connection {
     /// The out-buffer. The bytes from offset `sent` are not written yet.
     pub out: Vec<u8>,
     pub sent: usize,
-    /// Offsets in `out` where writing must wait for the journal.
+    /// Offsets in `out` where writing must wait for the replicated queues.
     pub holds: VecDeque<Hold>,
     /// SUBSCRIBE and UNSUBSCRIBE packets that are not answered yet.
     pub requests: u16,
-    /// PUBREL packets that wait for the confirmation of other shards or nodes.
-    pub releases: u16,
     /// In the list of connections to be written this turn.
     pub dirty: bool,
     /// A write would block, so the connection's task waits until the socket is writable.
@@ -74,8 +72,8 @@ pub(crate) struct Connection {
     pub has_passed_read_barrier: bool,
 }
 
-/// Holds back the out-buffer from offset `from` until journal chunk `position` is on disk. There is at most one hold
-/// per chunk. Held bytes count as unsent, so the limit of the out-buffer also bounds the holds.
+/// Holds back the out-buffer from offset `from` until the proposal `position` is applied. There is at most one hold
+/// per proposal. Held bytes count as unsent, so the limit of the out-buffer also bounds the holds.
 pub(crate) struct Hold {
     from: usize,
     position: u64,
@@ -86,7 +84,7 @@ pub(crate) struct Hold {
 pub(crate) enum Written {
     /// Everything is sent.
     All,
-    /// The rest waits for the journal.
+    /// The rest waits for the replicated queues.
     Held,
     /// The socket would block.
     Blocked,
@@ -136,7 +134,7 @@ impl Connection {
             .then(|| self.keep_alive_timeout_ms.saturating_sub(silence_ms))
     }
 
-    /// Holds back `out` from offset `from` until journal chunk `position` is on disk.
+    /// Holds back `out` from offset `from` until the proposal `position` is applied.
     pub fn hold(&mut self, from: usize, position: u64) {
         let is_held = self
             .holds
@@ -147,28 +145,28 @@ impl Connection {
         }
     }
 
-    /// Discards the output that still waits for the journal, so that a final DISCONNECT can be sent at once.
-    pub fn drop_held(&mut self, durable: u64) {
-        self.release_holds(durable);
+    /// Discards the output that still waits for the replicated queues, so that a final DISCONNECT can be sent at once.
+    pub fn drop_held(&mut self, applied: u64) {
+        self.release_holds(applied);
         if let Some(first) = self.holds.front() {
             self.out.truncate(first.from);
             self.holds.clear();
         }
     }
 
-    fn release_holds(&mut self, durable: u64) {
+    fn release_holds(&mut self, applied: u64) {
         while self
             .holds
             .front()
-            .is_some_and(|hold| hold.position <= durable)
+            .is_some_and(|hold| hold.position <= applied)
         {
             self.holds.pop_front();
         }
     }
 
-    /// Writes until the socket would block, or up to the first hold whose chunk is later than `durable`.
-    pub fn write(&mut self, durable: u64) -> std::io::Result<Written> {
-        self.release_holds(durable);
+    /// Writes until the socket would block, or up to the first hold whose proposal is later than `applied`.
+    pub fn write(&mut self, applied: u64) -> std::io::Result<Written> {
+        self.release_holds(applied);
         let end = self.holds.front().map_or(self.out.len(), |hold| hold.from);
         while self.sent < end || !self.stream.is_flushed() {
             match self.stream.try_write(&self.out[self.sent..end]) {

@@ -1,14 +1,17 @@
-//! Offers one message to one session, and journals the result.
+//! Offers one message to one session.
 
-use crate::{
-    journal::record::Record,
-    shard::{journal_buffer::buffer::JournalBuffer, sessions::SessionEntry},
+use crate::shard::{
+    Shard,
+    records::RecordBuffer,
+    sessions::{SessionEntry, SessionKey},
 };
 use raftmq_mqtt::{
     codec::QoS,
     fanout::Fanout,
-    session::{Delivery, DropReason, Offer, Outbound, Waiting},
+    publication::{Publication, Stored},
+    session::{Delivery, DropReason, Offer, QueuedQos0, Waiting},
 };
+use raftmq_store::queues::{Options, Path, SessionId, Source, Target};
 
 /// The result of offering a message.
 pub(in crate::shard) enum Enqueued {
@@ -16,6 +19,8 @@ pub(in crate::shard) enum Enqueued {
     Dirty,
     /// Sent or queued.
     Taken,
+    /// Proposed to the replicated queue.
+    Proposed,
     /// Queued, and this older message was dropped to make space.
     Displaced(Box<Waiting>),
     Dropped(DropReason),
@@ -26,38 +31,33 @@ pub(in crate::shard) fn offer(
     entry: &mut SessionEntry,
     message: &mut Fanout<'_, '_>,
     delivery: Delivery<'_>,
-    journal_buffer: &mut JournalBuffer,
+    records: &mut RecordBuffer,
     delivered: &mut u64,
 ) -> Enqueued {
-    let SessionEntry {
-        session,
-        connection,
-        journaled,
-        ..
-    } = entry;
-    let before = connection.as_ref().map_or(0, |c| c.out.len());
-    let mut wire = connection.as_deref_mut().map(|c| c.wire());
-    let offered = session.outbound.offer(wire.as_mut(), message, delivery);
-    if let Some(number) = *journaled {
-        keep(
-            journal_buffer,
-            number,
-            &session.outbound,
-            &offered,
-            delivery,
-        );
-        if offered == Offer::Sent
-            && delivery.qos == QoS::ExactlyOnce
-            && let Some(connection) = connection.as_deref_mut()
-        {
-            // The packet identifier must be on disk before the client sees it.
-            connection.hold(before, journal_buffer.next_position());
+    let offered = match &entry.cursor {
+        Some(_) if needs_replicated_queue(entry, delivery.qos) => {
+            if entry.connection.is_none() && records.is_full() {
+                return Enqueued::Dropped(DropReason::QueueFull);
+            }
+            propose(entry.id(), &message.stored(), delivery, records);
+            return Enqueued::Proposed;
         }
-    }
+        Some(cursor) if entry.connection.is_some() && cursor.has_qos_0() => {
+            entry.session.outbound.enqueue(message.stored(), delivery)
+        }
+        _ => {
+            let mut wire = entry.connection.as_deref_mut().map(|c| c.wire());
+            entry
+                .session
+                .outbound
+                .offer(wire.as_mut(), message, delivery)
+        }
+    };
     match offered {
         Offer::Sent => {
             *delivered += 1;
-            let was_dirty = connection
+            let was_dirty = entry
+                .connection
                 .as_deref_mut()
                 .is_none_or(|connection| std::mem::replace(&mut connection.dirty, true));
             if was_dirty {
@@ -72,25 +72,59 @@ pub(in crate::shard) fn offer(
     }
 }
 
-/// Journals an accepted delivery, and the end of the delivery that it displaced. QoS 0 has no delivery guarantee and is
-/// not journaled.
-fn keep(
-    journal_buffer: &mut JournalBuffer,
-    session: u64,
-    outbound: &Outbound,
-    offered: &Offer,
+/// A QoS 0 message for a client that is connecting waits in this shard, so that later ones cannot overtake it.
+fn needs_replicated_queue(entry: &SessionEntry, qos: QoS) -> bool {
+    let is_offline = entry.connection.is_none() && entry.claims == 0;
+    qos != QoS::AtMostOnce
+        || (is_offline && entry.session.outbound.queued_qos_0() == QueuedQos0::Kept)
+}
+
+/// Proposes a message that only the session's own shard can decide on: a retained message for a new subscription, or a
+/// QoS 0 message for an offline client. The publisher's shard proposes all others.
+#[cold]
+fn propose(
+    session: SessionId,
+    stored: &Stored,
     delivery: Delivery<'_>,
+    records: &mut RecordBuffer,
 ) {
-    if let Offer::Displaced(waiting) = offered {
-        let number = waiting.number();
-        journal_buffer.record(&Record::Done { session, number });
-    }
-    let packet_id = match offered {
-        Offer::Sent => outbound.last_packet_id(),
-        Offer::Queued | Offer::Displaced(_) => 0,
-        Offer::Dropped(_) => return,
+    let publication = stored.publication();
+    let ids = delivery.subscription_ids.iter();
+    let packed_ids: Vec<_> = ids.map(|id| id.get().to_le_bytes()).collect();
+    let options = Options {
+        qos: delivery.qos.number(),
+        retain: delivery.retain,
+        packed_ids: &packed_ids,
+        group: publication.target.map_or("", |target| target.group),
     };
-    if delivery.qos != QoS::AtMostOnce {
-        journal_buffer.deliver(session, outbound, packet_id, delivery);
+    Target {
+        session,
+        path: Path::Queue,
+        options,
+    }
+    .append_to(&mut records.targets);
+    records.publish(
+        Source::Unchecked,
+        &Publication {
+            target: None,
+            ..publication
+        },
+        stored.kept_at_ms(),
+    );
+}
+
+impl Shard {
+    /// Moves the QoS 0 messages of a persistent session without a connection from this shard to its replicated queue.
+    /// Later messages go there, and would overtake them [MQTT-4.6.0-5].
+    pub(in crate::shard) fn replicate_waiting(&mut self, key: SessionKey) {
+        let entry = self.sessions.get_mut(key);
+        let Some(entry) = entry.filter(|entry| entry.cursor.is_some()) else {
+            return;
+        };
+        for waiting in entry.session.outbound.take_queued(|_| true) {
+            let (message, delivery) = (waiting.message(), waiting.delivery());
+            propose(entry.id(), message, delivery, &mut self.records);
+            self.output.wake();
+        }
     }
 }

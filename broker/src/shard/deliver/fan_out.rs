@@ -11,7 +11,7 @@ use crate::{
     metrics::counters::{self, ShardCounters},
     shard::{
         Shard,
-        publish::routing::Route,
+        publish::route::Route,
         report::{plugins::SentCopy, tail::count_lost},
         sessions::{SessionEntry, SessionKey},
     },
@@ -20,9 +20,10 @@ use raftmq_api::{counters::Metric, event::EventClient};
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
     fanout::Fanout,
-    publication::{Frame, Origin, Publication},
+    publication::{Origin, Publication},
     session::{Delivery, DropReason, Session, Waiting},
 };
+use raftmq_store::table::Epoch;
 
 /// The results of one publication's deliveries, collected so that they are counted and reported once.
 #[derive(Default)]
@@ -51,7 +52,7 @@ struct Reporting {
 impl DeliveryCounts {
     fn offered(&mut self, key: SessionKey, offered: Enqueued, reporting: Reporting) {
         match offered {
-            Enqueued::Dirty | Enqueued::Taken => {}
+            Enqueued::Dirty | Enqueued::Taken | Enqueued::Proposed => {}
             Enqueued::Displaced(waiting) => self.displaced.push((key, waiting)),
             Enqueued::Dropped(reason) => self.dropped(key, reason, reporting),
         }
@@ -86,44 +87,38 @@ impl Shard {
         own: &[OwnSubscriber],
         from: Option<SessionKey>,
     ) {
-        let routed_at = self.cache.routed_at();
-        self.deliver_except(publication, own, from, &[], routed_at);
+        self.deliver_upto(publication, own, from, u64::MAX);
     }
 
-    /// Like `deliver_local`, but skips the sessions in `elsewhere`, which must be in the order of `own`. They moved here
-    /// after the publication was routed at log index `routed_at`, and get it through their previous node.
-    fn deliver_except(
+    /// Like `deliver_local`, but skips sessions with a claim after `epoch_max`. The publication is older than their
+    /// connection, and an earlier connection may have got it on another node.
+    fn deliver_upto(
         &mut self,
         publication: &Publication<'_>,
         own: &[OwnSubscriber],
         from: Option<SessionKey>,
-        elsewhere: &[SessionKey],
-        routed_at: u64,
+        epoch_max: u64,
     ) {
         if own.is_empty() {
             return;
         }
         let mut counts = DeliveryCounts::default();
         let reporting = self.reporting(publication.topic);
-        let had_by = self.had_by(publication);
-        let had = had_by.map_or_else(Vec::new, |index| self.were_here(own, index));
-        let kept_before = self.journal_buffer.kept();
-        let had = self.had_or_asked(publication, own, elsewhere, had);
         let mut message = Fanout::new(*publication, self.clock.unix_ms(), &mut self.fanout);
-        let mut elsewhere = elsewhere.iter().peekable();
-        let mut had = had.iter().peekable();
         for subscriber in own {
             let key = subscriber.key();
-            let is_elsewhere = elsewhere.next_if_eq(&&key).is_some();
             let is_own = from == Some(key);
             if (subscriber.has_no_local() && is_own) || (subscriber.only_own() && !is_own) {
                 continue;
             }
-            // A session can appear twice in `own` but only once in `had`, so this check must follow the one above.
-            if had.next_if_eq(&&key).is_some() || is_elsewhere {
+            if subscriber.is_queued() && publication.qos != QoS::AtMostOnce {
                 continue;
             }
-            let Some(entry) = self.sessions.get_mut(key) else {
+            let Some(entry) = self
+                .sessions
+                .get_mut(key)
+                .filter(|entry| entry.epoch <= epoch_max)
+            else {
                 continue;
             };
             if publication.retain {
@@ -139,13 +134,13 @@ impl Shard {
                 entry,
                 &mut message,
                 delivery,
-                &mut self.journal_buffer,
+                &mut self.records,
                 &mut counts.delivered,
             );
             if publication.retain && matches!(offered, Enqueued::Dropped(_)) {
                 note_missed(entry, publication.topic);
             }
-            if reporting.offline && !matches!(offered, Enqueued::Dropped(_)) {
+            if reporting.offline && !matches!(offered, Enqueued::Dropped(_) | Enqueued::Proposed) {
                 counts.keep_offline(key, entry, delivery);
             }
             match offered {
@@ -160,26 +155,10 @@ impl Shard {
                 counts.sent.push(sent_copy(key, entry, delivery));
             }
         }
-        self.journal_delivered(publication);
-        self.note_taken(
-            publication,
-            routed_at,
-            self.journal_buffer.kept() != kept_before,
-        );
         self.count_delivered(publication.origin, &counts);
         self.report_missed(publication, &counts);
         self.notify_delivered(publication, &counts.sent);
         self.notify_offline(publication, &counts.offline);
-    }
-
-    /// Stages the journal record of the publication, if a journaled session has accepted it.
-    fn journal_delivered(&mut self, publication: &Publication<'_>) {
-        let kept_before = self.journal_buffer.kept();
-        self.journal_buffer
-            .delivered(publication, self.clock.unix_ms());
-        if self.journal_buffer.kept() != kept_before {
-            self.output.wake();
-        }
     }
 
     fn reporting(&self, topic: &str) -> Reporting {
@@ -195,7 +174,7 @@ impl Shard {
     /// `routed_at`.
     pub(in crate::shard) fn deliver_frames(&mut self, mut frames: &[u8], routed_at: u64) {
         while !frames.is_empty() {
-            let (frame, rest) = match Frame::parse(frames) {
+            let (publication, rest) = match Publication::parse(frames) {
                 Ok(parsed) => parsed,
                 Err(error) => {
                     // Frames are checked where they enter the node.
@@ -204,29 +183,18 @@ impl Shard {
                 }
             };
             frames = rest;
-            let publication = match frame {
-                Frame::Publication(publication) => publication,
-                Frame::Release(release) => {
-                    self.forget_publish(&release);
-                    continue;
-                }
-            };
-            if let Some(target) = publication.target {
-                if !self.has_arrived(target) {
-                    self.deliver_directed(&publication);
-                }
+            if publication.target.is_some() {
+                self.deliver_directed(&publication);
                 continue;
             }
-            let (route, moved) = self.route_since(publication.topic, routed_at);
+            let route = self.route(publication.topic);
             let from = self.publisher_session(&publication, &route);
-            match moved {
-                None => self.deliver_local(&publication, &route.own, from),
-                Some(moved) => {
-                    let had_by = self.had_by(&publication);
-                    self.deliver_except(&publication, &route.own, from, &moved.here, routed_at);
-                    self.deliver_in_transit(&publication, routed_at, had_by, &moved.away);
-                }
-            }
+            self.deliver_upto(
+                &publication,
+                &route.own,
+                from,
+                Epoch::last_of(routed_at).into(),
+            );
         }
     }
 
@@ -244,28 +212,17 @@ impl Shard {
         }
     }
 
-    /// Delivers a publication to its single target: the chosen member of a share group, or the session of a forwarded
-    /// backlog.
+    /// Delivers a publication to its single target: the chosen member of a share group.
     /// [MQTT-4.8.2-4], [MQTT-4.8.2-5], [MQTT-4.8.2-6]
     pub(in crate::shard) fn deliver_directed(&mut self, publication: &Publication<'_>) {
         let Some(target) = publication.target else {
             return;
         };
-        if self.has_taken(target) {
-            return;
-        }
-        if self.is_asked(target) {
-            return self.answer_asked(publication, target);
-        }
         if self.intercept_for_left_member(target.client_id, publication) {
             return;
         }
         let found = self.session_key_of(target.client_id);
         let Some(own) = found.and_then(|key| targeted(key, target)) else {
-            if self.journal_buffer.journal().is_some() && publication.qos != QoS::AtMostOnce {
-                self.keep_for_target(publication, target);
-                return;
-            }
             self.lose(target.client_id, publication);
             return;
         };
@@ -285,8 +242,7 @@ impl Shard {
         {
             return None;
         }
-        let (sessions, journal_buffer) = (&mut self.sessions, &mut self.journal_buffer);
-        known_session(sessions, &table, &engine, journal_buffer, client_id)
+        known_session(&mut self.sessions, &table, &engine, client_id)
     }
 
     /// Delivers a retained message to a new subscription, with RETAIN set: 3.1.1 [MQTT-3.3.1-8].
@@ -318,10 +274,16 @@ impl Shard {
             entry,
             &mut message,
             delivery,
-            &mut self.journal_buffer,
+            &mut self.records,
             &mut counts.delivered,
         ) {
             Enqueued::Dirty => self.output.add(key),
+            Enqueued::Proposed => {
+                if let Some(replay) = &mut entry.replay {
+                    replay.proposed(key, &mut self.records);
+                }
+                self.output.wake();
+            }
             Enqueued::Dropped(reason) => {
                 count_lost(&mut self.losses, &entry.client_id, reason, 1);
                 counts.dropped(key, reason, reporting);
@@ -331,7 +293,6 @@ impl Shard {
         if reporting.delivered && counts.delivered > 0 {
             counts.sent.push(sent_copy(key, entry, delivery));
         }
-        self.journal_delivered(publication);
         self.counters.add(Metric::MessagesPublishRetain, 1);
         self.count_delivered(Origin::Retained, &counts);
         self.report_missed(publication, &counts);

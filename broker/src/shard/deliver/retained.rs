@@ -8,11 +8,13 @@
 
 use crate::shard::{
     Shard,
+    records::{RecordBuffer, Wait},
     sessions::{SessionEntry, SessionKey},
 };
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
     publication::{Expiry, Origin, Publication, Stored},
+    session::Waiting,
 };
 use raftmq_proto::v1;
 use raftmq_store::table::Table;
@@ -25,24 +27,36 @@ const STEP_MESSAGES: usize = 256;
 const STEPS_MAX: usize = 32;
 /// The most messages replayed to one session in one turn.
 const TURN_MESSAGES: usize = 1_024;
+/// A piece ends when the shard has staged this many bytes.
+const PIECE_BYTES: usize = 256 * 1024;
+
 /// The most live messages that a replay remembers.
 const NEWER_MAX: usize = 1_000;
 /// How long a live message takes precedence over the table. Its proposal has ended by then.
 const NEWER_FOR_MS: u64 = 5_000;
+
+/// A position in the live messages of a session.
+#[derive(Clone, Copy, Default)]
+pub(in crate::shard) struct LiveMark {
+    /// The value of `Replay::noted`.
+    noted: u64,
+    /// The number of the last delivery in the replicated queue. The replay notes a delivery only when it is sent.
+    queued: u64,
+}
 
 /// A subscription that needs retained messages.
 pub(in crate::shard) struct RetainedRequest {
     pub filter: String,
     pub qos: QoS,
     pub ids: Vec<SubscriptionIdentifier>,
-    /// The value of `Replay::noted` when the subscription began to get live messages, or `None` if it begins now.
-    pub since: Option<u64>,
+    /// The position at which the subscription began to get live messages, or `None` if it begins now.
+    pub since: Option<LiveMark>,
 }
 
 struct ActiveRequest {
     subscription: RetainedRequest,
-    /// The subscription has already delivered the live messages with a higher number.
-    since: u64,
+    /// The subscription has already delivered the live messages after this position.
+    since: LiveMark,
 }
 
 /// A live message with RETAIN that was offered to the session.
@@ -50,6 +64,8 @@ struct LiveMessage {
     message: Stored,
     /// The sequence number, from 1. Reset to 0 if the replay must still send the message.
     number: u64,
+    /// Its number in the replicated queue, if it came from there.
+    queued_as: Option<u64>,
 }
 
 /// The progress of one session's replay.
@@ -68,6 +84,17 @@ pub(crate) struct Replay {
     is_scheduled: bool,
     /// Filters that were unsubscribed. An earlier SUBSCRIBE may still request a replay for them.
     ended: FxHashSet<String>,
+    piece: Option<Piece>,
+}
+
+/// Retained messages that were proposed to the queue of a persistent session, and are not sent yet. There is one piece
+/// at a time, and it fits into the in-flight window. So the queue's limit drops none of them.
+struct Piece {
+    /// The position of the proposal.
+    position: u64,
+    messages: usize,
+    /// The value of `Replay::noted` when the piece began.
+    noted: u64,
 }
 
 /// The result of a search for the next message.
@@ -104,6 +131,30 @@ impl Replay {
         Next::Later
     }
 
+    /// Counts a message that was just staged for the replicated queue.
+    pub(super) fn proposed(&mut self, key: SessionKey, records: &mut RecordBuffer) {
+        let piece = self.piece.get_or_insert_with(|| {
+            records.wait(Wait::Serve(key));
+            Piece {
+                position: records.position(),
+                messages: 0,
+                noted: self.noted,
+            }
+        });
+        piece.messages += 1;
+    }
+
+    /// Whether the replay must wait for its piece. The connection has read its whole queue, and can take `room` messages.
+    fn awaits_piece(&mut self, room: usize, records: &RecordBuffer) -> bool {
+        self.piece
+            .take_if(|piece| piece.position <= records.applied());
+        self.piece.as_ref().is_some_and(|piece| {
+            piece.position <= records.proposed()
+                || piece.messages >= room
+                || records.staged_bytes() >= PIECE_BYTES
+        })
+    }
+
     fn first(&self) -> Option<&RetainedRequest> {
         self.subscriptions.front().map(|first| &first.subscription)
     }
@@ -128,20 +179,26 @@ impl Replay {
             .retain(|in_force| in_force.subscription.filter != filter);
     }
 
+    /// The latest live message on the topic, unless it was in the replicated queue before the first subscription.
+    fn live(&self, topic: &str) -> Option<&LiveMessage> {
+        let since = self.subscriptions.front()?.since;
+        let live = self.newer.get(topic);
+        live.filter(|live| live.queued_as.is_none_or(|number| number > since.queued))
+    }
+
     /// The latest live message on the topic, if it is recent.
     fn newer(&self, topic: &str, now_ms: u64) -> Option<Stored> {
-        let newer = self.newer.get(topic).map(|newer| &newer.message);
+        let newer = self.live(topic).map(|newer| &newer.message);
         newer.filter(|newer| is_recent(newer, now_ms)).cloned()
     }
 
     /// Whether the first subscription has already delivered the topic's latest message live.
     fn was_delivered_live(&self, topic: &str) -> bool {
-        let first = self.subscriptions.front();
-        let newer = self.newer.get(topic);
-        newer.is_some_and(|newer| first.is_some_and(|first| newer.number > first.since))
+        let both = self.live(topic).zip(self.subscriptions.front());
+        both.is_some_and(|(live, first)| live.number > first.since.noted)
     }
 
-    fn note(&mut self, message: Stored) {
+    fn note(&mut self, message: Stored, queued_as: Option<u64>) {
         let now_ms = message.kept_at_ms();
         if self.newer.len() >= NEWER_MAX {
             self.newer
@@ -151,8 +208,14 @@ impl Replay {
         if self.newer.len() < NEWER_MAX || self.newer.contains_key(topic) {
             self.noted += 1;
             let number = self.noted;
-            self.newer
-                .insert(topic.into(), LiveMessage { message, number });
+            self.newer.insert(
+                topic.into(),
+                LiveMessage {
+                    message,
+                    number,
+                    queued_as,
+                },
+            );
         }
     }
 }
@@ -162,13 +225,20 @@ fn is_recent(newer: &Stored, now_ms: u64) -> bool {
 }
 
 impl Shard {
-    /// The number of live messages with RETAIN that the session's replay has recorded.
-    pub(in crate::shard) fn live_retained_count(&self, key: SessionKey) -> u64 {
-        let replay = self
-            .sessions
-            .get(key)
-            .and_then(|entry| entry.replay.as_ref());
-        replay.map_or(0, |replay| replay.noted)
+    /// The present position in the session's live messages. The caller must not hold the table's lock.
+    pub(in crate::shard) fn live_mark(&self, key: SessionKey) -> LiveMark {
+        let Some(entry) = self.sessions.get(key) else {
+            return LiveMark::default();
+        };
+        let queued = entry.cursor.as_ref().and_then(|cursor| {
+            let queues = self.engine.store.queues().read();
+            let last = queues.queue(cursor.claim.session)?.after(0).last()?;
+            Some(last.number)
+        });
+        LiveMark {
+            noted: entry.replay.as_ref().map_or(0, |replay| replay.noted),
+            queued: queued.unwrap_or(0),
+        }
     }
 
     /// Queues a replay for these subscriptions, after the session's earlier replays.
@@ -177,6 +247,7 @@ impl Shard {
         key: SessionKey,
         subscriptions: impl IntoIterator<Item = RetainedRequest>,
     ) {
+        let now = self.live_mark(key);
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
@@ -190,9 +261,8 @@ impl Shard {
         let subscriptions = subscriptions
             .into_iter()
             .filter(|new| !ended.contains(&new.filter) || is_subscribed(&new.filter));
-        let noted = replay.noted;
         let in_force = subscriptions.map(|subscription| ActiveRequest {
-            since: subscription.since.unwrap_or(noted),
+            since: subscription.since.unwrap_or(now),
             subscription,
         });
         replay.subscriptions.extend(in_force);
@@ -210,7 +280,14 @@ impl Shard {
                 return;
             };
             let is_busy = entry.session.outbound.has_waiting() || connection.wire().is_congested();
-            if is_busy || replay.is_scheduled {
+            let has_unread = entry.cursor.as_ref().is_some_and(|cursor| cursor.has_more);
+            let room = usize::from(connection.window)
+                .saturating_sub(entry.session.outbound.inflight_len());
+            if is_busy
+                || has_unread
+                || replay.is_scheduled
+                || replay.awaits_piece(room, &self.records)
+            {
                 return;
             }
             let next = replay.next(&self.engine.store.table().read());
@@ -219,7 +296,7 @@ impl Shard {
                 Next::Later => return self.replay_later(key),
                 Next::Nothing => {
                     // Keep the remembered live messages while a SUBSCRIBE in flight may need them.
-                    if connection.requests == 0 {
+                    if connection.requests == 0 && replay.piece.is_none() {
                         entry.replay = None;
                     }
                     return;
@@ -248,7 +325,6 @@ impl Shard {
             Some(newer) => Some(Publication {
                 origin: Origin::Retained,
                 target: None,
-                unreleased: None,
                 ..newer.publication()
             }),
             None => publication_of(message, Origin::Retained),
@@ -331,8 +407,34 @@ impl Shard {
 /// Remembers a live message with RETAIN, so that a current or upcoming replay does not send an older message after it.
 pub(super) fn remember_live(entry: &mut SessionEntry, message: impl FnOnce() -> Stored) {
     if is_subscribing(entry) || entry.replay.is_some() {
-        entry.replay.get_or_insert_default().note(message());
+        entry.replay.get_or_insert_default().note(message(), None);
     }
+}
+
+/// Shows the replay a message from the replicated queue. Returns `false` for a retained message that a newer live
+/// message has overtaken on the way into the queue.
+pub(super) fn passes_replay(
+    replay: &mut Option<Box<Replay>>,
+    delivery: &Waiting,
+    group: &str,
+) -> bool {
+    let publication = delivery.message().publication();
+    if !publication.retain {
+        return true;
+    }
+    let replay = replay.get_or_insert_default();
+    if publication.origin == Origin::Retained {
+        let overtaking = replay
+            .newer
+            .get(publication.topic)
+            .zip(replay.piece.as_ref());
+        return overtaking.is_none_or(|(newer, piece)| newer.number <= piece.noted);
+    }
+    // A new subscription still needs the retained copy of a message that came through a share group.
+    if group.is_empty() {
+        replay.note(delivery.message().clone(), Some(delivery.number()));
+    }
+    true
 }
 
 /// Marks the topic's live message as not delivered, so that the replay does not skip the topic.
@@ -363,6 +465,46 @@ pub(crate) fn publication_of(message: &v1::Message, origin: Origin) -> Option<Pu
         origin,
         publisher: &message.client_id,
         target: None,
-        unreleased: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::router::testing::message;
+    use raftmq_mqtt::session::Delivery;
+
+    /// [MQTT-3.8.4-4]
+    #[test]
+    fn only_a_message_queued_after_subscribe_replaces_the_retained_copy() {
+        let message = message(1);
+        let publication = publication_of(&message, Origin::Client).expect("a QoS");
+        let qos = publication.qos;
+        let delivery = Delivery {
+            qos,
+            retain: false,
+            subscription_ids: &[],
+        };
+        for (number, replaces) in [(7, false), (8, true)] {
+            let mut replay = Box::<Replay>::default();
+            replay.subscriptions.push_back(ActiveRequest {
+                subscription: RetainedRequest {
+                    filter: "t".into(),
+                    qos,
+                    ids: Vec::new(),
+                    since: None,
+                },
+                since: LiveMark {
+                    noted: 0,
+                    queued: 7,
+                },
+            });
+            let mut replay = Some(replay);
+            let sent = Waiting::new(Stored::new(&publication, 0), number, delivery);
+            assert!(passes_replay(&mut replay, &sent, ""));
+            let replay = replay.expect("still replaying");
+            assert_eq!(replay.was_delivered_live("t"), replaces);
+            assert_eq!(replay.newer("t", 0).is_some(), replaces);
+        }
+    }
 }

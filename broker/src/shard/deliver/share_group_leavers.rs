@@ -2,8 +2,8 @@
 //!
 //! The publisher's shard chooses a member from the table. When a session ends with its connection, the table lists it
 //! for a few more milliseconds. Messages for such a member wait here until the table has removed it, and then go to a
-//! remaining member. The member's queued messages and unacknowledged QoS 1 messages are reassigned too, also when a
-//! persistent session ends.
+//! remaining member. The member's queued messages and unacknowledged QoS 1 messages are reassigned too. For a
+//! persistent member, `queues/forwarding` does that.
 //!
 //! The publishers already have their acknowledgements, so a crash loses the waiting messages. A session that ends with
 //! its connection has no guarantee against crashes.
@@ -16,9 +16,12 @@ use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Publication, Stored},
-    session::{Session, TransferredDelivery},
+    session::Session,
 };
-use raftmq_store::table::Table;
+use raftmq_store::{
+    queues::{SessionId, Source},
+    table::Table,
+};
 use std::{
     collections::HashMap,
     sync::Arc,
@@ -69,6 +72,13 @@ impl Shard {
         for message in untaken {
             self.reassign_later(&client_id, &message.publication());
         }
+    }
+
+    /// Whether this ordinary session was a member that ended on this shard.
+    pub(super) fn has_left_here(&self, client_id: &str, session: SessionId) -> bool {
+        self.left_members
+            .get(client_id)
+            .is_some_and(|left| left.epoch == session.0)
     }
 
     /// Intercepts a publication for a member that has left. Returns `false` if the caller should deliver it as usual.
@@ -156,7 +166,7 @@ impl Shard {
             target: None,
             ..*publication
         };
-        self.publish_to_member(&undirected, name, &member, None);
+        self.publish_to_member(&undirected, name, &member, Source::Unchecked, None);
     }
 
     /// Counts and reports a message that has expired, or that no session can receive.
@@ -164,6 +174,13 @@ impl Shard {
         self.counters.add(Metric::MessagesDropped, 1);
         self.report_drop_of(client_id, publication, "no_session");
         self.notify_lost(Some(client_id), publication, "no_session");
+    }
+
+    /// Like `lose`, for a message whose subscriber is no longer known.
+    pub(crate) fn lose_unaddressed(&mut self, publication: &Publication<'_>) {
+        self.counters.add(Metric::MessagesDropped, 1);
+        self.report_drop_of(publication.publisher, publication, "no_session");
+        self.notify_lost(None, publication, "no_session");
     }
 
     /// Forgets members that the table removed at least `IN_TRANSIT_MAX` ago.
@@ -194,12 +211,12 @@ fn is_member(table: &Table, client_id: &str) -> bool {
 /// Takes the share group messages that may be reassigned. QoS 2 deliveries in flight may not [MQTT-4.8.2-5].
 fn take_untaken(session: &mut Session) -> Vec<Stored> {
     let outbound = &mut session.outbound;
-    let is_begun = |d: &TransferredDelivery| d.packet_id != 0 && d.qos == QoS::ExactlyOnce;
-    let untaken = outbound.transfer().filter(|d| !is_begun(d));
-    let untaken = untaken.filter_map(|delivery| delivery.message);
-    let untaken = untaken.filter(is_shared).collect();
-    outbound.take_queued(|waiting| is_shared(waiting.message()));
-    untaken
+    let queued = outbound.take_queued(|waiting| is_shared(waiting.message()));
+    let sent = outbound
+        .unacknowledged()
+        .filter(|sent| sent.qos() == QoS::AtLeastOnce && sent.number() == 0);
+    let untaken = sent.chain(&queued).map(|waiting| waiting.message().clone());
+    untaken.filter(is_shared).collect()
 }
 
 fn is_shared(message: &Stored) -> bool {

@@ -7,8 +7,7 @@
 
 use super::table_events::SessionEvent;
 use crate::{
-    ids::ShardId,
-    link::{BatchGate, Returned},
+    link::BatchGate,
     shard::{
         Shard, ShardRef,
         connect::handshake::{self, AcceptedSocket, HandedOver},
@@ -34,25 +33,17 @@ pub(crate) enum Mail {
         frames: Vec<u8>,
         /// The log index of the table state that routed the publications.
         routed_at: u64,
-        /// Set if the sender waits for a confirmation.
-        gate: Option<AckGate>,
+        /// Set if another node waits for a confirmation.
+        gate: Option<Arc<BatchGate>>,
     },
     /// A connection that was accepted elsewhere.
     Arrived(Box<dyn FnOnce() -> std::io::Result<AcceptedSocket> + Send>),
-    /// Another shard confirms this shard's publications up to number `upto`.
-    Taken { by: ShardId, upto: u64 },
-    /// Publications that this shard had sent to a node which is down now.
-    Returned(Box<Returned>),
-    /// The journal has flushed more of this shard's records.
-    JournalFlushed,
-    /// The journal asks the shard to rewrite the states of all sessions.
-    Checkpoint,
-    /// The journal asks for the size of a checkpoint.
-    Measure,
     /// A connection whose client identifier belongs to this shard.
     Adopt(Box<HandedOver>),
     /// A session changed in the replicated table.
     Session(SessionEvent),
+    /// The replicated queues have applied records.
+    Queues(Box<crate::queues::News>),
     /// The node's life in the cluster ended: all connections end.
     LostLife,
     /// Links have acknowledged publications.
@@ -61,14 +52,6 @@ pub(crate) enum Mail {
     Stop,
     /// Runs on the shard's thread.
     Run(Box<dyn FnOnce(&ShardRef) + Send>),
-}
-
-/// A sender that waits until the sessions have its publications. Journaled sessions must have them on disk.
-pub(crate) enum AckGate {
-    /// Another node, for a batch of its link.
-    Link(Arc<BatchGate>),
-    /// Another shard, for its publications up to this number.
-    Shard { from: ShardId, upto: u64 },
 }
 
 /// The inbound queue of one shard.
@@ -155,11 +138,9 @@ fn open(shard: &ShardRef, mail: Mail) {
             routed_at,
             gate,
         } => {
-            let mut shard = shard.borrow_mut();
-            let kept_before = shard.journal_buffer.kept();
-            shard.deliver_frames(&frames, routed_at);
+            shard.borrow_mut().deliver_frames(&frames, routed_at);
             if let Some(gate) = gate {
-                shard.taken(gate, kept_before);
+                gate.taken();
             }
         }
         Mail::Arrived(arrive) => match arrive() {
@@ -168,38 +149,12 @@ fn open(shard: &ShardRef, mail: Mail) {
             }
             Err(error) => tracing::debug!(%error, "connection lost on its way to a shard"),
         },
-        Mail::Taken { by, upto } => shard.borrow_mut().shard_confirmed(by, upto),
-        Mail::Returned(returned) => shard.borrow_mut().returned(&returned),
-        Mail::JournalFlushed => shard.borrow_mut().journal_flushed(),
-        Mail::Checkpoint => {
-            tokio::task::spawn_local(crate::shard::journal_buffer::records::checkpoint(
-                shard.clone(),
-            ));
-        }
-        Mail::Measure => {
-            tokio::task::spawn_local(crate::shard::journal_buffer::records::measure(
-                shard.clone(),
-            ));
-        }
+        Mail::Queues(news) => shard.borrow_mut().queues_changed(&news),
         Mail::Adopt(handed_over) => crate::shard::connect::establish::adopt(shard, *handed_over),
         Mail::Session(event) => shard.borrow_mut().session_event(event),
         Mail::LostLife => shard.borrow_mut().lost_life(),
         Mail::LinksAcknowledged => shard.borrow_mut().links_acknowledged(),
         Mail::Stop => shard.borrow_mut().stop(),
         Mail::Run(run) => run(shard),
-    }
-}
-
-impl crate::journal::Waker for Mailbox {
-    fn journal_flushed(&self) {
-        self.put(Mail::JournalFlushed);
-    }
-
-    fn checkpoint(&self) {
-        self.put(Mail::Checkpoint);
-    }
-
-    fn measure(&self) {
-        self.put(Mail::Measure);
     }
 }

@@ -6,8 +6,10 @@
 //! | `mailbox` | requests and messages from other threads |
 //! | `timers` | keep alive, leases, paused input and other periodic work |
 //! | `table_events` | the table reports that a session was taken over, expired or was disconnected |
+//! | `queue_events` | records of the replicated queues were applied or lost |
 
 pub mod mailbox;
+mod queue_events;
 pub(crate) mod table_events;
 pub(super) mod threads;
 mod timers;

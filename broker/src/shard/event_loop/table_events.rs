@@ -21,7 +21,7 @@ pub(crate) enum SessionChange {
     TakenOverLocally { by: ClaimName },
     /// A claim on another node: the session moves there.
     MovedToOtherNode { by: ClaimName },
-    /// A claim on another node started a new session, so no node will fetch the old state.
+    /// A claim on another node started a new session.
     Replaced { by: ClaimName },
     /// An administrator ended the connection. The session continues.
     SentAway,
@@ -68,7 +68,7 @@ impl Shard {
         }
         self.report_taken_over(key, epoch, by);
         self.drop_connection(key, ReasonCode::SessionTakenOver);
-        self.depart(key, epoch);
+        self.queue_replay(key);
         self.remove_if_unused(key);
     }
 

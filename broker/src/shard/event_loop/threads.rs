@@ -1,10 +1,9 @@
 //! The threads of the shards.
 
-use super::{mailbox, timers};
+use super::{mailbox, queue_events, timers};
 use crate::{
     engine::Engine,
-    ids::{ShardId, shard_of},
-    journal::Image,
+    ids::ShardId,
     listener::open::ListenSocket,
     shard::{Shard, ShardRef, connect::accept, report::gauges},
 };
@@ -30,27 +29,22 @@ impl ShardThreads {
 /// The listening sockets of one shard, each with the index of its listener in the engine.
 pub type ListenSockets = Vec<(usize, ListenSocket)>;
 
-/// Starts one shard thread for each set of listening sockets. `images` are the sessions recovered from the journal.
+/// Starts one shard thread for each set of listening sockets.
 ///
 /// # Errors
 /// The operating system cannot create a thread.
 pub fn start(
     engine: &Arc<Engine>,
     listen_sockets: Vec<ListenSockets>,
-    images: Vec<Image>,
 ) -> std::io::Result<ShardThreads> {
-    let mut images_of: Vec<Vec<Image>> = listen_sockets.iter().map(|_| Vec::new()).collect();
-    for image in images {
-        images_of[shard_of(&image.client_id, listen_sockets.len()).index()].push(image);
-    }
     let mut threads = Vec::with_capacity(listen_sockets.len());
-    for (index, (listen_sockets, images)) in listen_sockets.into_iter().zip(images_of).enumerate() {
+    for (index, listen_sockets) in listen_sockets.into_iter().enumerate() {
         let id = ShardId(index as u16);
         let engine = engine.clone();
         let thread = std::thread::Builder::new()
             .name(format!("shard-{index}"))
             .spawn(move || {
-                if let Err(error) = run(id, engine, listen_sockets, images) {
+                if let Err(error) = run(id, engine, listen_sockets) {
                     tracing::error!(%error, shard = id.0, "a shard could not start, so some clients cannot connect: restart this node");
                 }
             })?;
@@ -59,12 +53,7 @@ pub fn start(
     Ok(ShardThreads { threads })
 }
 
-fn run(
-    id: ShardId,
-    engine: Arc<Engine>,
-    listen_sockets: ListenSockets,
-    images: Vec<Image>,
-) -> std::io::Result<()> {
+fn run(id: ShardId, engine: Arc<Engine>, listen_sockets: ListenSockets) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -76,7 +65,6 @@ fn run(
         let shard: ShardRef = Rc::new_cyclic(|me| {
             let mut shard = Shard::new(id, engine);
             shard.me = me.clone();
-            shard.recover(images);
             RefCell::new(shard)
         });
         for (place, listen_socket) in listen_sockets {
@@ -84,6 +72,7 @@ fn run(
         }
         tokio::task::spawn_local(mailbox::receive_mail(shard.clone(), mailbox));
         tokio::task::spawn_local(gauges::flusher(shard.clone()));
+        tokio::task::spawn_local(queue_events::await_outcomes(shard.clone()));
         tokio::task::spawn_local(timers::sweeper(shard.clone()));
         tokio::task::spawn_local(timers::resumer(shard));
         let _ = ended.wait_for(|end| *end).await;

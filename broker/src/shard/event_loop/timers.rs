@@ -62,12 +62,7 @@ impl Shard {
         self.clock.refresh_wall();
         self.check_lease();
         self.check_connections();
-        self.reconcile();
-        self.expire_outgoing_states();
         self.forget_left_members();
-        self.tidy_unreleased();
-        self.tidy_arrived();
-        self.continue_imports();
         self.hand_over_losses();
         self.engine.events.log_counts(self.clock.now);
         self.report_counted_drops();

@@ -1,7 +1,7 @@
 //! Refuses new sessions and subscriptions while the disk is nearly full, because they would grow the replicated table.
 //!
 //! Clients may still replace a session or a subscription. They may also resume a session, since receiving its messages
-//! frees space. Messages are checked in `publish/disk_space` and [`retain`](crate::shard::publish::retain).
+//! frees space. Messages are checked in `publish/replicate` and [`retain`](crate::shard::publish::retain).
 //!
 //! The table can change between a check and its command, so a new session or subscription occasionally gets through.
 

@@ -2,6 +2,7 @@
 
 use super::{
     packet_id::PacketIdUse,
+    parked::Gate,
     pending_acks::{Condition, ReplyTo},
 };
 use crate::log_limit::LogLimit;
@@ -91,6 +92,9 @@ impl Shard {
         seconds: u32,
         reply_to: ReplyTo,
     ) {
+        let publisher = self
+            .persistent_publisher(&reply_to)
+            .filter(|_| publication.qos == QoS::ExactlyOnce);
         let waiting = match reply_to {
             ReplyTo::Client {
                 qos: QoS::AtMostOnce,
@@ -100,6 +104,9 @@ impl Shard {
         };
         if self.engine.is_disk_full() {
             return self.delayed(waiting, Condition::Failed);
+        }
+        if let Some((publisher, waiting)) = publisher.zip(waiting) {
+            self.park(publisher, publication, waiting, Gate::Table);
         }
         let due_ms = self
             .clock
@@ -131,7 +138,7 @@ impl Shard {
     /// Resolves the pending acknowledgement of a delayed message. Without one, counts a failure as a dropped message.
     fn delayed(&mut self, waiting: Option<usize>, part: Condition) {
         match (waiting, part) {
-            (Some(waiting), part) => self.resolve_condition(waiting, part),
+            (Some(waiting), part) => self.table_decided(waiting, part),
             (None, Condition::Failed) => self.counters.add(Metric::MessagesDropped, 1),
             (None, Condition::Kept) => {}
         }
@@ -163,7 +170,7 @@ impl Shard {
         let route = self.route(publication.topic);
         self.notify_publish_of(&publication);
         let from = self.publisher_session(&publication, &route);
-        self.publish(&publication, &route, from, ReplyTo::Admin(answer), pledge);
+        self.publish(&publication, &route, from, ReplyTo::Delayed(answer), pledge);
     }
 }
 

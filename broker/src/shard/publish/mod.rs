@@ -4,8 +4,10 @@
 //! | --- | --- |
 //! | `routing` | checks a PUBLISH, and passes it to local subscribers, other shards and links |
 //! | `packet_id` | tells a new packet identifier from one in flight |
-//! | `pending_acks` | PUBACK, PUBREC and PUBCOMP that wait for shards, links, the journal or the table |
-//! | `disk_space` | refuses messages that a nearly full disk would have to store |
+//! | `pending_acks` | PUBACK and PUBREC that wait for links, the queues or the table |
+//! | `route` | the cached destinations of a topic |
+//! | `replicate` | the records of a message for persistent sessions, or with QoS 2 from one |
+//! | `parked` | QoS 2 records that wait for the table |
 //! | `share_group` | chooses the member of a share group |
 //! | `retain` | stores retained messages in the table |
 //! | `delay` | `$delayed` messages |
@@ -13,11 +15,13 @@
 //! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
 
 mod delay;
-mod disk_space;
 mod packet_id;
+pub(super) mod parked;
 pub(super) mod pending_acks;
 pub(super) mod read_barrier;
+mod replicate;
 pub(super) mod retain;
+pub(super) mod route;
 pub(super) mod routing;
 mod share_group;
 mod wills;

@@ -41,19 +41,10 @@ impl Shard {
         {
             return Err(ReasonCode::ReceiveMaximumExceeded);
         }
-        let (is_journaled, before) = (entry.journaled.is_some(), connection.out.len());
         match inbound.accept(publish.qos, packet_id, &mut connection.wire()) {
-            Acceptance::Route => {
-                if !publish.dup {
-                    inbound.note_new();
-                }
-                Ok(PacketIdUse::Fresh)
-            }
+            Acceptance::Route => Ok(PacketIdUse::Fresh),
             Acceptance::Repeated | Acceptance::UnderWay => {
                 self.counters.add(Metric::ClientPublishDuplicate, 1);
-                if is_journaled {
-                    self.hold_output(key, before);
-                }
                 self.mark_dirty(key);
                 Ok(PacketIdUse::Known)
             }

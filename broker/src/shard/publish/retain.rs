@@ -189,7 +189,6 @@ impl Shard {
             origin: Origin::Client,
             publisher,
             target: None,
-            unreleased: None,
         };
         self.retain(&nothing, None, pledge);
     }

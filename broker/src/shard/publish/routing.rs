@@ -5,11 +5,11 @@ use super::{
     pending_acks::ReplyTo,
     read_barrier::NotPublished,
     retain::{Candidate, NotRetained},
+    route::{Lanes, Route},
 };
 use crate::{
-    journal::record::Record,
     metrics::counters,
-    router::{Destinations, GroupMember, Lifetime, RemoteSubscriber},
+    router::GroupMember,
     shard::{Shard, policy::access::PublishDecision, sessions::SessionKey},
 };
 use raftmq_mqtt::{
@@ -17,71 +17,9 @@ use raftmq_mqtt::{
     publication::{Expiry, Origin, Publication, Target},
     topic,
 };
-use raftmq_store::Pledge;
-use std::{
-    rc::Rc,
-    sync::{Arc, OnceLock},
-};
+use raftmq_store::{Pledge, queues::Source};
+use std::{rc::Rc, sync::Arc};
 use tokio::sync::oneshot;
-
-/// The cached destinations of a topic, with the round-robin counter of its share groups.
-pub(crate) struct Route {
-    pub own: Vec<crate::shard::deliver::subscriber::OwnSubscriber>,
-    pub others: Destinations,
-    /// Indexes of the links to other nodes with subscribers.
-    pub links: Vec<usize>,
-    /// Subscribers on nodes that are down. Their messages go into backlogs on this node.
-    pub unreachable: Vec<RemoteSubscriber>,
-    /// The other shards and the links as destination numbers: a shard's index, or the shard count plus a link's index.
-    places: OnceLock<Arc<[u16]>>,
-    turn: std::sync::atomic::AtomicUsize,
-}
-
-impl Route {
-    pub fn new(
-        own: Vec<crate::shard::deliver::subscriber::OwnSubscriber>,
-        others: Destinations,
-        links: Vec<usize>,
-        unreachable: Vec<RemoteSubscriber>,
-        first_round_robin: usize,
-    ) -> Route {
-        Route {
-            own,
-            others,
-            links,
-            unreachable,
-            places: OnceLock::new(),
-            turn: std::sync::atomic::AtomicUsize::new(first_round_robin),
-        }
-    }
-
-    /// The destination numbers of this route. `shards` is the node's shard count.
-    fn places(&self, shards: usize) -> &Arc<[u16]> {
-        self.places.get_or_init(|| {
-            let others = self.others.shards.iter().map(|(shard, _)| shard.0);
-            let links = self.links.iter().map(|link| (shards + link) as u16);
-            others.chain(links).collect()
-        })
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.own.is_empty()
-            && self.others.shards.is_empty()
-            && self.links.is_empty()
-            && self.others.groups.is_empty()
-            && self.unreachable.is_empty()
-    }
-
-    /// Returns and advances the round-robin counter, which all share groups of the topic use.
-    pub fn advance_round_robin(&self) -> usize {
-        self.turn.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
-    }
-
-    /// The round-robin counter for the next publication.
-    pub fn peek_round_robin(&self) -> usize {
-        self.turn.load(std::sync::atomic::Ordering::Relaxed)
-    }
-}
 
 impl Shard {
     /// Handles a client's PUBLISH.
@@ -104,8 +42,7 @@ impl Shard {
             return Err(ReasonCode::TopicNameInvalid.into());
         }
         let pledge = publish.retain.then(|| self.pledge());
-        let unreleased = self.unreleased_name(key, publish);
-        let route = match self.cached_route(publish.topic) {
+        let route = match self.cache.get(publish.topic) {
             Some(route) if !route.is_empty() => route,
             _ if self.needs_read_barrier(key) => return Err(NotPublished::NeedsReadBarrier),
             Some(route) => route,
@@ -159,7 +96,6 @@ impl Shard {
             origin,
             publisher: &client_id,
             target: None,
-            unreleased,
         };
         if delay_seconds > 0 {
             self.delay(&publication, delay_seconds, reply_to);
@@ -223,102 +159,70 @@ impl Shard {
     ) {
         self.counters
             .add(counters::published(publication.origin), 1);
-        if publication.qos != QoS::AtMostOnce && self.lacks_disk_space_for(publication.topic, route)
+        let reason = match route.is_empty() {
+            true => {
+                self.counters
+                    .add(counters::nonsubscribed(publication.origin), 1);
+                ReasonCode::NoMatchingSubscribers
+            }
+            false => ReasonCode::Success,
+        };
+        let is_acknowledged = publication.qos != QoS::AtMostOnce;
+        if is_acknowledged
+            && self.needs_queues(publication.topic, publication.qos, route, &reply_to)
         {
-            self.refuse_pending_ack(reply_to);
-            return;
+            return self.publish_replicated(publication, route, from, reply_to, pledge, reason);
         }
-        if let Some(unreleased) = &publication.unreleased {
-            let places = route.places(self.engine.mailboxes.len());
-            self.note_spread(&reply_to, unreleased, places);
-        }
-        let kept_before = self.journal_buffer.kept();
-        self.deliver_local(publication, &route.own, from);
-        self.keep_for_other_nodes(&route.unreachable, publication, &[]);
-        let waits_for_others = needs_remote_ack(publication, route);
-        let received = self.packet_id_to_journal(&reply_to);
-        let is_ack_pending =
-            waits_for_others || received.is_some() || self.journal_buffer.kept() != kept_before;
+        let waits =
+            publication.retain || !route.lanes.links.is_empty() || !route.others.groups.is_empty();
         let mut reply_to = Some(reply_to);
         let waiting = reply_to
-            .take_if(|_| is_ack_pending)
+            .take_if(|_| is_acknowledged && waits)
             .map(|reply_to| self.defer_ack(reply_to));
-        for (shard, lifetime) in route.others.shards.iter() {
-            let waiting = waiting.filter(|_| lifetime > Lifetime::Connection);
-            self.stage_for_shard(shard, publication, waiting);
-        }
-        for link in &route.links {
-            self.stage_for_link(*link, publication, waiting);
-        }
-        let groups = &route.others.groups;
-        let turn = if groups.is_empty() {
-            0
-        } else {
-            route.advance_round_robin()
-        };
-        for (at, group) in groups.iter().enumerate() {
-            let (publisher, topic) = (publication.publisher, publication.topic);
-            let turn = turn.wrapping_add(at);
-            let member = self.chosen_member(group, turn, publisher, topic);
-            if let Some(member) = member {
-                self.publish_to_member(publication, &group.name, member, waiting);
-            }
+        self.deliver_local(publication, &route.own, from);
+        self.stage(publication, &route.lanes, waiting);
+        if !route.others.groups.is_empty() {
+            self.publish_to_groups(publication, route, Source::Unchecked, waiting);
         }
         if publication.retain {
             self.retain(publication, waiting, pledge);
         }
-        let reason = if route.is_empty() {
-            ReasonCode::NoMatchingSubscribers
-        } else {
-            ReasonCode::Success
-        };
-        if route.is_empty() {
-            self.counters
-                .add(counters::nonsubscribed(publication.origin), 1);
-        }
-        let mut is_staged = self.journal_buffer.kept() != kept_before;
-        if let (Some(received), false) = (received, waits_for_others) {
-            // The packet identifier goes into the same chunk as this shard's deliveries, so both reach the disk or
-            // neither does.
-            self.record_received(received);
-            is_staged = true;
-        }
         match (waiting, reply_to) {
-            (Some(waiting), _) => {
-                if is_staged {
-                    self.defer_to_journal(waiting);
-                }
-                self.all_conditions_added(waiting, reason);
-            }
+            (Some(waiting), _) => self.all_conditions_added(waiting, reason),
             (None, Some(reply_to)) => self.answer(reply_to, reason),
             (None, None) => {}
         }
     }
 
-    /// The session and packet identifier to journal, if this is a QoS 2 publish from a journaled session.
-    fn packet_id_to_journal(&self, reply_to: &ReplyTo) -> Option<(SessionKey, u16)> {
-        match reply_to {
-            ReplyTo::Client {
-                key,
-                qos: QoS::ExactlyOnce,
-                packet_id,
-            } => {
-                let journaled = self.sessions.get(*key).and_then(|entry| entry.journaled);
-                journaled.map(|_| (*key, *packet_id))
-            }
-            _ => None,
+    /// Stages a publication for other shards and nodes.
+    #[inline]
+    pub(super) fn stage(
+        &mut self,
+        publication: &Publication<'_>,
+        lanes: &Lanes,
+        waiting: Option<usize>,
+    ) {
+        for shard in &lanes.shards {
+            self.stage_for_shard(*shard, publication);
+        }
+        for link in &lanes.links {
+            self.stage_for_link(*link, publication, waiting);
         }
     }
 
-    fn record_received(&mut self, (key, packet_id): (SessionKey, u16)) {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return;
-        };
-        if let Some(session) = entry.journaled
-            && entry.session.inbound.note_recorded(packet_id)
-        {
-            self.journal_buffer
-                .record(&Record::Received { session, packet_id });
+    pub(super) fn publish_to_groups(
+        &mut self,
+        publication: &Publication<'_>,
+        route: &Route,
+        source: Source,
+        waiting: Option<usize>,
+    ) {
+        for (group, turn) in route.group_turns() {
+            if let Some(member) =
+                self.chosen_member(group, turn, publication.publisher, publication.topic)
+            {
+                self.publish_to_member(publication, &group.name, member, source, waiting);
+            }
         }
     }
 
@@ -327,22 +231,26 @@ impl Shard {
         publication: &Publication<'_>,
         group: &str,
         member: &GroupMember,
+        source: Source,
         waiting: Option<usize>,
     ) {
+        if member.is_queued() && publication.qos != QoS::AtMostOnce {
+            member.append_target(group, publication, &mut self.records.targets);
+            return self.propose_message(
+                source,
+                publication,
+                waiting.filter(|_| !member.recipient.in_memory),
+            );
+        }
         let packed_ids = [member.subscription_id.to_le_bytes()];
         let target = Target {
             client_id: &member.client_id,
             group,
             options: member.options,
             packed_ids: &packed_ids,
-            sent_before: &[],
-            kept_as: 0,
-            asked_of: 0,
         };
         let directed = Publication {
             target: Some(target),
-            // Members cannot detect a duplicate, because the original may have gone to another member.
-            unreleased: None,
             ..*publication
         };
         let node: u64 = member.node.into();
@@ -351,16 +259,12 @@ impl Shard {
             if shard == self.id {
                 self.deliver_directed(&directed);
             } else {
-                self.stage_for_shard(shard, &directed, waiting);
+                self.stage_for_shard(shard, &directed);
             }
-        } else {
+        } else if !member.is_stranded {
             let link = self.link_index(node);
             self.stage_for_link(link, &directed, waiting);
         }
-    }
-
-    fn cached_route(&mut self, topic: &str) -> Option<Arc<Route>> {
-        self.cache.get(topic)
     }
 
     /// Validates a topic name that is not in the cache, and looks up its route.
@@ -370,50 +274,6 @@ impl Shard {
             return Err(ReasonCode::TopicNameInvalid);
         }
         Ok(self.route(topic))
-    }
-
-    /// The route of a valid topic name, from the cache or else from the table.
-    pub(in crate::shard) fn route(&mut self, topic: &str) -> Arc<Route> {
-        if let Some(route) = self.cached_route(topic) {
-            return route;
-        }
-        self.forward_backlog_in_order();
-        let (engine, id, sessions) = (&self.engine, self.id, &mut self.sessions);
-        let (journal_buffer, first_round_robin) =
-            (&mut self.journal_buffer, self.first_round_robin);
-        let route = self.cache.resolve(topic, |table| {
-            let mut found =
-                engine
-                    .resolver()
-                    .destinations(table, topic, id, engine.pending.matching(topic));
-            let own = std::mem::take(&mut found.own)
-                .into_iter()
-                .filter_map(|subscriber| {
-                    crate::shard::deliver::subscriber::own_subscriber(
-                        sessions,
-                        table,
-                        engine,
-                        journal_buffer,
-                        subscriber,
-                    )
-                })
-                .collect();
-            let links = found
-                .nodes
-                .iter()
-                .map(|node| engine.links.place_of((*node).into()))
-                .collect();
-            let unreachable = match journal_buffer.journal() {
-                Some(_) => engine.resolver().unreachable(table, topic),
-                None => Vec::new(),
-            };
-            Route::new(own, found, links, unreachable, first_round_robin)
-        });
-        // Start each new route at the next member, so that round-robin works even if no topic is used twice.
-        self.first_round_robin =
-            first_round_robin.wrapping_add(usize::from(!route.others.groups.is_empty()));
-        self.refresh_links();
-        route
     }
 
     /// Publishes an encoded message from the HTTP API, after `delay_seconds`.
@@ -446,17 +306,4 @@ impl Shard {
         self.notify_publish_of(&publication);
         self.publish(&publication, &route, None, ReplyTo::Admin(answer), pledge);
     }
-}
-
-/// Whether the acknowledgement may have to wait for another shard, another node or the table.
-fn needs_remote_ack(publication: &Publication<'_>, route: &Route) -> bool {
-    let others = publication.retain
-        || !route.links.is_empty()
-        || !route.others.groups.is_empty()
-        || route
-            .others
-            .shards
-            .iter()
-            .any(|(_, lifetime)| lifetime > Lifetime::Connection);
-    publication.qos != QoS::AtMostOnce && others
 }

@@ -1,12 +1,9 @@
 //! Wills (MQTT 5 §3.1.2.5). When the table publishes a will, every node delivers it to its own subscribers. This module
 //! has the steps that only one node performs.
 
-use crate::{
-    connect_request::ConnectRequest, metrics::counters, router::RemoteSubscriber, shard::Shard,
-};
+use crate::{connect_request::ConnectRequest, metrics::counters, shard::Shard};
 use raftmq_mqtt::publication::Origin;
 use raftmq_proto::v1;
-use raftmq_store::table::NodeId;
 
 impl Shard {
     /// Applies the topic rewrite rules to the will, as for a PUBLISH of the same client.
@@ -20,26 +17,6 @@ impl Shard {
         let rewritten = rules.name(&message.topic, &request.client_id, user_name);
         if let Some(topic) = rewritten.filter(|topic| self.engine.settings.allows_levels(topic)) {
             message.topic = topic;
-        }
-    }
-
-    /// Adds a will to the backlogs of subscribers whose nodes were down. `index` is the log entry that published the
-    /// will, and `up` lists the nodes that were up then.
-    pub(crate) fn add_will_to_backlogs(&mut self, will: &v1::Message, index: u64, up: &[NodeId]) {
-        let Some(publication) = crate::shard::publication_of(will, Origin::Will) else {
-            return;
-        };
-        if self.journal_buffer.journal().is_none() {
-            return;
-        }
-        let left = {
-            let table = self.engine.store.table().read();
-            let resolver = self.engine.resolver();
-            resolver.unreachable_at(&table, publication.topic, index, up)
-        };
-        self.keep_for_other_nodes(&left, &publication, &[]);
-        for RemoteSubscriber { subscriber, .. } in &left {
-            self.forward_new(&subscriber.client_id);
         }
     }
 

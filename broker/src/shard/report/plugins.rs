@@ -237,6 +237,27 @@ impl Shard {
         self.notify_copies(publication, copies, What::Offline);
     }
 
+    /// A message waits in the replicated queue of a client that is not connected.
+    pub(in crate::shard) fn notify_stored(
+        &mut self,
+        client: EventClient,
+        publication: &Publication<'_>,
+        options: raftmq_store::queues::Options<'_>,
+    ) {
+        if self.wants_about(NoticeKind::OfflineMessage, publication.topic)
+            && let Some(message) = NoticedMessage::of(publication, self.clock.unix_ms())
+        {
+            let copy = Copied {
+                message,
+                qos: options.qos,
+                retain: options.retain,
+                dup: false,
+                packet_id: 0,
+            };
+            self.note(Some(client), What::Offline(copy));
+        }
+    }
+
     fn notify_copies(
         &mut self,
         publication: &Publication<'_>,
@@ -358,10 +379,12 @@ impl Shard {
         if !self.wants_about(NoticeKind::MessageDropped, publication.topic) {
             return;
         }
-        let client = client_id.map(|client_id| EventClient {
-            client_id: client_id.into(),
-            username: None,
-            peer: None,
+        let client = client_id.map(|client_id| {
+            let entry = self
+                .sessions
+                .find(client_id)
+                .and_then(|key| self.sessions.get(key));
+            entry.map_or_else(|| named(&client_id.into(), None), client_of)
         });
         self.notify_dropped(client, publication, reason);
     }

@@ -110,7 +110,7 @@ impl Shard {
                 .filter_map(checked_filter)
                 .collect(),
             identifier: None,
-            live_count_before: None,
+            live_since: None,
         })
     }
 }

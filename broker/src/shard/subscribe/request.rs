@@ -6,7 +6,7 @@ use crate::log_limit::LogLimit;
 use crate::shard::{
     Shard,
     connection::{packets::Next, state::ConnectionId},
-    deliver::retained::RetainedRequest,
+    deliver::retained::{LiveMark, RetainedRequest},
     proposals::Continuation,
     sessions::SessionKey,
 };
@@ -38,9 +38,9 @@ pub(in crate::shard) struct Request {
     pub packet_id: PacketId,
     pub entries: Vec<CheckedFilter>,
     pub identifier: Option<SubscriptionIdentifier>,
-    /// The value of `live_retained_count` when these subscriptions began to get live messages. `None` if they get no
+    /// The position at which these subscriptions began to get live messages. `None` if they get no
     /// messages until the table has them.
-    pub live_count_before: Option<u64>,
+    pub live_since: Option<LiveMark>,
 }
 
 impl Request {
@@ -106,7 +106,7 @@ impl Shard {
             packet_id: subscribe.packet_id,
             entries,
             identifier,
-            live_count_before: Some(self.live_retained_count(key)),
+            live_since: Some(self.live_mark(key)),
         };
         let max = self.settings_of(key).max_subscriptions;
         let now_ms = self.clock.unix_ms();
@@ -297,9 +297,7 @@ impl Shard {
                 filter: subscription.filter.clone(),
                 qos: checked_filter.options.qos,
                 ids: ids.clone(),
-                since: request
-                    .live_count_before
-                    .filter(|_| subscription.limit == 0),
+                since: request.live_since.filter(|_| subscription.limit == 0),
             });
         }
         self.replay_retained(request.key, replayed);

@@ -160,7 +160,6 @@ impl Publisher {
             origin: Origin::System,
             publisher: "",
             target: None,
-            unreleased: None,
         };
         self.make_room().await;
         let answer = admin::submit(&engine, by, &publication);

@@ -1,0 +1,117 @@
+//! The steps between the table's claim and CONNACK that concern the replicated queues.
+//!
+//! When this node has applied `Claimed`, its replica has every record of the session's earlier connections, and no
+//! later record of theirs counts. So the client can come from any node, dead or alive.
+
+use super::{
+    authorize::Refusal,
+    establish::WonClaim,
+    old_connection::{ARRIVAL_POLL, ask_old_node},
+};
+use crate::{
+    connect_request::ConnectRequest,
+    engine::Engine,
+    engine_settings::EngineSettings,
+    shard::{ShardRef, sessions::SessionKey},
+};
+use raftmq_mqtt::{codec::ReasonCode, session::QueueDrop};
+use raftmq_store::{
+    queues::{Claim, DropPolicy, Owner, QueueLimits, Record, TABLE_LOG},
+    table::Previous,
+};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// How long a CONNECT waits for the queues. An election takes less.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a CONNECT waits for the will of the client's previous connection.
+const WILL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Refuses a CONNECT that this node cannot serve now, before its claim ends another connection.
+pub(super) async fn check(
+    engine: &Engine,
+    request: &ConnectRequest,
+    settings: &EngineSettings,
+) -> Result<(), Refusal> {
+    if settings.session_expiry_seconds(request) > 0 && engine.store.queues().is_behind() {
+        return Err(Refusal::try_again(
+            "this node's copy of the queues is behind",
+        ));
+    }
+    let admitted = crate::upgrade::admit(engine, &request.client_id, request.clean_start).await;
+    admitted.map_err(|why| Refusal::new(ReasonCode::ServerUnavailable, why))
+}
+
+/// Claims the queue, if the session has one.
+pub(super) async fn claim(
+    shard: &ShardRef,
+    key: SessionKey,
+    request: &ConnectRequest,
+    won: &WonClaim,
+    settings: &EngineSettings,
+) -> Result<(), Refusal> {
+    let (engine, client_id) = (shard.borrow().engine.clone(), &*request.client_id);
+    await_will(&engine, client_id).await;
+    let Some(claim) = won.queue else {
+        return Ok(());
+    };
+    // The old connection's last records come first. Without them, more messages would be resent than were sent.
+    if let Some(node) = won
+        .previous
+        .and_then(|previous| unfinished_on(&engine, claim, previous))
+    {
+        Box::pin(ask_old_node(&engine, node, client_id)).await;
+    }
+    let applied = {
+        let mut shard = shard.borrow_mut();
+        shard.replace_connection(key, won.epoch);
+        shard.records.push(&Record::Claimed(Owner {
+            claim,
+            client_id,
+            node: engine.node_id,
+            limits: limits(request, settings),
+        }));
+        shard.records_applied()
+    };
+    match timeout(CLAIM_TIMEOUT, applied).await {
+        Ok(Ok(())) => Ok(()),
+        _ => Err(Refusal::try_again(
+            "the queues of persistent sessions do not answer",
+        )),
+    }
+}
+
+/// Waits until persistent subscribers have the will of the client's previous connection. Otherwise its "offline" could
+/// follow the "online" that the client publishes after CONNACK.
+async fn await_will(engine: &Engine, client_id: &str) {
+    let Some(place) = engine.store.table().read().last_outgoing_will(client_id) else {
+        return;
+    };
+    let is_carried = || engine.store.queues().read().carried(TABLE_LOG) >= place;
+    let deadline = Instant::now() + WILL_TIMEOUT;
+    while !is_carried() && Instant::now() < deadline {
+        tokio::time::sleep(ARRIVAL_POLL).await;
+    }
+}
+
+/// The other running node that has not yet recorded the end of the session's previous connection.
+fn unfinished_on(engine: &Engine, claim: Claim, previous: Previous) -> Option<u64> {
+    let (queues, node) = (engine.store.queues().read(), u64::from(previous.node));
+    let is_recorded = queues
+        .queue(claim.session)
+        .is_some_and(|queue| queue.epoch() >= previous.epoch.0 && !queue.is_connected());
+    (!is_recorded && node != engine.node_id && engine.store.table().read().is_node_up(node.into()))
+        .then_some(node)
+}
+
+fn limits(request: &ConnectRequest, settings: &EngineSettings) -> QueueLimits {
+    QueueLimits {
+        waiting_max: settings.outbound_limits.queue_messages_max,
+        window: request.receive_maximum.min(settings.max_inflight),
+        policy: match settings.outbound_limits.queue_drop {
+            QueueDrop::Newest => DropPolicy::Newest,
+            QueueDrop::Oldest => DropPolicy::Oldest,
+        },
+    }
+}

@@ -1,0 +1,254 @@
+//! Sends the messages of a persistent session from this node's replica of its queue.
+//!
+//! A connection reads only the deliveries that it sends at once. The rest stay in the queue, under its limit.
+
+use super::{
+    cursor::Cursor,
+    retained::{Replay, passes_replay},
+    send_queued::Dequeued,
+    subscriber::unpacked,
+};
+use crate::shard::{
+    Shard, connection::state::Connection, records::RecordBuffer, sessions::SessionKey,
+};
+use raftmq_mqtt::{
+    codec::QoS,
+    fanout::Scratch,
+    publication::Stored,
+    session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
+};
+use raftmq_store::queues::{self, Queue, Queues, Record, Stage};
+
+/// The parts of the shard that one connection needs while it reads its queue.
+struct Reading<'s> {
+    key: SessionKey,
+    cursor: &'s mut Cursor,
+    session: &'s mut Session,
+    connection: &'s mut Connection,
+    replay: &'s mut Option<Box<Replay>>,
+    records: &'s mut RecordBuffer,
+    scratch: &'s mut Scratch,
+    dequeued: &'s mut Dequeued,
+    queues: &'s Queues,
+    queue: &'s Queue,
+    now_ms: u64,
+}
+
+impl Shard {
+    /// Begins a connection: resends the deliveries in flight of a persistent session [MQTT-4.4.0-1], then sends the rest.
+    pub(in crate::shard) fn resume_deliveries(&mut self, key: SessionKey) {
+        self.read_queue(key, |reading| reading.resume());
+        self.send_pending(key);
+    }
+
+    /// Sends from a queue that has changed.
+    pub(in crate::shard) fn queue_changed(&mut self, key: SessionKey) {
+        if let Some(cursor) = self
+            .sessions
+            .get_mut(key)
+            .and_then(|entry| entry.cursor.as_mut())
+        {
+            cursor.has_more = true;
+            self.send_pending(key);
+        }
+    }
+
+    pub(super) fn send_from_queue(&mut self, key: SessionKey) {
+        self.read_queue(key, |reading| reading.send());
+    }
+
+    /// Forgets the packets in flight of a connection that has ended. A persistent session records how far it came.
+    pub(in crate::shard) fn end_exchanges(&mut self, key: SessionKey) {
+        let Some(entry) = self.sessions.get_mut(key) else {
+            return;
+        };
+        entry.session.inbound.connection_lost();
+        if let Some(cursor) = &entry.cursor {
+            let unsent = entry.session.outbound.first_unrepeated();
+            entry.session.outbound.abandon_inflight();
+            self.records.push(&Record::Disconnected {
+                claim: cursor.claim,
+                sent_upto: Some(unsent.map_or(cursor.read_upto, |number| number - 1)),
+            });
+            self.output.wake();
+            self.replicate_waiting(key);
+        }
+    }
+
+    fn read_queue(&mut self, key: SessionKey, read: fn(&mut Reading<'_>)) {
+        let mut dequeued = self.begin_dequeuing();
+        let Some(entry) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let (Some(cursor), Some(connection)) = (&mut entry.cursor, &mut entry.connection) else {
+            return;
+        };
+        let queues = self.engine.store.queues().read();
+        // Otherwise the table has ended the connection, and its event is on the way.
+        let Some(queue) = queues.served(cursor.claim) else {
+            return;
+        };
+        let before = connection.out.len();
+        read(&mut Reading {
+            key,
+            cursor,
+            session: &mut entry.session,
+            connection,
+            replay: &mut entry.replay,
+            records: &mut self.records,
+            scratch: &mut self.fanout,
+            dequeued: &mut dequeued,
+            queues: &queues,
+            queue,
+            now_ms: self.clock.unix_ms(),
+        });
+        cursor.unread = match cursor.has_more {
+            true => queue.after(cursor.read_upto).len(),
+            false => 0,
+        };
+        drop(queues);
+        if dequeued.has_forgone {
+            cursor.hold(connection, before, &self.records);
+        }
+        self.end_dequeuing(key, dequeued);
+    }
+}
+
+impl Reading<'_> {
+    fn resume(&mut self) {
+        let queue = self.queue;
+        self.session.inbound.restore_qos2(queue.unreleased());
+        self.cursor.has_more = true;
+        self.cursor.qos_0_upto = queue.last_qos_0().unwrap_or(0);
+        for delivery in queue.after(0).take(queue.begun()) {
+            self.cursor.read_upto = delivery.number;
+            let state = match delivery.stage {
+                Stage::Received => Some(InflightState::Released),
+                _ => self.unacknowledged(delivery),
+            };
+            if let Some(state) = state {
+                self.session
+                    .outbound
+                    .restore(delivery.packet_id, delivery.number, state);
+            }
+        }
+        self.session.outbound.resume(
+            &mut self.connection.wire(),
+            self.now_ms,
+            self.scratch,
+            |pumped| {
+                self.cursor.record(self.key, pumped, self.records);
+                self.dequeued.add(pumped);
+            },
+        );
+    }
+
+    /// The state of a delivery that an earlier connection began. An expired message is resent only if it was certainly
+    /// sent [MQTT-4.3.3-7], [MQTT-3.3.2-5]. Otherwise PUBREL frees a QoS 2 identifier that the client may hold.
+    fn unacknowledged(&mut self, delivery: &queues::Delivery) -> Option<InflightState> {
+        let waiting = self.load(delivery)?;
+        let expiry = waiting.message().publication().expiry;
+        let has_expired =
+            expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none());
+        if delivery.stage == Stage::Sent || !has_expired {
+            return Some(InflightState::Published(waiting));
+        }
+        let (pumped, state) = match waiting.qos() {
+            QoS::ExactlyOnce => (
+                Pumped::Forgone(DropReason::Expired, &waiting),
+                Some(InflightState::Released),
+            ),
+            _ => (Pumped::Dropped(DropReason::Expired, &waiting), None),
+        };
+        self.cursor.record(self.key, pumped, self.records);
+        self.dequeued.add(pumped);
+        state
+    }
+
+    fn send(&mut self) {
+        self.session.outbound.repeat(
+            &mut self.connection.wire(),
+            self.now_ms,
+            self.scratch,
+            &mut |pumped| {
+                self.cursor.record(self.key, pumped, self.records);
+                self.dequeued.add(pumped);
+            },
+        );
+        for delivery in self.queue.after(self.cursor.read_upto) {
+            let (packet_id, number, qos) = (delivery.packet_id, delivery.number, qos_of(delivery));
+            self.cursor.has_more = true;
+            let can_send =
+                self.session
+                    .outbound
+                    .can_send(packet_id, number, qos, &self.connection.wire());
+            if packet_id == 0
+                || !can_send
+                || (self.cursor.is_stalled(self.records) && !self.has_expired(delivery))
+            {
+                return;
+            }
+            self.cursor.read_upto = number;
+            let Some(waiting) = self.load(delivery) else {
+                continue;
+            };
+            if !self.is_wanted(&waiting, delivery) {
+                self.cursor.skip(self.key, number, qos, self.records);
+                continue;
+            }
+            self.session.outbound.send(
+                packet_id,
+                waiting,
+                &mut self.connection.wire(),
+                self.now_ms,
+                self.scratch,
+                |pumped| {
+                    self.cursor.record(self.key, pumped, self.records);
+                    self.dequeued.add(pumped);
+                },
+            );
+        }
+        self.cursor.has_more = false;
+    }
+
+    /// An expired message is not sent, so a run of them needs only one commit.
+    fn has_expired(&self, delivery: &queues::Delivery) -> bool {
+        let expiry = crate::queues::publication_in(self.queues.message(delivery))
+            .and_then(|message| message.expiry);
+        expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none())
+    }
+
+    fn is_wanted(&mut self, waiting: &Waiting, delivery: &queues::Delivery) -> bool {
+        let is_replaying = self.replay.is_some() || self.connection.requests > 0;
+        !is_replaying || passes_replay(self.replay, waiting, delivery.options().group)
+    }
+
+    /// Shares the message with the queue. Skips a damaged one.
+    fn load(&mut self, delivery: &queues::Delivery) -> Option<Waiting> {
+        let (message, options, qos) = (
+            self.queues.message(delivery),
+            delivery.options(),
+            qos_of(delivery),
+        );
+        let stored = Stored::shared(message.frame.clone(), message.at_ms);
+        let Ok(stored) = stored.inspect_err(crate::queues::log_damaged) else {
+            self.cursor
+                .skip(self.key, delivery.number, qos, self.records);
+            return None;
+        };
+        let subscription_ids = &unpacked(options.packed_ids);
+        Some(Waiting::new(
+            stored,
+            delivery.number,
+            Delivery {
+                qos,
+                retain: options.retain,
+                subscription_ids,
+            },
+        ))
+    }
+}
+
+fn qos_of(delivery: &queues::Delivery) -> QoS {
+    QoS::from_number(delivery.options().qos).unwrap_or(QoS::ExactlyOnce)
+}

@@ -1,0 +1,64 @@
+//! Delivers messages that came through the queues' log to sessions that store nothing there: ordinary sessions, and
+//! subscriptions with QoS 0. Every node gets all of them, and finds its own receivers.
+
+use super::subscriber::passed_to;
+use crate::{
+    queues::{Passed, publication_in},
+    shard::{Shard, sessions::SessionKey},
+};
+use raftmq_mqtt::publication::{self, Publication};
+use raftmq_store::queues::{Path, Target};
+
+impl Shard {
+    pub(in crate::shard) fn deliver_passed(&mut self, all: &[Passed]) {
+        let mut own = Vec::new();
+        for passed in all {
+            let Some(publication) = publication_in(&passed.message) else {
+                continue;
+            };
+            let mut targets = &passed.targets[..];
+            while let Ok(target) = Target::take(&mut targets) {
+                let Path::Direct(client_id) = target.path else {
+                    continue;
+                };
+                let subscriber = self
+                    .receiver(client_id, target)
+                    .and_then(|key| passed_to(key, target.options));
+                if target.options.group.is_empty() {
+                    own.extend(subscriber);
+                    continue;
+                }
+                // The message keeps the name of its group, in case the member leaves.
+                let chosen = publication::Target {
+                    client_id,
+                    group: target.options.group,
+                    options: target.options.qos,
+                    packed_ids: target.options.packed_ids,
+                };
+                let directed = Publication {
+                    target: Some(chosen),
+                    ..publication
+                };
+                match subscriber {
+                    Some(subscriber) => self.deliver_local(&directed, &[subscriber], None),
+                    None if self.has_left_here(client_id, target.session) => {
+                        self.deliver_directed(&directed);
+                    }
+                    None => {}
+                }
+            }
+            self.deliver_local(&publication, &own, None);
+            own.clear();
+        }
+    }
+
+    /// The entry of the target's session, if this shard has it. A later session of the same client gets nothing.
+    fn receiver(&mut self, client_id: &str, target: Target<'_>) -> Option<SessionKey> {
+        // Only a persistent session can lack an entry, and only its QoS 0 messages come this way.
+        let key = match target.options.qos {
+            0 => self.session_key_of(client_id)?,
+            _ => self.sessions.find(client_id)?,
+        };
+        (self.sessions.get(key)?.id() == target.session).then_some(key)
+    }
+}

@@ -1,0 +1,118 @@
+//! Handles the outcomes of the shard's own records, and the effects of all records on its sessions.
+
+use crate::{
+    queues::{News, publication_in},
+    shard::{
+        Shard, ShardRef,
+        deliver::fan_out::count_dropped,
+        publish::pending_acks::Condition,
+        records::Wait,
+        report::{
+            reasons,
+            tail::{drop_name, named},
+        },
+    },
+};
+use raftmq_api::counters::Metric;
+use raftmq_mqtt::{codec::ReasonCode, publication::Publication, session::DropReason};
+use raftmq_store::queues::{Claim, Loss};
+use std::task::Poll;
+
+/// The task that waits for the shard's proposals. It never returns.
+pub(super) async fn await_outcomes(shard: ShardRef) {
+    std::future::poll_fn::<(), _>(|cx| {
+        let mut shard = shard.borrow_mut();
+        while let Poll::Ready(outcome) = shard.records.poll_outcome(cx) {
+            shard.begin_turn();
+            match outcome {
+                Ok(stale) => shard.proposal_applied(&stale),
+                Err(_) => shard.proposals_lost(),
+            }
+        }
+        Poll::Pending
+    })
+    .await;
+}
+
+impl Shard {
+    fn proposal_applied(&mut self, stale: &[Claim]) {
+        if !stale.is_empty() {
+            self.silence(stale);
+        }
+        self.records.advance();
+        while let Some(wait) = self.records.pop_due() {
+            match wait {
+                Wait::Ack(waiting) => self.resolve_condition(waiting, Condition::Kept),
+                Wait::Serve(key) => self.queue_changed(key),
+                Wait::Task(task) => _ = task.send(()),
+            }
+        }
+        while let Some(key) = self.records.held.pop() {
+            self.mark_dirty(key);
+        }
+    }
+
+    /// Closes connections whose records did not count, before their acknowledgements are sent.
+    fn silence(&mut self, stale: &[Claim]) {
+        let affected = self.sessions.iter().filter(|(_, entry)| {
+            entry
+                .cursor
+                .as_ref()
+                .is_some_and(|cursor| stale.contains(&cursor.claim))
+        });
+        for key in affected.map(|(key, _)| key).collect::<Vec<_>>() {
+            self.drop_connection(key, ReasonCode::SessionTakenOver);
+        }
+    }
+
+    /// The node's life has ended, and nobody knows which records count. So no client may get an answer.
+    fn proposals_lost(&mut self) {
+        for key in self.sessions.keys() {
+            self.close(
+                key,
+                ReasonCode::ServerBusy,
+                reasons::of_end(ReasonCode::ServerBusy),
+            );
+        }
+        for wait in self.records.abandon().chain(self.parked.abandon()) {
+            if let Wait::Ack(waiting) = wait {
+                self.resolve_condition(waiting, Condition::Failed);
+            }
+        }
+    }
+
+    pub(super) fn queues_changed(&mut self, news: &News) {
+        for client_id in &news.sendable {
+            if let Some(key) = self.sessions.find(client_id) {
+                self.queue_changed(key);
+            }
+        }
+        self.deliver_passed(&news.passed);
+        for (client_id, message, options) in &news.offline {
+            if let Some(publication) = publication_in(message) {
+                self.notify_stored(named(client_id, None), &publication, *options);
+            }
+        }
+        for (client_id, message, loss) in &news.lost {
+            if let Some(publication) = publication_in(message) {
+                self.report_loss(client_id, &publication, *loss);
+            }
+        }
+    }
+
+    fn report_loss(&mut self, client_id: &str, publication: &Publication<'_>, loss: Loss) {
+        let reason = match loss {
+            Loss::QueueFull => {
+                let reason = drop_name(DropReason::QueueFull);
+                count_dropped(&self.counters, DropReason::QueueFull, 1);
+                self.report_drop_of(client_id, publication, reason);
+                reason
+            }
+            Loss::SessionEnded => {
+                self.counters.add(Metric::MessagesDropped, 1);
+                "session_ended"
+            }
+        };
+        self.notify_lost(Some(client_id), publication, reason);
+    }
+}

@@ -1,0 +1,178 @@
+//! QoS 1 and 2 messages that need the replicated queues.
+//!
+//! A message for persistent sessions is one record, and its other subscribers get it over the links. A QoS 2 message
+//! from a persistent session reaches all its subscribers through one record, which also holds its packet identifier. So
+//! after the death of the publisher's node either all have the message and the repeat is known, or none has it.
+
+use super::{parked::Gate, pending_acks::ReplyTo, route::Route};
+use crate::{
+    config::Durability,
+    log_limit::LogLimit,
+    shard::{Shard, sessions::SessionKey},
+};
+use raftmq_mqtt::{
+    codec::{QoS, ReasonCode},
+    publication::Publication,
+};
+use raftmq_store::{
+    Pledge,
+    queues::{Claim, Source},
+};
+use std::rc::Rc;
+
+static REFUSED: LogLimit = LogLimit::new(1);
+
+/// A persistent session that publishes.
+#[derive(Clone, Copy)]
+pub(super) struct Publisher {
+    pub key: SessionKey,
+    /// 0 with QoS 1.
+    pub packet_id: u16,
+    claim: Claim,
+    durability: Durability,
+}
+
+impl Publisher {
+    pub fn source(self) -> Source {
+        Source::Session {
+            claim: self.claim,
+            packet_id: self.packet_id,
+        }
+    }
+}
+
+impl Shard {
+    pub(super) fn persistent_publisher(&self, reply_to: &ReplyTo) -> Option<Publisher> {
+        let ReplyTo::Client {
+            key,
+            qos,
+            packet_id,
+        } = *reply_to
+        else {
+            return None;
+        };
+        let cursor = self.sessions.get(key)?.cursor.as_ref()?;
+        Some(Publisher {
+            key,
+            packet_id: if qos == QoS::ExactlyOnce {
+                packet_id
+            } else {
+                0
+            },
+            claim: cursor.claim,
+            durability: cursor.durability,
+        })
+    }
+
+    /// Whether a message with QoS 1 or 2 may need a record.
+    #[inline]
+    pub(in crate::shard) fn needs_queues(
+        &self,
+        topic: &str,
+        qos: QoS,
+        route: &Route,
+        reply_to: &ReplyTo,
+    ) -> bool {
+        route.queued(&self.engine, topic).is_some()
+            || (qos == QoS::ExactlyOnce && self.persistent_publisher(reply_to).is_some())
+    }
+
+    /// Like [`Shard::publish`]. Full queues refuse the message before any subscriber has it, so its repeat is no duplicate.
+    pub(super) fn publish_replicated(
+        &mut self,
+        publication: &Publication<'_>,
+        route: &Route,
+        from: Option<SessionKey>,
+        reply_to: ReplyTo,
+        pledge: Option<Rc<Pledge>>,
+        reason: ReasonCode,
+    ) {
+        let queued = route.queued(&self.engine, publication.topic);
+        let is_delayed = matches!(reply_to, ReplyTo::Delayed(_));
+        if queued.is_some() && !is_delayed && self.engine.are_queues_full() {
+            self.log_refusal();
+            return self.refuse_pending_ack(reply_to);
+        }
+        let publisher = self.persistent_publisher(&reply_to);
+        let waiting = self.defer_ack(reply_to);
+        if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
+            self.propose_for_everybody(publisher, publication, route, waiting);
+        } else if let Some(queued) = queued {
+            let source = publisher.map_or(Source::Unchecked, Publisher::source);
+            for subscriber in queued.subscribers.iter().filter(|_| !is_delayed) {
+                subscriber.append_target(publication, &mut self.records.targets);
+            }
+            if !self.records.targets.is_empty() {
+                self.propose_message(source, publication, queued.is_awaited.then_some(waiting));
+            }
+            self.deliver_local(publication, &route.own, from);
+            self.stage(publication, &queued.lanes, Some(waiting));
+            self.publish_to_groups(publication, route, source, Some(waiting));
+        }
+        if publication.retain {
+            self.retain(publication, Some(waiting), pledge);
+        }
+        self.all_conditions_added(waiting, reason);
+    }
+
+    fn propose_for_everybody(
+        &mut self,
+        publisher: Publisher,
+        publication: &Publication<'_>,
+        route: &Route,
+        waiting: usize,
+    ) {
+        let mut is_awaited = publisher.durability == Durability::Disk;
+        for subscriber in route.everybody(&self.engine, publication.topic) {
+            is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
+            subscriber.append_target(publication, &mut self.records.targets);
+        }
+        for (group, turn) in route.group_turns() {
+            if let Some(member) =
+                self.chosen_member(group, turn, publication.publisher, publication.topic)
+            {
+                is_awaited |= member.is_queued() && !member.recipient.in_memory;
+                member.append_target(&group.name, publication, &mut self.records.targets);
+            }
+        }
+        if publication.retain {
+            self.park(publisher, publication, waiting, Gate::Table);
+        } else if self.parked.has_any(publisher.key) {
+            self.park(publisher, publication, waiting, Gate::Open);
+        } else {
+            self.propose_message(
+                publisher.source(),
+                publication,
+                is_awaited.then_some(waiting),
+            );
+        }
+    }
+
+    /// Stages the record for the collected targets. It becomes a condition of the pending acknowledgement `waiting`.
+    pub(super) fn propose_message(
+        &mut self,
+        source: Source,
+        publication: &Publication<'_>,
+        waiting: Option<usize>,
+    ) {
+        self.records
+            .publish(source, publication, self.clock.unix_ms());
+        if let Some(waiting) = waiting {
+            self.defer_to_queues(waiting);
+        }
+    }
+
+    fn log_refusal(&self) {
+        if let Some(left_out) = REFUSED.admit(self.clock.now) {
+            let left_out = Some(left_out).filter(|count| *count > 0);
+            let why = match self.engine.store.queues().lacks_disk_space() {
+                true => "the disks are nearly full",
+                false => "all queues together have reached mqtt.max_queued_bytes",
+            };
+            tracing::warn!(
+                left_out,
+                "a message for persistent sessions was refused: {why}"
+            );
+        }
+    }
+}
