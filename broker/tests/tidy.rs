@@ -87,7 +87,7 @@ const ALL_TABLES: [&str; 3] = ["dependencies", "dev-dependencies", "build-depend
 const CORE_DEPENDENCIES: [&str; 2] = ["rustc-hash", "thiserror"];
 
 /// A folder or file of sources and names that must not occur in its code.
-const NOT_NAMED: [(&str, &[&str]); 7] = [
+const NOT_NAMED: [(&str, &[&str]); 8] = [
     (
         "broker/mqtt/src",
         &[
@@ -111,6 +111,25 @@ const NOT_NAMED: [(&str, &[&str]); 7] = [
             "tokio",
             "rand::",
             "std::net",
+            "std::time",
+            "Instant::now",
+            "SystemTime",
+        ],
+    ),
+    // The same holds for the queues, to which a message is opaque bytes.
+    (
+        "raft-store/src/queues",
+        &[
+            "openraft",
+            "sled",
+            "tokio",
+            "parking_lot",
+            "rand::",
+            "raftmq_mqtt",
+            "std::env",
+            "std::fs",
+            "std::net",
+            "std::thread",
             "std::time",
             "Instant::now",
             "SystemTime",

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::counts::Offline;
 use super::messages::Slot;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
@@ -50,7 +51,7 @@ impl Queues {
             Record::Claimed(owner) => self.claim(&owner, effects)?,
             Record::Disconnected { claim, sent_upto } => {
                 if let Ok(queue) = owned(&mut self.sessions, claim) {
-                    queue.disconnect(sent_upto, &mut self.messages, self.id_space);
+                    self.offline.change(queue, |queue| queue.disconnect(sent_upto, &mut self.messages, self.id_space));
                 }
             }
             Record::Published { source, at_ms, frame, targets } => {
@@ -61,12 +62,12 @@ impl Queues {
                 }
             }
             Record::Released { claim, packet_id } => {
-                owned(&mut self.sessions, claim)?.unreleased.remove(&packet_id);
+                self.offline.change(owned(&mut self.sessions, claim)?, |queue| queue.unreleased.remove(&packet_id));
             }
-            Record::Received { claim, number } => owned(&mut self.sessions, claim)?.received(number),
+            Record::Received { claim, number } => self.offline.change(owned(&mut self.sessions, claim)?, |queue| queue.received(number)),
             Record::Done { claim, first, last } => {
                 if let Ok(queue) = owned(&mut self.sessions, claim) {
-                    queue.done(first, last, &mut self.messages);
+                    self.offline.change(queue, |queue| queue.done(first, last, &mut self.messages));
                     if queue.assign_ids(self.id_space) && queue.is_connected() {
                         effects.sendable(claim.session, queue);
                     }
@@ -86,10 +87,11 @@ impl Queues {
     }
 
     fn claim(&mut self, owner: &Owner<'_>, effects: &mut dyn Effects) -> Result<(), Refusal> {
-        let queue = created(&mut self.sessions, owner.claim.session, owner.client_id, effects);
+        let queue = created(&mut self.sessions, &mut self.offline, owner.claim.session, owner.client_id, effects);
         if owner.claim.epoch <= queue.epoch() {
             return Err(Refusal::Stale(owner.claim));
         }
+        self.offline.subtract(queue);
         queue.disconnect(None, &mut self.messages, self.id_space);
         queue.set_owner(owner);
         queue.presence = Presence::Connected;
@@ -102,7 +104,7 @@ impl Queues {
             Source::Unchecked => true,
             Source::Session { claim, packet_id } => {
                 let queue = owned(&mut self.sessions, claim)?;
-                packet_id == 0 || queue.unreleased.insert(packet_id)
+                packet_id == 0 || self.offline.change(queue, |queue| queue.unreleased.insert(packet_id))
             }
             Source::Carried { log, place } => {
                 let last = self.carried.entry(log).or_default();
@@ -119,7 +121,7 @@ impl Queues {
             match target.path {
                 Path::Queue => self.enqueue(slot, target, effects),
                 Path::InheritedQueue(client_id) => {
-                    created(&mut self.sessions, target.session, client_id, effects);
+                    created(&mut self.sessions, &mut self.offline, target.session, client_id, effects);
                     self.enqueue(slot, target, effects);
                 }
                 Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
@@ -139,15 +141,16 @@ impl Queues {
             return;
         };
         if queue.is_full(messages.get(slot).at_ms, messages) {
-            let Some(displaced) = queue.displace(options.qos) else {
+            let Some(displaced) = self.offline.change(queue, |queue| queue.displace(options.qos)) else {
                 return effects.lost(queue, messages.get(slot), Loss::QueueFull);
             };
             effects.lost(queue, messages.get(displaced.slot), Loss::QueueFull);
             messages.finish(displaced);
         }
-        queue.push(messages.delivery(slot, options));
+        self.offline.change(queue, |queue| queue.push(messages.delivery(slot, options)));
         effects.queued(queue, messages.get(slot), options);
-        if queue.assign_ids(self.id_space) && queue.is_connected() {
+        queue.assign_ids(self.id_space);
+        if queue.is_connected() {
             effects.sendable(session, queue);
         }
     }
@@ -164,6 +167,7 @@ impl Queues {
         let Some(mut queue) = self.sessions.remove(&session).map(Arc::unwrap_or_clone) else {
             return;
         };
+        self.offline.subtract(&queue);
         queue.disconnect(None, &mut self.messages, self.id_space);
         for delivery in queue.take_all() {
             let is_waiting = delivery.stage == Stage::Waiting;
@@ -187,13 +191,14 @@ impl Queues {
         deliveries: &[u8],
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
-        let queue = created(&mut self.sessions, owner.claim.session, owner.client_id, effects);
+        let queue = created(&mut self.sessions, &mut self.offline, owner.claim.session, owner.client_id, effects);
         match (queue.epoch(), owner.claim.epoch) {
             (0, 0) => {}
-            (0, _) => queue.set_owner(owner),
+            (0, _) => self.offline.change(queue, |queue| queue.set_owner(owner)),
             (_, 0) => return self.import_late(owner.claim.session, deliveries, effects),
             _ => return Ok(()),
         }
+        self.offline.subtract(queue);
         // Several journals can have messages for one session. Only their times relate them.
         let mut present = Vec::from(queue.take_all());
         present.sort_by_key(|delivery| self.messages.get(delivery.slot).at_ms);
@@ -225,6 +230,7 @@ impl Queues {
             queue.push(delivery);
         }
         queue.assign_ids(self.id_space);
+        self.offline.add(queue);
         Ok(())
     }
 
@@ -250,9 +256,11 @@ fn owned(sessions: &mut Sessions, claim: Claim) -> Result<&mut Queue, Refusal> {
 }
 
 /// The queue of a session, created if there is none.
-fn created<'q>(sessions: &'q mut Sessions, session: SessionId, client_id: &str, effects: &mut dyn Effects) -> &'q mut Queue {
+fn created<'q>(sessions: &'q mut Sessions, offline: &mut Offline, session: SessionId, client_id: &str, effects: &mut dyn Effects) -> &'q mut Queue {
     Arc::make_mut(sessions.entry(session).or_insert_with(|| {
         effects.created(session);
-        Arc::new(Queue::unclaimed(client_id))
+        let queue = Queue::unclaimed(client_id);
+        offline.add(&queue);
+        Arc::new(queue)
     }))
 }

@@ -14,6 +14,9 @@ use super::reader::{Malformed, Reader};
 const MESSAGE_BYTES: u64 = 64;
 const DELIVERY_BYTES: u64 = 32;
 
+/// The most free slots that remain allocated when no message is stored. Each snapshot clones them.
+const SLOTS_KEPT: usize = 65_536;
+
 /// A stored message.
 #[derive(Clone, Debug)]
 pub struct Message {
@@ -113,6 +116,9 @@ impl Messages {
         if *holders == 0 {
             self.bytes -= MESSAGE_BYTES + message.frame.len() as u64;
             self.slots.remove(slot.0 as usize);
+            if self.slots.is_empty() && self.slots.capacity() > SLOTS_KEPT {
+                self.slots = Slab::new();
+            }
         }
     }
 
@@ -147,5 +153,18 @@ impl Messages {
 
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slots_of_a_backlog_are_freed_with_its_last_message() {
+        let mut messages = Messages::default();
+        let slots: Vec<_> = (0..=SLOTS_KEPT).map(|_| messages.insert(b"m", 0)).collect();
+        slots.into_iter().for_each(|slot| messages.release(slot));
+        assert_eq!(messages.slots.capacity(), 0);
     }
 }

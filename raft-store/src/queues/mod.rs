@@ -10,10 +10,12 @@
 //! | `queue` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages` | message bodies, stored once for all their deliveries |
+//! | `counts` | message counts for operators |
 //! | `snapshot` | the state as bytes |
 
 mod apply;
 mod batches;
+mod counts;
 mod messages;
 mod packet_ids;
 mod queue;
@@ -30,6 +32,8 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 pub use self::batches::{BatchId, Batches};
+pub use self::counts::Counts;
+use self::counts::Offline;
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;
@@ -53,6 +57,7 @@ pub struct Queues {
     last_orphan: u64,
     /// The last place that was carried from each log.
     carried: BTreeMap<u64, u64>,
+    offline: Offline,
     id_space: IdSpace,
 }
 
@@ -71,7 +76,7 @@ pub trait Effects {
     fn created(&mut self, _session: SessionId) {}
     /// A message was added to a queue.
     fn queued(&mut self, _queue: &Queue, _message: &Message, _options: Options<'_>) {}
-    /// The connected client of this queue can be sent more.
+    /// This queue of a connected client has a new message, or more of it can be sent.
     fn sendable(&mut self, _session: SessionId, _queue: &Queue) {}
     /// A message will never reach this queue's client.
     fn lost(&mut self, _queue: &Queue, _message: &Message, _loss: Loss) {}

@@ -3,6 +3,9 @@
 //! They are part of the state, so any node resends a message under its original identifier [MQTT-4.4.0-1], and sending
 //! needs no record. Only the front of a queue has identifiers. So a queue can be longer than 65,535 messages, and a
 //! message that is never acknowledged blocks no other.
+//!
+//! A full queue can drop a QoS 1 delivery that is in flight, and later reuse its identifier. So the serving node holds a
+//! delivery back while its connection still awaits an acknowledgement under that identifier.
 
 use std::collections::VecDeque;
 

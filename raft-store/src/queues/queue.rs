@@ -125,7 +125,15 @@ impl Queue {
 
     /// The number of deliveries that were in flight when an offline client disconnected.
     pub fn begun(&self) -> usize {
+        // The usual case needs no search.
+        if self.deliveries.front().is_none_or(|d| d.stage == Stage::Waiting) {
+            return 0;
+        }
         self.deliveries.partition_point(|d| d.stage != Stage::Waiting)
+    }
+
+    pub(super) fn delivery_count(&self) -> usize {
+        self.deliveries.len()
     }
 
     fn count_upto(&self, number: u64) -> usize {
@@ -138,15 +146,17 @@ impl Queue {
 
     /// Ends the connection, and marks the deliveries that it was sent, or may have been sent.
     pub(super) fn disconnect(&mut self, sent_upto: Option<u64>, messages: &mut Messages, space: IdSpace) {
-        if std::mem::replace(&mut self.presence, Presence::Offline) == Presence::Offline {
+        // The exact report of the serving node also counts if the leader has ended the connection first.
+        if !self.is_connected() && sent_upto.is_none() {
             return;
         }
+        self.presence = Presence::Offline;
         let (count, stage) = match sent_upto {
             Some(number) => (self.count_upto(number), Stage::Sent),
-            None => (self.reach().min(space.front), Stage::MaybeSent),
+            None => (self.reach(), Stage::MaybeSent),
         };
         let sent = self.deliveries.range_mut(..count);
-        sent.filter(|d| d.stage == Stage::Waiting).for_each(|d| d.stage = stage);
+        sent.filter(|d| matches!(d.stage, Stage::Waiting | Stage::MaybeSent)).for_each(|d| d.stage = stage);
         if self.qos_0_count > 0 {
             // A QoS 0 message must not come twice.
             for delivery in self.take_all() {
@@ -162,14 +172,15 @@ impl Queue {
 
     /// The number of deliveries at the front that the connection may have been sent.
     fn reach(&self) -> usize {
-        let all = self.deliveries.iter().enumerate();
-        let mut open = all.filter(|(_, d)| d.qos == 2 && d.stage != Stage::Received);
+        let sendable = self.deliveries.partition_point(|d| d.packet_id != 0);
+        let front = self.deliveries.range(..sendable).enumerate();
+        let mut open = front.filter(|(_, d)| d.qos == 2 && d.stage != Stage::Received);
         let beyond = open.nth(self.limits.window.into());
-        beyond.map_or(self.deliveries.len(), |(at, _)| at)
+        beyond.map_or(sendable, |(at, _)| at)
     }
 
     /// The number of deliveries that count as in flight, and not against the limit.
-    fn in_flight(&self) -> usize {
+    pub(super) fn in_flight(&self) -> usize {
         let window = usize::from(self.limits.window);
         if self.is_connected() { window } else { self.begun().min(window) }
     }

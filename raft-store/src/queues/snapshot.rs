@@ -58,7 +58,7 @@ impl Queues {
             if input.by_ref().take(length.into()).read_to_end(&mut item)? != length as usize {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            if item == [END] {
+            if item == [END] && loader.has_header {
                 return Ok(loader.finish());
             }
             let loaded = loader.item(&mut Reader(&item));
@@ -123,7 +123,7 @@ fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
     queue.set_owner(&owner);
     let all = [Presence::Offline, Presence::Connected, Presence::Acknowledging];
     queue.presence = *all.get(usize::from(from.u8()?)).ok_or(Malformed)?;
-    queue.last_number = from.u64()?;
+    queue.last_number = read_counter(from)?;
     queue.ids = IdCounter::after(from.u16()?);
     while !from.is_empty() {
         queue.unreleased.insert(from.u16()?);
@@ -131,8 +131,16 @@ fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
     Ok((owner.claim.session, queue))
 }
 
+/// Refuses a value so high that the counter could overflow.
+fn read_counter(from: &mut Reader<'_>) -> Result<u64, Malformed> {
+    Some(from.u64()?).filter(|value| *value <= u64::MAX / 2).ok_or(Malformed)
+}
+
 #[derive(Default)]
 struct Loader {
+    has_header: bool,
+    /// The number of the previous delivery of the current queue, or of the previous orphan.
+    previous_number: u64,
     state: Queues,
     slots: Vec<Slot>,
     queues: Vec<(SessionId, Queue)>,
@@ -141,24 +149,43 @@ struct Loader {
 impl Loader {
     fn item(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
         match from.u8()? {
-            HEADER => self.header(from)?,
-            QUEUE => self.queues.push(read_queue(from)?),
+            HEADER if !self.has_header => self.header(from)?,
+            _ if !self.has_header => return Err(Malformed),
+            QUEUE => self.queue(from)?,
             MESSAGE => {
                 let at_ms = from.u64()?;
                 self.slots.push(self.state.messages.insert(from.bytes()?, at_ms));
             }
-            DELIVERY => {
-                let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
-                let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
-                delivery.number = from.u64()?;
-                delivery.packet_id = from.u16()?;
-                delivery.stage = Stage::read(from)?;
-                match self.queues.last_mut() {
-                    Some((_, queue)) => queue.restore(delivery),
-                    None => self.state.orphans.push_back(delivery),
-                }
-            }
+            DELIVERY => self.delivery(from)?,
             _ => return Err(Malformed),
+        }
+        if from.is_empty() { Ok(()) } else { Err(Malformed) }
+    }
+
+    fn queue(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        let (session, queue) = read_queue(from)?;
+        if self.queues.last().is_some_and(|(previous, _)| *previous >= session) {
+            return Err(Malformed);
+        }
+        self.queues.push((session, queue));
+        self.previous_number = 0;
+        Ok(())
+    }
+
+    fn delivery(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
+        let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
+        delivery.number = from.u64()?;
+        delivery.packet_id = from.u16()?;
+        delivery.stage = Stage::read(from)?;
+        let highest = self.queues.last().map_or(self.state.last_orphan, |(_, queue)| queue.last_number);
+        if delivery.number <= self.previous_number || delivery.number > highest {
+            return Err(Malformed);
+        }
+        self.previous_number = delivery.number;
+        match self.queues.last_mut() {
+            Some((_, queue)) => queue.restore(delivery),
+            None => self.state.orphans.push_back(delivery),
         }
         Ok(())
     }
@@ -168,8 +195,9 @@ impl Loader {
         if format != QUEUES_FORMAT || front >= highest {
             return Err(Malformed);
         }
+        self.has_header = true;
         self.state.id_space = IdSpace { highest, front: front.into() };
-        self.state.last_orphan = from.u64()?;
+        self.state.last_orphan = read_counter(from)?;
         while !from.is_empty() {
             self.state.carried.insert(from.u64()?, from.u64()?);
         }
@@ -179,6 +207,9 @@ impl Loader {
     fn finish(mut self) -> Queues {
         for slot in self.slots {
             self.state.messages.release(slot);
+        }
+        for (_, queue) in &self.queues {
+            self.state.offline.add(queue);
         }
         let queues = self.queues.into_iter();
         self.state.sessions = queues.map(|(id, queue)| (id, Arc::new(queue))).collect();
