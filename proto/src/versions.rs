@@ -33,7 +33,9 @@ pub const VERSIONS: [Version; 2] = [
         since: "0.2.0",
         changes: "each message says which versions its sender speaks; a large command has several log entries; \
                   nodes report running elections, their TLS settings, and the topics of large retained messages; \
-                  a node reads and changes the log filter of another",
+                  a node reads and changes the log filter of another, and asks for the hash of its queues; \
+                  a second Raft group holds the queues of persistent sessions, which no longer move between nodes; \
+                  the table has the commands FormQueues and ForgetOutgoing",
     },
 ];
 

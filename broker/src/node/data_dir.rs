@@ -1,7 +1,7 @@
 //! Creates the data directory and checks this process's access to it. The check changes nothing, so it is safe while
 //! another process uses the directory.
 
-use crate::plugin;
+use crate::{plugin, upgrade};
 use rustix::fs::{Access, access};
 use std::{
     fmt,
@@ -12,20 +12,21 @@ use std::{
 };
 
 /// The entries that a node stores in the directory. Other files are ignored.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     "acked",
+    "acked-1",
     "identity",
     "lock",
     "log",
     plugin::COMMANDS_FILE,
     "raft",
-    "sessions",
+    upgrade::JOURNAL_DIR,
     "snapshots",
 ];
 /// The mode of a new data directory.
 const MODE: u32 = 0o700;
 /// Files that are written in place. The others are only read, or replaced as a whole.
-const WRITTEN: [&str; 3] = ["acked", "lock", "db"];
+const WRITTEN: [&str; 4] = ["acked", "acked-1", "lock", "db"];
 
 /// The reason why this process cannot use the data directory.
 #[derive(Debug)]

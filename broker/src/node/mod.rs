@@ -15,6 +15,7 @@ mod local;
 mod member_status;
 mod preparation;
 mod query_threads;
+mod queue_view;
 mod reload;
 mod replicated;
 mod retained;
@@ -92,12 +93,6 @@ impl Node {
 
     /// Resolves, with the reason, when the node has a fatal error.
     pub async fn failed(&self) -> String {
-        match &self.engine.journal {
-            None => self.engine.store.failed().await,
-            Some(journal) => tokio::select! {
-                reason = self.engine.store.failed() => reason,
-                reason = journal.failed() => reason,
-            },
-        }
+        self.engine.store.failed().await
     }
 }

@@ -10,10 +10,11 @@ use crate::{
     link,
     listener::{self, Listener},
     plugin::{self, Deployment, EngineHandle, HttpControl, Note, PluginHost},
+    upgrade,
 };
 use raftmq_api::Tls;
 use raftmq_proto::versions::Spoken;
-use raftmq_store::{Dialer, Limits, Peer, Store, StoreConfig, Timing};
+use raftmq_store::{Dialer, Identity, Limits, OpenError, Peer, Store, StoreConfig, Timing};
 use std::{net::SocketAddr, sync::Arc};
 use tokio::{net::TcpListener, sync::mpsc};
 
@@ -58,12 +59,17 @@ impl Preparation {
             cluster_port.map_err(|error| problems.push(StartError::ClusterTls(error)));
         problems.extend(sockets(config));
         problems.extend(peers(config));
-        problems.extend(data_directory(config));
-        let (Ok((plugins, notes)), Ok(listeners), Ok(cluster_port), true) =
+        let of_upgrade = data_directory(config).unwrap_or_else(|error| {
+            problems.push(error);
+            Vec::new()
+        });
+        let (Ok((plugins, mut notes)), Ok(listeners), Ok(cluster_port), true) =
             (plugins, listeners, cluster_port, problems.is_empty())
         else {
             return Err(StartError::all(problems));
         };
+        notes.extend(of_upgrade);
+        notes.extend(config.remarks().into_iter().map(Note::info));
         Ok(Preparation {
             tls,
             cluster_port,
@@ -143,13 +149,14 @@ fn peers(config: &Config) -> Vec<StartError> {
     others.filter_map(problem).collect()
 }
 
-fn data_directory(config: &Config) -> Option<StartError> {
-    if let Err(error) = data_dir::check(&config.node.data_dir) {
-        return Some(error.into());
+fn data_directory(config: &Config) -> Result<Vec<Note>, StartError> {
+    let data_dir = &config.node.data_dir;
+    data_dir::check(data_dir)?;
+    Store::check(&store_config(config, config.rpc_listen_addr(), Dialer::default()))?;
+    match Identity::look(data_dir, config.node.id).map_err(OpenError::from)? {
+        Some(identity) => Ok(upgrade::check(data_dir, &identity, config.members().len())?),
+        None => Ok(Vec::new()),
     }
-    let store = store_config(config, config.rpc_listen_addr(), Dialer::default());
-    let store = Store::check(&store);
-    store.map_err(StartError::from).err()
 }
 
 /// The configuration of the replicated table. A node without peers is reached at `rpc_address`.

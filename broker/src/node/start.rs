@@ -13,10 +13,10 @@ use crate::{
     config::{Config, Loaded},
     connection_limit::ConnectionLimit,
     delayed,
+    disk_watch::DiskWatch,
     drain::{self, Draining},
     engine::Engine,
     engine_settings::EngineSettings,
-    journal::{DiskWatch, Image, Journal, JournalError, Owner, Waker},
     link::{
         self, CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, Links,
         STREAM_WINDOW,
@@ -29,10 +29,12 @@ use crate::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
     plugin::{ExtensionsView, Note},
+    queues::{self, Duties},
     router::PendingSubscriptions,
     shard::{self, ListenSockets, event_loop::mailbox::Mailbox},
     table_observer::TableObserver,
     transport::quic,
+    upgrade,
 };
 use raftmq_api::{Identity, Phase};
 use raftmq_store::Store;
@@ -97,6 +99,7 @@ impl Node {
         let gauges = Gauges::default();
         let takeovers = Arc::new(Takeovers::default());
         let delayed_due = Arc::new(Notify::new());
+        let queue_duties = Arc::new(Duties::default());
         let observer = TableObserver {
             node_id: config.node.id,
             mailboxes: mailboxes.clone(),
@@ -105,6 +108,7 @@ impl Node {
             links: links.clone(),
             counters: counters.table(),
             delayed_due: delayed_due.clone(),
+            queue_duties: queue_duties.clone(),
             gauges: gauges.clone(),
             extensions: ExtensionsView::new(extensions.clone()),
         };
@@ -112,10 +116,7 @@ impl Node {
         let store = store_config(config, addresses.rpc, cluster_port.dialer());
         let store = Store::open(store, observer).await?;
         plugins.forget_overruled().map_err(StartError::Plugins)?;
-        let (journal, images) = match config.keeps_sessions_on_disk() {
-            true => open_journal(config, &store, &mailboxes)?,
-            false => (None, Vec::new()),
-        };
+        let journal = upgrade::load(&config.node.data_dir, store.identity()).await?;
         let engine = Arc::new(Engine {
             node_id: config.node.id,
             settings: EngineSettings::new(config),
@@ -124,7 +125,6 @@ impl Node {
             lease: store.lease(),
             draining: Draining::new(&store),
             store,
-            journal,
             disk_watch: DiskWatch::default(),
             links,
             counters,
@@ -142,6 +142,7 @@ impl Node {
             takeovers,
             lives,
             delayed_due,
+            queue_duties,
             extensions,
             plugins,
         });
@@ -153,8 +154,8 @@ impl Node {
                 "MQTT: one more listener"
             );
         }
-        let shards =
-            shard::start(&engine, ports.listen_sockets, images).map_err(StartError::Thread)?;
+        queues::start(&engine);
+        let shards = shard::start(&engine, ports.listen_sockets).map_err(StartError::Thread)?;
         let http = Http {
             listener: ports.http,
             later: later_listeners,
@@ -165,7 +166,7 @@ impl Node {
         quic::start(&engine, ports.quic).map_err(StartError::Thread)?;
         let http_face = http.face();
         let questions = QuestionThreads::start().map_err(StartError::Thread)?;
-        let servers = servers(
+        let mut servers = servers(
             config,
             &engine,
             http,
@@ -173,6 +174,8 @@ impl Node {
             phase_seen,
             questions.handle(),
         )?;
+        let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
+        servers.push(tokio::spawn(import));
         switches.phase.send_replace(Phase::Serving);
         let stop_timeout = config.node.stop_timeout;
         Ok(Node {
@@ -186,24 +189,6 @@ impl Node {
             stop_timeout,
         })
     }
-}
-
-/// Opens the journal and recovers its sessions.
-fn open_journal(
-    config: &Config,
-    store: &Store,
-    mailboxes: &[Arc<Mailbox>],
-) -> Result<(Option<Arc<Journal>>, Vec<Image>), JournalError> {
-    let owner = Owner {
-        node_id: config.node.id,
-        disk_id: store.identity().disk_id,
-    };
-    let shards = mailboxes
-        .iter()
-        .map(|mailbox| mailbox.clone() as Arc<dyn Waker>);
-    let dir = config.node.data_dir.join("sessions");
-    let (journal, images) = Journal::open(&dir, owner, shards.collect())?;
-    Ok((Some(journal), images))
 }
 
 /// The open ports.
@@ -317,7 +302,6 @@ fn links(config: &Config, mailboxes: &[Arc<Mailbox>]) -> Result<Arc<Links>, Star
     Ok(Arc::new(Links::new(configured, window, mailboxes.to_vec())))
 }
 
-/// Monitors free disk space on a node without a journal. A journal does this itself.
 fn watch_disk(config: &Config, engine: &Arc<Engine>) -> impl Future<Output = ()> + use<> {
     let (engine, dir) = (engine.clone(), config.node.data_dir.clone());
     async move { engine.disk_watch.run(&dir, engine.ended.clone()).await }
@@ -376,9 +360,7 @@ fn servers(
         listeners, ended,
     )));
     servers.push(tokio::spawn(sampler.run()));
-    if engine.journal.is_none() {
-        servers.push(tokio::spawn(watch_disk(config, engine)));
-    }
+    servers.push(tokio::spawn(watch_disk(config, engine)));
     servers.push(tokio::spawn(drain::run(engine.clone())));
     servers.push(tokio::spawn(delayed::run(engine.clone())));
     servers.push(tokio::spawn(cluster_watch::tell_leader(engine.clone())));

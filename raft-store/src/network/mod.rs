@@ -1,7 +1,7 @@
 //! Requests between the nodes, over gRPC.
 //!
-//! * `pool`: one connection per peer for Raft's small requests, one for snapshots, so that heartbeats
-//!   never queue behind a gigabyte.
+//! * `pool`: one connection per peer for the table's small requests, one for the queues and one for snapshots, so that
+//!   heartbeats never queue behind a gigabyte.
 //! * `dialer`: plain TCP, or the transport that the program supplies.
 //! * `peer_channel`: connects anew when an outdated name may have led to the wrong node.
 //! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries.
@@ -28,3 +28,11 @@ pub(crate) mod snapshot_stream;
 /// The largest message accepted from a peer. A request carries at most 1 MiB of log entries; the rest is headroom for
 /// later versions.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// The connection for the requests of a group.
+pub(crate) fn purpose_of(group: u32) -> pool::Purpose {
+    match group {
+        crate::raft_types::TABLE_GROUP => pool::Purpose::Raft,
+        _ => pool::Purpose::Queues,
+    }
+}
