@@ -4,10 +4,7 @@ use crate::{
     engine::Engine,
     ids::shard_of,
     router::{ShardSet, TopicCache},
-    shard::{
-        event_loop::mailbox::Mail,
-        finish_old_connection,
-    },
+    shard::{event_loop::mailbox::Mail, finish_old_connection},
 };
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;

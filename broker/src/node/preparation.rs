@@ -152,7 +152,11 @@ fn peers(config: &Config) -> Vec<StartError> {
 fn data_directory(config: &Config) -> Result<Vec<Note>, StartError> {
     let data_dir = &config.node.data_dir;
     data_dir::check(data_dir)?;
-    Store::check(&store_config(config, config.rpc_listen_addr(), Dialer::default()))?;
+    Store::check(&store_config(
+        config,
+        config.rpc_listen_addr(),
+        Dialer::default(),
+    ))?;
     match Identity::look(data_dir, config.node.id).map_err(OpenError::from)? {
         Some(identity) => Ok(upgrade::check(data_dir, &identity, config.members().len())?),
         None => Ok(Vec::new()),

@@ -10,7 +10,8 @@ use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader};
 use super::{
-    Claim, Delivery, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record, SessionId, Source, Stage, Target,
+    Claim, Delivery, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
+    SessionId, Source, Stage, Target,
 };
 
 type Sessions = FxHashMap<SessionId, Arc<Queue>>;
@@ -34,7 +35,11 @@ impl Queues {
     ///
     /// # Errors
     /// The bytes are not records. Some records may have been applied, so the node must stop.
-    pub fn apply(&mut self, records: &[u8], effects: &mut dyn Effects) -> Result<Vec<Claim>, Malformed> {
+    pub fn apply(
+        &mut self,
+        records: &[u8],
+        effects: &mut dyn Effects,
+    ) -> Result<Vec<Claim>, Malformed> {
         let (mut from, mut stale) = (Reader(records), Vec::new());
         while !from.is_empty() {
             match self.apply_one(Record::read(&mut from)?, effects) {
@@ -51,10 +56,17 @@ impl Queues {
             Record::Claimed(owner) => self.claim(&owner, effects)?,
             Record::Disconnected { claim, sent_upto } => {
                 if let Ok(queue) = owned(&mut self.sessions, claim) {
-                    self.offline.change(queue, |queue| queue.disconnect(sent_upto, &mut self.messages, self.id_space));
+                    self.offline.change(queue, |queue| {
+                        queue.disconnect(sent_upto, &mut self.messages, self.id_space)
+                    });
                 }
             }
-            Record::Published { source, at_ms, frame, targets } => {
+            Record::Published {
+                source,
+                at_ms,
+                frame,
+                targets,
+            } => {
                 if self.admit(source)? && !targets.is_empty() {
                     let slot = self.messages.insert(frame, at_ms);
                     self.distribute(slot, targets, effects)?;
@@ -62,12 +74,20 @@ impl Queues {
                 }
             }
             Record::Released { claim, packet_id } => {
-                self.offline.change(owned(&mut self.sessions, claim)?, |queue| queue.unreleased.remove(&packet_id));
+                self.offline
+                    .change(owned(&mut self.sessions, claim)?, |queue| {
+                        queue.unreleased.remove(&packet_id)
+                    });
             }
-            Record::Received { claim, number } => self.offline.change(owned(&mut self.sessions, claim)?, |queue| queue.received(number)),
+            Record::Received { claim, number } => self
+                .offline
+                .change(owned(&mut self.sessions, claim)?, |queue| {
+                    queue.received(number)
+                }),
             Record::Done { claim, first, last } => {
                 if let Ok(queue) = owned(&mut self.sessions, claim) {
-                    self.offline.change(queue, |queue| queue.done(first, last, &mut self.messages));
+                    self.offline
+                        .change(queue, |queue| queue.done(first, last, &mut self.messages));
                     if queue.assign_ids(self.id_space) && queue.is_connected() {
                         effects.sendable(claim.session, queue);
                     }
@@ -81,13 +101,23 @@ impl Queues {
                     self.messages.finish(orphan);
                 }
             }
-            Record::Imported { owner, unreleased, deliveries } => self.import(&owner, unreleased, deliveries, effects)?,
+            Record::Imported {
+                owner,
+                unreleased,
+                deliveries,
+            } => self.import(&owner, unreleased, deliveries, effects)?,
         }
         Ok(())
     }
 
     fn claim(&mut self, owner: &Owner<'_>, effects: &mut dyn Effects) -> Result<(), Refusal> {
-        let queue = created(&mut self.sessions, &mut self.offline, owner.claim.session, owner.client_id, effects);
+        let queue = created(
+            &mut self.sessions,
+            &mut self.offline,
+            owner.claim.session,
+            owner.client_id,
+            effects,
+        );
         if owner.claim.epoch <= queue.epoch() {
             return Err(Refusal::Stale(owner.claim));
         }
@@ -104,7 +134,10 @@ impl Queues {
             Source::Unchecked => true,
             Source::Session { claim, packet_id } => {
                 let queue = owned(&mut self.sessions, claim)?;
-                packet_id == 0 || self.offline.change(queue, |queue| queue.unreleased.insert(packet_id))
+                packet_id == 0
+                    || self
+                        .offline
+                        .change(queue, |queue| queue.unreleased.insert(packet_id))
             }
             Source::Carried { log, place } => {
                 let last = self.carried.entry(log).or_default();
@@ -115,13 +148,24 @@ impl Queues {
         })
     }
 
-    fn distribute(&mut self, slot: Slot, mut targets: &[u8], effects: &mut dyn Effects) -> Result<(), Malformed> {
+    fn distribute(
+        &mut self,
+        slot: Slot,
+        mut targets: &[u8],
+        effects: &mut dyn Effects,
+    ) -> Result<(), Malformed> {
         while !targets.is_empty() {
             let target = Target::take(&mut targets)?;
             match target.path {
                 Path::Queue => self.enqueue(slot, target, effects),
                 Path::InheritedQueue(client_id) => {
-                    created(&mut self.sessions, &mut self.offline, target.session, client_id, effects);
+                    created(
+                        &mut self.sessions,
+                        &mut self.offline,
+                        target.session,
+                        client_id,
+                        effects,
+                    );
                     self.enqueue(slot, target, effects);
                 }
                 Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
@@ -130,7 +174,14 @@ impl Queues {
         Ok(())
     }
 
-    fn enqueue(&mut self, slot: Slot, Target { session, options, .. }: Target<'_>, effects: &mut dyn Effects) {
+    fn enqueue(
+        &mut self,
+        slot: Slot,
+        Target {
+            session, options, ..
+        }: Target<'_>,
+        effects: &mut dyn Effects,
+    ) {
         let messages = &mut self.messages;
         let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) else {
             // The session has ended since the message was routed.
@@ -141,13 +192,17 @@ impl Queues {
             return;
         };
         if queue.is_full(messages.get(slot).at_ms, messages) {
-            let Some(displaced) = self.offline.change(queue, |queue| queue.displace(options.qos)) else {
+            let Some(displaced) = self
+                .offline
+                .change(queue, |queue| queue.displace(options.qos))
+            else {
                 return effects.lost(queue, messages.get(slot), Loss::QueueFull);
             };
             effects.lost(queue, messages.get(displaced.slot), Loss::QueueFull);
             messages.finish(displaced);
         }
-        self.offline.change(queue, |queue| queue.push(messages.delivery(slot, options)));
+        self.offline
+            .change(queue, |queue| queue.push(messages.delivery(slot, options)));
         effects.queued(queue, messages.get(slot), options);
         queue.assign_ids(self.id_space);
         if queue.is_connected() {
@@ -191,7 +246,13 @@ impl Queues {
         deliveries: &[u8],
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
-        let queue = created(&mut self.sessions, &mut self.offline, owner.claim.session, owner.client_id, effects);
+        let queue = created(
+            &mut self.sessions,
+            &mut self.offline,
+            owner.claim.session,
+            owner.client_id,
+            effects,
+        );
         match (queue.epoch(), owner.claim.epoch) {
             (0, 0) => {}
             (0, _) => self.offline.change(queue, |queue| queue.set_owner(owner)),
@@ -202,9 +263,13 @@ impl Queues {
         // Several journals can have messages for one session. Only their times relate them.
         let mut present = Vec::from(queue.take_all());
         present.sort_by_key(|delivery| self.messages.get(delivery.slot).at_ms);
-        let begun = present.iter().filter(|delivery| delivery.stage != Stage::Waiting);
+        let begun = present
+            .iter()
+            .filter(|delivery| delivery.stage != Stage::Waiting);
         let used: FxHashSet<u16> = begun.map(|delivery| delivery.packet_id).collect();
-        queue.unreleased.extend(unreleased.iter().map(|id| u16::from_le_bytes(*id)));
+        queue
+            .unreleased
+            .extend(unreleased.iter().map(|id| u16::from_le_bytes(*id)));
         let (mut from, mut all) = (Reader(deliveries), Vec::new());
         while !from.is_empty() {
             let imported = ImportedDelivery::read(&mut from)?;
@@ -235,13 +300,32 @@ impl Queues {
     }
 
     /// Appends imported deliveries as new ones, because a connection may have used their packet identifiers.
-    fn import_late(&mut self, session: SessionId, deliveries: &[u8], effects: &mut dyn Effects) -> Result<(), Malformed> {
+    fn import_late(
+        &mut self,
+        session: SessionId,
+        deliveries: &[u8],
+        effects: &mut dyn Effects,
+    ) -> Result<(), Malformed> {
         let mut from = Reader(deliveries);
         while !from.is_empty() {
-            let ImportedDelivery { stage, options, at_ms, frame, .. } = ImportedDelivery::read(&mut from)?;
+            let ImportedDelivery {
+                stage,
+                options,
+                at_ms,
+                frame,
+                ..
+            } = ImportedDelivery::read(&mut from)?;
             if stage != Stage::Received {
                 let slot = self.messages.insert(frame, at_ms);
-                self.enqueue(slot, Target { session, path: Path::Queue, options }, effects);
+                self.enqueue(
+                    slot,
+                    Target {
+                        session,
+                        path: Path::Queue,
+                        options,
+                    },
+                    effects,
+                );
                 self.messages.release(slot);
             }
         }
@@ -256,7 +340,13 @@ fn owned(sessions: &mut Sessions, claim: Claim) -> Result<&mut Queue, Refusal> {
 }
 
 /// The queue of a session, created if there is none.
-fn created<'q>(sessions: &'q mut Sessions, offline: &mut Offline, session: SessionId, client_id: &str, effects: &mut dyn Effects) -> &'q mut Queue {
+fn created<'q>(
+    sessions: &'q mut Sessions,
+    offline: &mut Offline,
+    session: SessionId,
+    client_id: &str,
+    effects: &mut dyn Effects,
+) -> &'q mut Queue {
     Arc::make_mut(sessions.entry(session).or_insert_with(|| {
         effects.created(session);
         let queue = Queue::unclaimed(client_id);

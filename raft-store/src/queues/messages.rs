@@ -41,7 +41,12 @@ pub enum Stage {
 
 impl Stage {
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Stage, Malformed> {
-        let all = [Stage::Waiting, Stage::MaybeSent, Stage::Sent, Stage::Received];
+        let all = [
+            Stage::Waiting,
+            Stage::MaybeSent,
+            Stage::Sent,
+            Stage::Received,
+        ];
         all.get(usize::from(from.u8()?)).copied().ok_or(Malformed)
     }
 }
@@ -75,7 +80,12 @@ impl Delivery {
             Some(rare) => (&*rare.packed_ids, &*rare.group),
             None => (self.only_id.as_slice(), ""),
         };
-        Options { qos: self.qos, retain: self.retain, packed_ids, group }
+        Options {
+            qos: self.qos,
+            retain: self.retain,
+            packed_ids,
+            group,
+        }
     }
 
     fn bytes(&self) -> u64 {
@@ -140,9 +150,20 @@ impl Messages {
         delivery
     }
 
-    fn rare(&mut self, Options { packed_ids, group, .. }: Options<'_>) -> Arc<RareOptions> {
-        self.last_rare.take_if(|last| *last.packed_ids != *packed_ids || *last.group != *group);
-        let new = || Arc::new(RareOptions { packed_ids: packed_ids.into(), group: group.into() });
+    fn rare(
+        &mut self,
+        Options {
+            packed_ids, group, ..
+        }: Options<'_>,
+    ) -> Arc<RareOptions> {
+        self.last_rare
+            .take_if(|last| *last.packed_ids != *packed_ids || *last.group != *group);
+        let new = || {
+            Arc::new(RareOptions {
+                packed_ids: packed_ids.into(),
+                group: group.into(),
+            })
+        };
         self.last_rare.get_or_insert_with(new).clone()
     }
 

@@ -91,7 +91,10 @@ impl Effects for () {}
 impl Queues {
     /// An empty state. Simulations use few packet identifiers, so that these are soon reused.
     pub fn with_id_space(id_space: IdSpace) -> Queues {
-        Queues { id_space, ..Queues::default() }
+        Queues {
+            id_space,
+            ..Queues::default()
+        }
     }
 
     /// The queue of a session.

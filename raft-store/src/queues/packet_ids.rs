@@ -22,7 +22,10 @@ pub struct IdSpace {
 
 impl Default for IdSpace {
     fn default() -> Self {
-        IdSpace { highest: u16::MAX, front: 16_384 }
+        IdSpace {
+            highest: u16::MAX,
+            front: 16_384,
+        }
     }
 }
 
@@ -50,14 +53,24 @@ impl IdCounter {
     }
 
     fn skip_used(&mut self, deliveries: &VecDeque<Delivery>, space: IdSpace) {
-        let (count, last) = (u32::from(space.highest), u32::from(self.last % space.highest));
-        let used = deliveries.iter().map(|d| u32::from(d.packet_id)).take_while(|id| *id != 0);
+        let (count, last) = (
+            u32::from(space.highest),
+            u32::from(self.last % space.highest),
+        );
+        let used = deliveries
+            .iter()
+            .map(|d| u32::from(d.packet_id))
+            .take_while(|id| *id != 0);
         // 0 is the identifier right after `last`.
         let mut ahead: Vec<u32> = used.map(|id| (id - 1 + count - last) % count).collect();
         // A stable sort, because it takes linear time for the few ascending runs that a queue has.
         ahead.sort();
         ahead.dedup();
-        let skipped = ahead.iter().zip(0..).take_while(|(used, step)| *used == step).count();
+        let skipped = ahead
+            .iter()
+            .zip(0..)
+            .take_while(|(used, step)| *used == step)
+            .count();
         let next_used = ahead.get(skipped).copied().unwrap_or(count);
         self.last = ((last + skipped as u32) % count) as u16;
         self.free = (next_used - skipped as u32) as u16;

@@ -72,7 +72,11 @@ impl Queue {
             client_id: client_id.into(),
             node: 0,
             epoch: 0,
-            limits: QueueLimits { waiting_max: u32::MAX, window: 0, policy: DropPolicy::Newest },
+            limits: QueueLimits {
+                waiting_max: u32::MAX,
+                window: 0,
+                policy: DropPolicy::Newest,
+            },
             presence: Presence::Offline,
             unreleased: BTreeSet::new(),
             deliveries: VecDeque::new(),
@@ -119,17 +123,26 @@ impl Queue {
 
     /// The number of the last QoS 0 delivery.
     pub fn last_qos_0(&self) -> Option<u64> {
-        let mut newest_first = self.deliveries.iter().rev().take_while(|_| self.qos_0_count > 0);
+        let mut newest_first = self
+            .deliveries
+            .iter()
+            .rev()
+            .take_while(|_| self.qos_0_count > 0);
         newest_first.find(|d| d.qos == 0).map(|d| d.number)
     }
 
     /// The number of deliveries that were in flight when an offline client disconnected.
     pub fn begun(&self) -> usize {
         // The usual case needs no search.
-        if self.deliveries.front().is_none_or(|d| d.stage == Stage::Waiting) {
+        if self
+            .deliveries
+            .front()
+            .is_none_or(|d| d.stage == Stage::Waiting)
+        {
             return 0;
         }
-        self.deliveries.partition_point(|d| d.stage != Stage::Waiting)
+        self.deliveries
+            .partition_point(|d| d.stage != Stage::Waiting)
     }
 
     pub(super) fn delivery_count(&self) -> usize {
@@ -145,7 +158,12 @@ impl Queue {
     }
 
     /// Ends the connection, and marks the deliveries that it was sent, or may have been sent.
-    pub(super) fn disconnect(&mut self, sent_upto: Option<u64>, messages: &mut Messages, space: IdSpace) {
+    pub(super) fn disconnect(
+        &mut self,
+        sent_upto: Option<u64>,
+        messages: &mut Messages,
+        space: IdSpace,
+    ) {
         // The exact report of the serving node also counts if the leader has ended the connection first.
         if !self.is_connected() && sent_upto.is_none() {
             return;
@@ -156,7 +174,8 @@ impl Queue {
             None => (self.reach(), Stage::MaybeSent),
         };
         let sent = self.deliveries.range_mut(..count);
-        sent.filter(|d| matches!(d.stage, Stage::Waiting | Stage::MaybeSent)).for_each(|d| d.stage = stage);
+        sent.filter(|d| matches!(d.stage, Stage::Waiting | Stage::MaybeSent))
+            .for_each(|d| d.stage = stage);
         if self.qos_0_count > 0 {
             // A QoS 0 message must not come twice.
             for delivery in self.take_all() {
@@ -182,7 +201,11 @@ impl Queue {
     /// The number of deliveries that count as in flight, and not against the limit.
     pub(super) fn in_flight(&self) -> usize {
         let window = usize::from(self.limits.window);
-        if self.is_connected() { window } else { self.begun().min(window) }
+        if self.is_connected() {
+            window
+        } else {
+            self.begun().min(window)
+        }
     }
 
     /// Whether a message that arrives at `now_ms` exceeds the limit.
@@ -192,7 +215,8 @@ impl Queue {
             return false;
         }
         let is_recent = |d: &Delivery| now_ms.saturating_sub(messages.get(d.slot).at_ms) < BURST_MS;
-        let keeps_up = self.presence == Presence::Acknowledging && self.deliveries.front().is_some_and(is_recent);
+        let keeps_up = self.presence == Presence::Acknowledging
+            && self.deliveries.front().is_some_and(is_recent);
         len >= (waiting_max + self.in_flight()) * if keeps_up { BURST_FACTOR } else { 1 }
     }
 
@@ -201,7 +225,9 @@ impl Queue {
         let at = match self.limits.policy {
             _ if qos > 0 && self.qos_0_count > 0 => self.deliveries.iter().position(|d| d.qos == 0),
             DropPolicy::Newest => None,
-            DropPolicy::Oldest => self.oldest().filter(|at| qos > 0 || self.deliveries[*at].qos == 0),
+            DropPolicy::Oldest => self
+                .oldest()
+                .filter(|at| qos > 0 || self.deliveries[*at].qos == 0),
         };
         let displaced = self.deliveries.remove(at?)?;
         self.qos_0_count -= usize::from(displaced.qos == 0);

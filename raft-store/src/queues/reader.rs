@@ -55,7 +55,10 @@ impl<'a> Reader<'a> {
 
 /// Appends the field that [`Reader::bytes`] reads.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    assert!(u32::try_from(bytes.len()).is_ok(), "a field has less than 4 GiB");
+    assert!(
+        u32::try_from(bytes.len()).is_ok(),
+        "a field has less than 4 GiB"
+    );
     out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
     out.extend_from_slice(bytes);
 }

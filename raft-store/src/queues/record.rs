@@ -53,9 +53,17 @@ pub enum Record<'a> {
     /// A connection begins. CONNACK waits for this record.
     Claimed(Owner<'a>),
     /// A connection has ended. It was sent the deliveries up to the number `sent_upto`; `None`: unknown.
-    Disconnected { claim: Claim, sent_upto: Option<u64> },
+    Disconnected {
+        claim: Claim,
+        sent_upto: Option<u64>,
+    },
     /// A message that arrived at `at_ms`, for the encoded [`Target`](super::Target)s. PUBACK and PUBREC wait for it.
-    Published { source: Source, at_ms: u64, frame: &'a [u8], targets: &'a [u8] },
+    Published {
+        source: Source,
+        at_ms: u64,
+        frame: &'a [u8],
+        targets: &'a [u8],
+    },
     /// The publisher sent PUBREL. PUBCOMP waits for this record.
     Released { claim: Claim, packet_id: u16 },
     /// The subscriber sent PUBREC. PUBREL waits for this record.
@@ -70,7 +78,11 @@ pub enum Record<'a> {
     /// identifiers in little endian, and encoded [`ImportedDelivery`]s. Counts once.
     ///
     /// With epoch 0, the record is one of several parts: it counts each time, and the queue still awaits its import.
-    Imported { owner: Owner<'a>, unreleased: &'a [[u8; 2]], deliveries: &'a [u8] },
+    Imported {
+        owner: Owner<'a>,
+        unreleased: &'a [[u8; 2]],
+        deliveries: &'a [u8],
+    },
 }
 
 /// A delivery in [`Record::Imported`].
@@ -99,7 +111,10 @@ pub struct Records {
 impl Records {
     /// No records, with space for `bytes`.
     pub fn with_capacity(bytes: usize) -> Records {
-        Records { bytes: Vec::with_capacity(bytes), open_done: None }
+        Records {
+            bytes: Vec::with_capacity(bytes),
+            open_done: None,
+        }
     }
 
     /// Appends a record. A `Done` that continues the previous one extends it.
@@ -164,7 +179,12 @@ impl<'a> Record<'a> {
                 claim.append_to(out);
                 put_u64(out, sent_upto.unwrap_or(UNKNOWN));
             }
-            Record::Published { source, at_ms, frame, targets } => {
+            Record::Published {
+                source,
+                at_ms,
+                frame,
+                targets,
+            } => {
                 out.push(PUBLISHED);
                 source.append_to(out);
                 put_u64(out, at_ms);
@@ -196,7 +216,11 @@ impl<'a> Record<'a> {
                 put_u64(out, number);
                 put_bytes(out, targets);
             }
-            Record::Imported { owner, unreleased, deliveries } => {
+            Record::Imported {
+                owner,
+                unreleased,
+                deliveries,
+            } => {
                 out.push(IMPORTED);
                 owner.append_to(out);
                 put_bytes(out, unreleased.as_flattened());
@@ -218,11 +242,24 @@ impl<'a> Record<'a> {
                 frame: from.bytes()?,
                 targets: from.bytes()?,
             },
-            RELEASED => Record::Released { claim: Claim::read(from)?, packet_id: from.u16()? },
-            RECEIVED => Record::Received { claim: Claim::read(from)?, number: from.u64()? },
-            DONE => Record::Done { claim: Claim::read(from)?, first: from.u64()?, last: from.u64()? },
+            RELEASED => Record::Released {
+                claim: Claim::read(from)?,
+                packet_id: from.u16()?,
+            },
+            RECEIVED => Record::Received {
+                claim: Claim::read(from)?,
+                number: from.u64()?,
+            },
+            DONE => Record::Done {
+                claim: Claim::read(from)?,
+                first: from.u64()?,
+                last: from.u64()?,
+            },
             ENDED => Record::Ended(SessionId(from.u64()?)),
-            REASSIGNED => Record::Reassigned { number: from.u64()?, targets: from.bytes()? },
+            REASSIGNED => Record::Reassigned {
+                number: from.u64()?,
+                targets: from.bytes()?,
+            },
             IMPORTED => Record::Imported {
                 owner: Owner::read(from)?,
                 unreleased: from.packed()?,
@@ -240,7 +277,10 @@ impl Claim {
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
-        Ok(Claim { session: SessionId(from.u64()?), epoch: from.u64()? })
+        Ok(Claim {
+            session: SessionId(from.u64()?),
+            epoch: from.u64()?,
+        })
     }
 }
 
@@ -292,8 +332,14 @@ impl Source {
     fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match from.u8()? {
             0 => Source::Unchecked,
-            1 => Source::Session { claim: Claim::read(from)?, packet_id: from.u16()? },
-            2 => Source::Carried { log: from.u64()?, place: from.u64()? },
+            1 => Source::Session {
+                claim: Claim::read(from)?,
+                packet_id: from.u16()?,
+            },
+            2 => Source::Carried {
+                log: from.u64()?,
+                place: from.u64()?,
+            },
             _ => return Err(Malformed),
         })
     }

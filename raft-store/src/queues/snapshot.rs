@@ -26,7 +26,11 @@ const END: u8 = 5;
 impl Queues {
     /// Writes the state.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
-        let mut writer = Writer { out, item: Vec::new(), written: FxHashMap::default() };
+        let mut writer = Writer {
+            out,
+            item: Vec::new(),
+            written: FxHashMap::default(),
+        };
         writer.item(HEADER, |out| {
             put_u16(out, QUEUES_FORMAT);
             put_u16(out, self.id_space.highest);
@@ -37,12 +41,15 @@ impl Queues {
                 put_u64(out, *place);
             }
         })?;
-        self.orphans().try_for_each(|orphan| writer.delivery(self, orphan))?;
+        self.orphans()
+            .try_for_each(|orphan| writer.delivery(self, orphan))?;
         let mut sessions: Vec<_> = self.iter().collect();
         sessions.sort_unstable_by_key(|(session, _)| *session);
         for (session, queue) in sessions {
             writer.item(QUEUE, |out| put_queue(out, session, queue))?;
-            queue.after(0).try_for_each(|delivery| writer.delivery(self, delivery))?;
+            queue
+                .after(0)
+                .try_for_each(|delivery| writer.delivery(self, delivery))?;
         }
         writer.item(END, |_| {})
     }
@@ -79,7 +86,8 @@ impl<W: Write> Writer<'_, W> {
         self.item.clear();
         self.item.push(tag);
         fill(&mut self.item);
-        self.out.write_all(&(self.item.len() as u32).to_le_bytes())?;
+        self.out
+            .write_all(&(self.item.len() as u32).to_le_bytes())?;
         self.out.write_all(&self.item)
     }
 
@@ -105,7 +113,10 @@ impl<W: Write> Writer<'_, W> {
 
 fn put_queue(out: &mut Vec<u8>, session: SessionId, queue: &Queue) {
     let owner = Owner {
-        claim: Claim { session, epoch: queue.epoch() },
+        claim: Claim {
+            session,
+            epoch: queue.epoch(),
+        },
         client_id: queue.client_id(),
         node: queue.node(),
         limits: queue.limits(),
@@ -114,14 +125,20 @@ fn put_queue(out: &mut Vec<u8>, session: SessionId, queue: &Queue) {
     out.push(queue.presence as u8);
     put_u64(out, queue.last_number);
     put_u16(out, queue.ids.last);
-    queue.unreleased().for_each(|packet_id| put_u16(out, packet_id));
+    queue
+        .unreleased()
+        .for_each(|packet_id| put_u16(out, packet_id));
 }
 
 fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
     let owner = Owner::read(from)?;
     let mut queue = Queue::unclaimed(owner.client_id);
     queue.set_owner(&owner);
-    let all = [Presence::Offline, Presence::Connected, Presence::Acknowledging];
+    let all = [
+        Presence::Offline,
+        Presence::Connected,
+        Presence::Acknowledging,
+    ];
     queue.presence = *all.get(usize::from(from.u8()?)).ok_or(Malformed)?;
     queue.last_number = read_counter(from)?;
     queue.ids = IdCounter::after(from.u16()?);
@@ -133,7 +150,9 @@ fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
 
 /// Refuses a value so high that the counter could overflow.
 fn read_counter(from: &mut Reader<'_>) -> Result<u64, Malformed> {
-    Some(from.u64()?).filter(|value| *value <= u64::MAX / 2).ok_or(Malformed)
+    Some(from.u64()?)
+        .filter(|value| *value <= u64::MAX / 2)
+        .ok_or(Malformed)
 }
 
 #[derive(Default)]
@@ -154,17 +173,26 @@ impl Loader {
             QUEUE => self.queue(from)?,
             MESSAGE => {
                 let at_ms = from.u64()?;
-                self.slots.push(self.state.messages.insert(from.bytes()?, at_ms));
+                self.slots
+                    .push(self.state.messages.insert(from.bytes()?, at_ms));
             }
             DELIVERY => self.delivery(from)?,
             _ => return Err(Malformed),
         }
-        if from.is_empty() { Ok(()) } else { Err(Malformed) }
+        if from.is_empty() {
+            Ok(())
+        } else {
+            Err(Malformed)
+        }
     }
 
     fn queue(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
         let (session, queue) = read_queue(from)?;
-        if self.queues.last().is_some_and(|(previous, _)| *previous >= session) {
+        if self
+            .queues
+            .last()
+            .is_some_and(|(previous, _)| *previous >= session)
+        {
             return Err(Malformed);
         }
         self.queues.push((session, queue));
@@ -178,7 +206,10 @@ impl Loader {
         delivery.number = from.u64()?;
         delivery.packet_id = from.u16()?;
         delivery.stage = Stage::read(from)?;
-        let highest = self.queues.last().map_or(self.state.last_orphan, |(_, queue)| queue.last_number);
+        let highest = self
+            .queues
+            .last()
+            .map_or(self.state.last_orphan, |(_, queue)| queue.last_number);
         if delivery.number <= self.previous_number || delivery.number > highest {
             return Err(Malformed);
         }
@@ -196,7 +227,10 @@ impl Loader {
             return Err(Malformed);
         }
         self.has_header = true;
-        self.state.id_space = IdSpace { highest, front: front.into() };
+        self.state.id_space = IdSpace {
+            highest,
+            front: front.into(),
+        };
         self.state.last_orphan = read_counter(from)?;
         while !from.is_empty() {
             self.state.carried.insert(from.u64()?, from.u64()?);

@@ -48,7 +48,12 @@ impl<'a> Options<'a> {
         debug_assert!(self.qos <= 2);
         let (has_ids, has_group) = (!self.packed_ids.is_empty(), !self.group.is_empty());
         let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
-        out.push(self.qos | flag(self.retain, RETAIN) | flag(has_ids, HAS_IDS) | flag(has_group, HAS_GROUP));
+        out.push(
+            self.qos
+                | flag(self.retain, RETAIN)
+                | flag(has_ids, HAS_IDS)
+                | flag(has_group, HAS_GROUP),
+        );
         if has_ids {
             put_bytes(out, self.packed_ids.as_flattened());
         }
@@ -65,8 +70,16 @@ impl<'a> Options<'a> {
         Ok(Options {
             qos: flags & QOS,
             retain: flags & RETAIN != 0,
-            packed_ids: if flags & HAS_IDS == 0 { &[] } else { from.packed()? },
-            group: if flags & HAS_GROUP == 0 { "" } else { from.text()? },
+            packed_ids: if flags & HAS_IDS == 0 {
+                &[]
+            } else {
+                from.packed()?
+            },
+            group: if flags & HAS_GROUP == 0 {
+                ""
+            } else {
+                from.text()?
+            },
         })
     }
 }
