@@ -12,6 +12,7 @@ mod machine;
 mod markdown;
 mod options;
 mod pages;
+mod persistent;
 mod plot;
 mod process;
 mod programs;
@@ -65,6 +66,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::Latency => bench.latency().await?,
             Part::Clients => bench.clients().await?,
             Part::ThreeNodes => bench.three_nodes().await?,
+            Part::Persistent => persistent::measure(&mut bench).await?,
             Part::Failover => failover::measure(&mut bench).await?,
         }
     }

@@ -33,7 +33,14 @@ async fn a_short_run_measures_every_part_and_loses_nothing() {
         assert!(!figures.is_empty(), "{measurement}");
         parts.insert(measurement["part"].as_str().expect("a part"));
     }
-    let expected = ["clients", "failover", "latency", "one-node", "three-nodes"];
+    let expected = [
+        "clients",
+        "failover",
+        "latency",
+        "one-node",
+        "persistent",
+        "three-nodes",
+    ];
     assert_eq!(parts, expected.into());
     let traffic = measurements
         .iter()
@@ -43,6 +50,18 @@ async fn a_short_run_measures_every_part_and_loses_nothing() {
         assert!(rate > Some(0.0), "{found}");
     }
 
+    for name in [
+        "puback_p50_us",
+        "puback_p99_us",
+        "suback_p99_ms",
+        "puback_pause_ms",
+    ] {
+        let mut persistent = measurements
+            .iter()
+            .filter(|found| found["part"] == "persistent");
+        let median = persistent.find_map(|found| found["figures"][name]["median"].as_f64());
+        assert!(median > Some(0.0), "{name}: {median:?}");
+    }
     let table = std::fs::read_to_string(folder.path().join("results.md")).expect("tables");
     assert!(
         table.contains("| publishers → subscribers | wirelimit | RaftMQ |"),

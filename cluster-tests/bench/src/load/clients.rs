@@ -1,5 +1,6 @@
 //! The connections of the load generator, and the packets that arrive on them.
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -30,6 +31,8 @@ struct Client {
     outgoing: Vec<u8>,
     written: usize,
     inflight: usize,
+    /// When the timed messages without PUBACK or PUBREC were sent. These packets come in the order of the messages.
+    unanswered_ns: VecDeque<u64>,
     last_id: u16,
     is_connected: bool,
     is_open: bool,
@@ -76,6 +79,8 @@ pub(super) struct Clients {
     pub(super) counts: Counts,
     /// The latency of each message, from sending to arrival.
     pub(super) times: Times,
+    /// The time from sending to PUBACK or PUBREC.
+    pub(super) puback_times: Times,
 }
 
 impl Clients {
@@ -89,6 +94,7 @@ impl Clients {
             clock: Instant::now(),
             counts: Counts::default(),
             times: Times::default(),
+            puback_times: Times::default(),
         })
     }
 
@@ -180,6 +186,11 @@ impl Clients {
         is_free && client.is_open
     }
 
+    /// Measures the time until the client's latest message is acknowledged.
+    pub(super) fn time_puback(&mut self, index: usize, sent_ns: u64) {
+        self.list[index].unanswered_ns.push_back(sent_ns);
+    }
+
     fn open(&mut self, broker: SocketAddr, hello: Vec<u8>) -> io::Result<()> {
         let socket = Socket::new(Domain::for_address(broker), Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
@@ -205,6 +216,7 @@ impl Clients {
             outgoing: hello,
             written: 0,
             inflight: 0,
+            unanswered_ns: VecDeque::new(),
             last_id: 0,
             is_connected: false,
             is_open: true,
@@ -316,6 +328,12 @@ impl Clients {
 
     /// Returns `None` if the packet is malformed, or refuses the connection.
     fn handle(&mut self, index: usize, packet: Packet<'_>) -> Option<()> {
+        if matches!(packet.kind(), kind::PUBACK | kind::PUBREC)
+            && let Some(sent_ns) = self.list[index].unanswered_ns.pop_front()
+        {
+            let took_ns = self.now_ns().saturating_sub(sent_ns);
+            self.puback_times.add(took_ns.div_ceil(1_000));
+        }
         let client = &mut self.list[index];
         match packet.kind() {
             kind::CONNACK => {

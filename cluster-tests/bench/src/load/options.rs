@@ -15,7 +15,7 @@ Usage: mqload <SCENARIO> [OPTIONS]
 Scenarios:
   clients  Connect clients and subscribe: rates, processor time and memory for each
   flow     Publish as fast as messages arrive: deliveries per second, processor time for each
-  latency  Publish at a fixed rate: percentiles of the time from publisher to subscriber
+  latency  Publish at a fixed rate: percentiles of the time from publisher to subscriber, and to PUBACK
 
 The exit status is 1 if the broker refused or lost something, and 2 for wrong arguments.
 ";
@@ -175,6 +175,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// A flow does not time acknowledgements, because that would slow the generator down.
+    pub(super) fn times_pubacks(&self) -> bool {
+        self.scenario == Scenario::Latency && self.qos > 0
+    }
+
     /// Reads the arguments.
     ///
     /// # Errors

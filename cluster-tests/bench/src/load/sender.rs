@@ -121,6 +121,9 @@ impl<'a> Sender<'a> {
             payload: &self.payload,
         };
         publish.write(self.options.version, clients.outgoing(publisher.client));
+        if self.options.times_pubacks() {
+            clients.time_puback(publisher.client, sent_ns);
+        }
         self.sent += 1;
         self.expected.add(topic.deliveries, sent_ns);
         true

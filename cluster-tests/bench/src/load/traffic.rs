@@ -3,13 +3,14 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::client_costs::refusals;
 use super::clients::{Clients, Deliveries, TURN};
 use super::sender::{Sender, filter};
 use super::{Options, Report, Scenario};
 use crate::packet::subscribe;
+use crate::times::Times;
 use crate::usage::Usage;
 
 /// Time for the last messages to arrive.
@@ -47,6 +48,7 @@ pub(super) fn run(options: &Options) -> io::Result<Report> {
     let mut sender = Sender::new(options, subscribers);
     send_for(&mut sender, &mut clients, options, options.warm_up)?;
     clients.times.clear();
+    clients.puback_times.clear();
     let before = Reading::take(&sender, &clients, options)?;
     send_for(&mut sender, &mut clients, options, options.duration)?;
     let after = Reading::take(&sender, &clients, options)?;
@@ -55,7 +57,6 @@ pub(super) fn run(options: &Options) -> io::Result<Report> {
     let mut faults = refusals(&clients.counts);
     faults.extend(difference(sender.expected, clients.counts.received));
     let rates = Rates::between(&before, &after);
-    let percentile = |share| clients.times.percentile_us(share);
     let figures = json!({
         "scenario": name(options),
         "publishers": options.publishers,
@@ -66,17 +67,22 @@ pub(super) fn run(options: &Options) -> io::Result<Report> {
         "published_per_s": rates.published_per_s,
         "delivered_per_s": rates.delivered_per_s,
         "cpu_us_per_delivery": rates.cpu_us_per_delivery,
-        "latency_us": {
-            "p50": percentile(0.5),
-            "p99": percentile(0.99),
-            "p999": percentile(0.999),
-            "worst": clients.times.longest_us(),
-        },
+        "latency_us": percentiles(&clients.times),
+        "puback_us": options.times_pubacks().then(|| percentiles(&clients.puback_times)),
         "resident_bytes": after.usage.map(|usage| usage.resident_bytes),
         "expected": sender.expected.count,
         "received": clients.counts.received.count,
     });
     Ok(Report { figures, faults })
+}
+
+fn percentiles(times: &Times) -> Value {
+    json!({
+        "p50": times.percentile_us(0.5),
+        "p99": times.percentile_us(0.99),
+        "p999": times.percentile_us(0.999),
+        "worst": times.longest_us(),
+    })
 }
 
 fn name(options: &Options) -> &'static str {

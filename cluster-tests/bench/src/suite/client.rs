@@ -29,6 +29,12 @@ impl Client {
         self.request(&request, kind::CONNACK).await
     }
 
+    /// Like [`Client::connect`], for a persistent session.
+    pub(super) async fn connect_persistent(&mut self, id: &str) -> Result<Duration, Failure> {
+        let request = connect(Version::V3, id, true);
+        self.request(&request, kind::CONNACK).await
+    }
+
     /// Time from SUBSCRIBE to SUBACK.
     pub(super) async fn subscribe(&mut self, filter: &str) -> Result<Duration, Failure> {
         let request = subscribe(Version::V3, 1, &[filter.into()], 1);
@@ -37,10 +43,18 @@ impl Client {
 
     /// A retained PUBLISH with QoS 1, for [`Client::publish`].
     pub(super) fn retained(topic: &str, payload: &[u8]) -> Vec<u8> {
+        const RETAIN: u8 = 1;
+        let mut packet = Self::message(topic, payload);
+        packet[0] |= RETAIN;
+        packet
+    }
+
+    /// A PUBLISH with QoS 1, for [`Client::publish`].
+    pub(super) fn message(topic: &str, payload: &[u8]) -> Vec<u8> {
         let publish = Publish {
             topic: topic.as_bytes(),
             qos: 1,
-            is_retained: true,
+            is_retained: false,
             id: 1,
             payload,
         };

@@ -15,8 +15,15 @@ pub(super) fn results(report: &Report) -> String {
 
 /// A section for each part that was measured.
 pub(super) fn sections(report: &Report) -> String {
-    let texts: [fn(&Report) -> String; 6] =
-        [machine, one_node, latency, clients, three_nodes, failover];
+    let texts: [fn(&Report) -> String; 7] = [
+        machine,
+        one_node,
+        latency,
+        clients,
+        three_nodes,
+        persistent,
+        failover,
+    ];
     let texts = texts.iter().map(|text| text(report));
     texts
         .filter(|text| !text.is_empty())
@@ -115,6 +122,48 @@ fn three_nodes(report: &Report) -> String {
     } else {
         text
     }
+}
+
+fn persistent(report: &Report) -> String {
+    let measured = report
+        .measurements
+        .iter()
+        .filter(|found| found.part == Part::Persistent);
+    let (killed, traffic): (Vec<_>, Vec<_>) =
+        measured.partition(|found| found.scenario == LEADER_KILLED);
+    if traffic.is_empty() {
+        return String::new();
+    }
+    let mut text = String::from(
+        "## Persistent sessions\n\n    scripts/bench --only persistent\n\n\
+         10 publishers send QoS 1 messages of 64 bytes to 10 persistent subscribers. The processor time is that of all nodes. PUBACK is\n\
+         timed at 20 % of the full rate, and the SUBACK of another client at the full rate.\n\n\
+         | | deliveries per second | CPU µs per delivery | PUBACK median, µs | PUBACK p99, µs | SUBACK p99, ms |\n\
+         | --- | --- | --- | --- | --- | --- |\n",
+    );
+    let columns = [
+        ("delivered_per_s", rounded as Format),
+        ("cpu_us_per_delivery", precise),
+        ("puback_p50_us", rounded),
+        ("puback_p99_us", rounded),
+        ("suback_p99_ms", precise),
+    ];
+    for found in traffic {
+        let cells = columns.map(|(name, format)| cell(found.figures.get(name), format));
+        let _ = writeln!(text, "| {} | {} |", found.scenario, cells.join(" | "));
+    }
+    if let Some(pause) = killed
+        .first()
+        .and_then(|found| found.figures.get("puback_pause_ms"))
+    {
+        let (kills, median) = (pause.rounds.len(), rounded(pause.median));
+        let worst = rounded(pause.rounds.iter().copied().fold(0.0, f64::max));
+        let _ = writeln!(
+            text,
+            "\nAfter `kill -9` of the leader ({kills} in all), PUBACKs pause for {median} ms in the median, and {worst} ms at worst."
+        );
+    }
+    text
 }
 
 fn failover(report: &Report) -> String {
@@ -338,6 +387,28 @@ mod tests {
             ["# Benchmark of RaftMQ 0.2.0", "## Machine", "## One node"]
         );
         assert_eq!(headlines(&example()), None);
+    }
+
+    #[test]
+    fn the_section_on_persistent_sessions_names_the_worst_pause() {
+        let mut report = example();
+        report.add(
+            (Part::Persistent, "one node", "RaftMQ"),
+            [("puback_p50_us", 420.0)],
+        );
+        for pause_ms in [400.0, 1_200.0, 500.0] {
+            report.add(
+                (Part::Persistent, LEADER_KILLED, "RaftMQ, 3 nodes"),
+                [("puback_pause_ms", pause_ms)],
+            );
+        }
+        let text = persistent(&report);
+        for part in [
+            "| one node |  |  | 420 |  |  |\n\n",
+            "500 ms in the median, and 1,200 ms at worst",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "only",
         "PART",
-        "Measure this part alone: one-node, latency, clients, three-nodes or failover (may be repeated)",
+        "Measure this part alone: one-node, latency, clients, three-nodes, persistent or failover (may be repeated)",
     ),
     flag(
         "rounds",
@@ -46,7 +46,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "kills",
         "N",
-        "How often the part `failover` kills the leader [default: 20, quick: 3]",
+        "How often the parts `persistent` and `failover` kill the leader [default: 20, quick: 3]",
     ),
     flag(
         "raftmq",

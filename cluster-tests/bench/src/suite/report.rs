@@ -22,17 +22,20 @@ pub enum Part {
     Clients,
     /// Traffic from one node of a cluster to the others.
     ThreeNodes,
+    /// Traffic to persistent sessions, and its pause after the leader is killed.
+    Persistent,
     /// The response times of a cluster when it is idle, and after its leader is killed.
     Failover,
 }
 
 impl Part {
     /// All parts, in the order of the report.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::OneNode,
         Self::Latency,
         Self::Clients,
         Self::ThreeNodes,
+        Self::Persistent,
         Self::Failover,
     ];
 
@@ -44,6 +47,7 @@ impl Part {
             Self::Latency => "latency",
             Self::Clients => "clients",
             Self::ThreeNodes => "three-nodes",
+            Self::Persistent => "persistent",
             Self::Failover => "failover",
         }
     }

@@ -11,9 +11,9 @@ use super::report::{Part, Report};
 use super::{Failure, Options};
 
 /// The name of each figure in the report, with its JSON pointer into the output of `mqload`.
-type Figures = [(&'static str, &'static str)];
+pub(super) type Figures = [(&'static str, &'static str)];
 
-const TRAFFIC: &Figures = &[
+pub(super) const TRAFFIC: &Figures = &[
     ("delivered_per_s", "/delivered_per_s"),
     ("cpu_us_per_delivery", "/cpu_us_per_delivery"),
 ];
@@ -91,6 +91,11 @@ impl Traffic {
         let pairs = numbers.flat_map(|(option, value)| [option.to_owned(), value]);
         [scenario.to_owned()].into_iter().chain(pairs).collect()
     }
+}
+
+/// The arguments of `mqload` for 10 publishers and 10 subscribers with QoS 1.
+pub(super) fn ten_pairs(scenario: &str, options: &Options) -> Vec<String> {
+    traffic(10, 10, 1, true).arguments(scenario, options)
 }
 
 /// A run of the benchmark.
@@ -197,7 +202,7 @@ impl<'a> Bench<'a> {
     }
 
     /// Runs `mqload` and adds its figures to the report. Traffic goes to the first node, and clients connect to all nodes.
-    async fn load(
+    pub(super) async fn load(
         &mut self,
         (part, scenario, broker): (Part, String, String),
         figures: &Figures,
@@ -252,7 +257,7 @@ fn in_turn(mut brokers: Vec<Broker>, round: usize) -> Vec<Broker> {
     brokers
 }
 
-fn list<T: ToString>(values: &[T]) -> String {
+pub(super) fn list<T: ToString>(values: &[T]) -> String {
     let values: Vec<_> = values.iter().map(T::to_string).collect();
     values.join(",")
 }

@@ -47,7 +47,8 @@ pub(super) async fn measure(bench: &mut Bench<'_>, broker: &Broker) -> Result<()
     Ok(())
 }
 
-async fn subscribe(
+/// The times to SUBACK of one client that keeps subscribing.
+pub(super) async fn subscribe(
     node: SocketAddr,
     duration: Duration,
 ) -> Result<[(&'static str, f64); 2], Failure> {
