@@ -1,7 +1,7 @@
 //! Counts the instructions and system calls of a node's message path with valgrind's callgrind.
 //!
-//! Unlike times, these counts are repeatable on a busy machine. Only the shard thread and the journal thread are
-//! counted, because timers drive the work of the other threads.
+//! Unlike times, these counts are repeatable on a busy machine. Only the shard thread is counted, because timers
+//! drive the work of the other threads.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -15,8 +15,8 @@ use crate::wait::eventually;
 /// Under valgrind everything takes 50 times as long.
 const SLOW_START: Duration = Duration::from_secs(150);
 
-/// Functions that only run in threads of the message path.
-const MESSAGE_PATH: [&str; 2] = ["raftmq::shard::output::", "raftmq::journal::writer::"];
+/// Functions that only run in the shard thread.
+const MESSAGE_PATH: &str = "raftmq::shard::output::";
 
 /// Settings that keep a slow node from losing its lease, and timers from adding to the count.
 const SETTINGS: [(&str, &str); 6] = [
@@ -105,14 +105,14 @@ impl CountedNode {
             }
             let profile = std::fs::read(file.path()).expect("a thread's counts");
             let profile = String::from_utf8_lossy(&profile);
-            if MESSAGE_PATH.iter().any(|name| profile.contains(name)) {
+            if profile.contains(MESSAGE_PATH) {
                 let cost = cost(&profile);
                 total.instructions += cost.instructions;
                 total.system_calls += cost.system_calls;
                 threads += 1;
             }
         }
-        assert_eq!(threads, MESSAGE_PATH.len(), "threads with {MESSAGE_PATH:?}");
+        assert_eq!(threads, 1, "threads with {MESSAGE_PATH:?}");
         total
     }
 

@@ -179,6 +179,12 @@ impl Cluster {
         }
     }
 
+    /// Kills all nodes before any can notice the death of another.
+    pub fn kill_all(&mut self) {
+        self.nodes.iter_mut().for_each(Node::kill9_without_waiting);
+        self.nodes.iter_mut().for_each(Node::kill9);
+    }
+
     /// The ids of all nodes.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {

@@ -206,6 +206,12 @@ impl Node {
         }
     }
 
+    pub(crate) fn kill9_without_waiting(&mut self) {
+        if let Some(child) = &mut self.child {
+            child.kill().expect("SIGKILL");
+        }
+    }
+
     /// Suspends the process with SIGSTOP; its connections stay open. Waits until all threads have stopped, because on a
     /// busy machine some keep running for a while after the signal.
     ///

@@ -115,6 +115,17 @@ impl Frame {
         self.first >> 4
     }
 
+    /// Topic name of a PUBLISH.
+    ///
+    /// # Panics
+    /// When the packet is not a PUBLISH.
+    #[must_use]
+    pub fn topic(&self) -> &str {
+        assert_eq!(self.kind(), 3, "PUBLISH expected: {self:?}");
+        let length = usize::from(u16::from_be_bytes([self.body[0], self.body[1]]));
+        std::str::from_utf8(&self.body[2..2 + length]).expect("UTF-8")
+    }
+
     /// Reason code of a CONNACK (second byte of the body).
     ///
     /// # Panics
@@ -199,10 +210,8 @@ impl RawClient {
         clean: bool,
     ) -> Option<(Self, Frame)> {
         let stream = TcpStream::connect(address).await.ok()?;
-        let mut client = Self {
-            stream: Box::new(stream),
-            received: BytesMut::new(),
-        };
+        stream.set_nodelay(true).ok()?;
+        let mut client = Self::over(stream);
         client.send(&packet::connect(level, id, clean, 30)).await;
         let connack = client.frame_within(crate::SOON).await?;
         Some((client, connack))

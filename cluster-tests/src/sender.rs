@@ -1,18 +1,21 @@
-//! The sending side of QoS 2 for numbered messages, across the connections of a session.
+//! The sending side of QoS 1 and 2 for numbered messages, across the connections of a session.
 
 use std::collections::VecDeque;
 
 use crate::raw::{Frame, packet};
 use crate::stream::numbered;
 
-/// The client's session state: its incomplete QoS 2 exchanges (MQTT 5 §4.3.3).
+/// The client's session state: its incomplete exchanges (MQTT 5 §4.3).
 #[derive(Debug)]
 pub struct Sender {
     topic: &'static str,
+    qos: u8,
+    retain: bool,
     unfinished: VecDeque<Unfinished>,
     /// Unused packet identifiers, in the order in which they became free.
     free: VecDeque<u16>,
     begun: u64,
+    acknowledged: Vec<u64>,
 }
 
 #[derive(Debug)]
@@ -23,15 +26,39 @@ struct Unfinished {
 }
 
 impl Sender {
-    /// A sender with `window` packet identifiers, and so at most that many messages in flight.
+    /// A QoS 2 sender with `window` packet identifiers, and so at most that many messages in flight.
     #[must_use]
     pub fn new(topic: &'static str, window: u16) -> Self {
         Self {
             topic,
+            qos: 2,
+            retain: false,
             unfinished: VecDeque::new(),
             free: (1..=window).collect(),
             begun: 0,
+            acknowledged: Vec::new(),
         }
+    }
+
+    /// Sets the QoS, 1 or 2.
+    #[must_use]
+    pub fn qos(self, qos: u8) -> Self {
+        Self { qos, ..self }
+    }
+
+    /// Sets RETAIN on all messages.
+    #[must_use]
+    pub fn retained(self) -> Self {
+        Self {
+            retain: true,
+            ..self
+        }
+    }
+
+    /// Gives up the incomplete exchanges, as a clean start does.
+    pub fn discard(&mut self) {
+        self.free
+            .extend(self.unfinished.drain(..).map(|message| message.packet_id));
     }
 
     /// The packets to resend on a new connection [MQTT-4.4.0-1].
@@ -65,7 +92,7 @@ impl Sender {
         packets
     }
 
-    /// Handles an MQTT 3.1.1 PUBREC or PUBCOMP, and returns the reply.
+    /// Handles an MQTT 3.1.1 PUBACK, PUBREC or PUBCOMP, and returns the reply.
     ///
     /// # Panics
     /// On any other packet, or on an unexpected acknowledgement.
@@ -74,11 +101,24 @@ impl Sender {
         let of = |message: &Unfinished| message.packet_id == packet_id;
         let at = self.unfinished.iter().position(of);
         let at = at.unwrap_or_else(|| panic!("{frame:?} for nothing in {self:?}"));
+        let expected = match (self.qos, self.unfinished[at].is_released) {
+            (1, _) => 4,
+            (_, false) => 5,
+            (_, true) => 7,
+        };
+        assert_eq!(
+            frame.kind(),
+            expected,
+            "{frame:?} for {:?}",
+            self.unfinished
+        );
+        if frame.kind() != 7 {
+            self.acknowledged.push(self.unfinished[at].number);
+        }
         if frame.kind() == 5 {
             self.unfinished[at].is_released = true;
             return packet::acknowledgement(0x62, packet_id);
         }
-        assert!(frame.kind() == 7 && self.unfinished[at].is_released);
         self.unfinished.remove(at);
         self.free.push_back(packet_id);
         Vec::new()
@@ -90,6 +130,12 @@ impl Sender {
         self.begun
     }
 
+    /// The numbers that got PUBACK or PUBREC, in that order.
+    #[must_use]
+    pub fn acknowledged(&self) -> &[u64] {
+        &self.acknowledged
+    }
+
     /// Whether all exchanges are complete.
     #[must_use]
     pub fn is_done(&self) -> bool {
@@ -98,6 +144,8 @@ impl Sender {
 
     fn publish(&self, message: &Unfinished) -> Vec<u8> {
         let payload = numbered(message.number);
-        packet::publish(4, self.topic, 2, message.packet_id, &payload)
+        let mut publish = packet::publish(4, self.topic, self.qos, message.packet_id, &payload);
+        publish[0] |= u8::from(self.retain);
+        publish
     }
 }

@@ -99,6 +99,16 @@ impl NumberedStream {
         }
     }
 
+    /// The first copy of each number, in the order of arrival.
+    #[must_use]
+    pub fn first_copies(&self) -> Self {
+        let mut seen = std::collections::BTreeSet::new();
+        let first = self.numbers.iter().filter(|number| seen.insert(**number));
+        Self {
+            numbers: first.copied().collect(),
+        }
+    }
+
     /// The numbers that came more than once.
     #[must_use]
     pub fn repeated(&self) -> Vec<u64> {

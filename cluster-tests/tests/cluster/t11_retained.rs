@@ -94,9 +94,13 @@ async fn a_subscription_gets_more_retained_messages_than_a_queue_holds() {
     for acknowledged in sent {
         acknowledged.wait().await.expect("PUBACK");
     }
-    for qos in 0..=2 {
-        let id = format!("subscriber-{qos}");
-        let mut subscriber = cluster.connect(2, &id).open().await;
+    for (qos, expiry_seconds) in [(0, 0), (1, 0), (2, 0), (0, 60), (1, 60)] {
+        let id = format!("subscriber-{qos}-{expiry_seconds}");
+        let mut subscriber = cluster
+            .connect(2, &id)
+            .expiry_seconds(expiry_seconds)
+            .open()
+            .await;
         subscriber.subscribed("many/+", qos).await;
         let mut topics = BTreeSet::new();
         for _ in 0..MESSAGES {

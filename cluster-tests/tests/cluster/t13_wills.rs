@@ -224,15 +224,10 @@ async fn a_will_from_a_dead_node_reaches_a_share_group_and_that_nodes_offline_se
     later.abort();
     assert_eq!(member.next_message(SOON).await.topic, "will/later");
 
-    cluster.node_mut(3).start();
-    cluster.all_ready().await;
-    let mut waits = cluster.connect(3, "waits").persistent().open().await;
-    let mut topics = Vec::new();
-    for _ in 0..2 {
-        topics.push(waits.next_message(SOON).await.topic);
+    let mut waits = cluster.connect(2, "waits").persistent().open().await;
+    for topic in ["will/dies", "will/later"] {
+        assert_eq!(waits.next_message(SOON).await.topic, topic);
     }
-    topics.sort();
-    assert_eq!(topics, ["will/dies", "will/later"], "in whatever order");
     let publisher = cluster.connect(1, "publisher").open().await;
     waits.subscribed("fence", 1).await;
     waits.expect_no_more(&publisher, "fence").await;

@@ -2,6 +2,7 @@
 
 mod aliases;
 mod capabilities;
+mod expired_in_flight;
 mod lifecycle;
 mod queues;
 mod scram;

@@ -14,7 +14,7 @@ use std::process::Command;
 
 use raftmq_cluster_tests::{CountedNode, Frame, RawClient, leave_out, needed_program, packet};
 
-/// The allowed increase of instructions and of system calls. System calls vary more, because the journal's batch size
+/// The allowed increase of instructions and of system calls. System calls vary more, because the size of a commit
 /// depends on the disk.
 const WORSE_MAX_PERCENT: [f64; 2] = [2.0, 5.0];
 /// A deadline that is long enough for valgrind on a busy machine.

@@ -9,9 +9,6 @@ use raftmq_cluster_tests::{
 
 const QUEUED: u64 = 300;
 
-/// Longer than a node takes to forward its backlog to a session on another node.
-const NOTHING_MORE: Duration = Duration::from_secs(3);
-
 /// A persistent session on the node `at` with messages in its queue.
 async fn offline_with_queue(cluster: &Cluster, at: u64, id: &str) {
     let client = cluster.connect(at, id).persistent().open().await;
@@ -131,7 +128,13 @@ async fn a_message_in_flight_to_another_node_is_not_duplicated_for_a_client_that
     let mut second = connect().open().await;
     assert_eq!(other.next_message(SOON).await.payload, "once");
     published.wait().await.unwrap();
-    while let Some(message) = second.message_within(NOTHING_MORE).await {
+    cluster.heal();
+    publisher.publish("both", 1, "last").await.unwrap();
+    loop {
+        let message = second.next_message(SOON).await;
+        if message.payload == "last" {
+            break;
+        }
         assert!(message.dup, "a second copy: {message:?}");
     }
 }

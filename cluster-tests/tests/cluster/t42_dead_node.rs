@@ -190,7 +190,8 @@ async fn publishers_are_answered_though_the_node_of_a_subscriber_dies_and_stays_
     let mut cluster = Cluster::start(3).await;
     let kept = cluster.connect(3, "kept").persistent().open().await;
     kept.subscribed("stream", 1).await;
-    let _mortal = cluster.connect(3, "mortal").open().await;
+    let mortal = cluster.connect(3, "mortal").open().await;
+    mortal.subscribed("stream", 1).await;
     let (end, ended) = watch::channel(false);
     let mut publishing = Vec::new();
     for number in 0..8 {

@@ -82,6 +82,9 @@ async fn acknowledged_messages_survive_a_cut_between_two_followers() {
     let (from, to) = (roles.followers[0], roles.followers[1]);
     let mut subscriber = cluster.connect(to, "subscriber").persistent().open().await;
     subscriber.subscribed("cut", 1).await;
+    // Only an ordinary session gets its messages over the link that is cut.
+    let mut ordinary = cluster.connect(to, "ordinary").open().await;
+    ordinary.subscribed("cut", 1).await;
     let publisher = cluster.connect(from, "publisher").inflight(10).open().await;
     let faults = async {
         for _ in 0..3 {
@@ -108,9 +111,11 @@ async fn acknowledged_messages_survive_a_cut_between_two_followers() {
     let ((), acknowledged) = tokio::join!(faults, publishing);
     assert!(!acknowledged.is_empty());
     let last = *acknowledged.last().expect("not empty");
-    let stream = NumberedStream::receive(&mut subscriber, last, START).await;
-    stream.assert_contains(&acknowledged);
-    stream.assert_ascending();
+    for client in [&mut subscriber, &mut ordinary] {
+        let stream = NumberedStream::receive(client, last, START).await;
+        stream.assert_contains(&acknowledged);
+        stream.assert_ascending();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

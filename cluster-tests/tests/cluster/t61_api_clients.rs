@@ -273,11 +273,20 @@ async fn queue_lengths_of_offline_sessions_are_reported() {
             .unwrap();
     }
     for asked in cluster.ids() {
-        let rows = cluster
-            .node(asked)
-            .http()
-            .json("/api/v1/clients?_gte_mqueue_len=5")
-            .await;
+        // A replica may apply the last message after its PUBACK.
+        let rows = eventually("a queue of five", SOON, async || {
+            let rows = cluster
+                .node(asked)
+                .http()
+                .try_json("/api/v1/clients?_gte_mqueue_len=5")
+                .await?;
+            if rows[0].is_null() {
+                Err(rows.to_string())
+            } else {
+                Ok(rows)
+            }
+        })
+        .await;
         assert_eq!(rows[0]["clientid"], "three", "{rows}");
         assert_eq!(rows[0]["mqueue_len"], 5, "{rows}");
     }

@@ -60,6 +60,10 @@ async fn every_node_explains_the_same_subscribers_and_why_some_would_miss_it() {
             .await
             .unwrap();
     }
+    // The CONNACK of a persistent session shows that the node's replica has these messages.
+    for id in cluster.ids() {
+        cluster.connect(id, "current").persistent().open().await;
+    }
     for asked in cluster.ids() {
         let answer = explain(
             &cluster,
@@ -174,7 +178,7 @@ async fn a_full_queue_is_predicted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_backlog_for_a_killed_node_is_explained_and_delivered_when_it_is_back() {
+async fn a_message_for_a_session_of_a_killed_node_is_explained_and_delivered_elsewhere() {
     let mut cluster = Cluster::start(3).await;
     cluster.links_up().await;
     leave_behind(&cluster, 3, "asleep", "t").await;
@@ -208,9 +212,7 @@ async fn the_backlog_for_a_killed_node_is_explained_and_delivered_when_it_is_bac
     let publisher = cluster.connect(1, "publisher").open().await;
     publisher.publish("t", 0, "lost").await.unwrap();
     assert_eq!(publisher.publish("t", 1, "kept").await, Ok(0));
-    cluster.node_mut(3).start();
-    cluster.all_ready().await;
-    let mut awake = cluster.connect(3, "asleep").persistent().open().await;
+    let mut awake = cluster.connect(2, "asleep").persistent().open().await;
     assert_eq!(awake.next_message(START).await.payload, "kept");
 }
 

@@ -43,7 +43,7 @@ async fn try_join(cluster: &Cluster, asked: u64, node: u64) -> Answer {
 }
 
 /// Adds a node to the cluster, retrying until that succeeds. Returns the response.
-async fn join(cluster: &Cluster, asked: u64, node: u64) -> Value {
+pub(super) async fn join(cluster: &Cluster, asked: u64, node: u64) -> Value {
     eventually(&format!("node {node} is let in"), START, async || {
         let answer = try_join(cluster, asked, node).await;
         match answer.status {
@@ -66,7 +66,7 @@ async fn remove(cluster: &Cluster, asked: u64, node: u64) -> Value {
 }
 
 /// Waits until each of these nodes lists exactly `members`, all as voters that serve.
-async fn members_become(cluster: &Cluster, asked: &[u64], members: &[u64]) {
+pub(super) async fn members_become(cluster: &Cluster, asked: &[u64], members: &[u64]) {
     eventually(&format!("members {members:?}"), START, async || {
         for &id in asked {
             let overview = cluster.node(id).http().try_json("/api/v1/cluster").await?;
@@ -169,7 +169,9 @@ async fn a_dead_node_is_removed_and_another_one_joins_under_its_id() {
     members_become(&cluster, &[1, 2, 3, 4], &[1, 2, 3, 4]).await;
     let kept = cluster.connect(4, "kept").persistent().open().await;
     kept.subscribed("kept", 1).await;
-    let _mortal = cluster.connect(4, "mortal").open().await;
+    kept.disconnect().await;
+    let mortal = cluster.connect(4, "mortal").open().await;
+    assert_eq!(mortal.publish("kept", 1, "queued").await, Ok(0));
 
     cluster.node_mut(4).kill9();
     let told = remove(&cluster, 3, 4).await;
@@ -177,8 +179,9 @@ async fn a_dead_node_is_removed_and_another_one_joins_under_its_id() {
     members_become(&cluster, &[1, 2, 3], &[1, 2, 3]).await;
     let missing = cluster.node(2).http().delete(&path(4)).await;
     assert_eq!(missing.status, 404, "{}", missing.body);
-    let back = cluster.connect(2, "kept").persistent().open().await;
+    let mut back = cluster.connect(2, "kept").persistent().open().await;
     assert!(back.session_present(), "sessions outlive the node");
+    assert_eq!(back.next_message(SOON).await.payload, "queued");
     assert_eq!(
         cluster.clients_like(1, "mortal").await.expect("rows").len(),
         0
@@ -249,9 +252,23 @@ async fn the_leader_may_die_in_the_middle_of_a_change() {
     })
     .await;
     let asked = 1 + leader % 3;
-    let told = join(&cluster, asked, 4).await;
-    assert_eq!(told["change"], "joins");
+    let has_begun = eventually("node 4 is listed", START, async || {
+        let overview = cluster
+            .node(asked)
+            .http()
+            .try_json("/api/v1/cluster")
+            .await?;
+        overview["nodes"]
+            .get(3)
+            .map(|_| ())
+            .ok_or(overview.to_string())
+    });
+    tokio::select! {
+        told = join(&cluster, asked, 4) => assert_eq!(told["change"], "joins"),
+        () = has_begun => {}
+    }
     cluster.node_mut(leader).kill9();
+    join(&cluster, asked, 4).await;
     let rest = cluster.others(leader);
     cluster.ready(&rest).await;
     served_between(&cluster, &rest, "without").await;

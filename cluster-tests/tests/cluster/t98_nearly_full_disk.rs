@@ -3,13 +3,13 @@
 //! the node recovers when there is space.
 
 use raftmq_cluster_tests::{
-    Client, Cluster, Connect, NumberedStream, SOON, START, Setup, SmallDisk, eventually, numbered,
+    Client, Cluster, Connect, NumberedStream, SOON, Setup, SmallDisk, eventually, numbered,
 };
 use serde_json::json;
 
 /// Space for sled's initial files, both reserves, and some to fill.
 const DISK_BYTES: u64 = 128 << 20;
-/// Less than the journal's reserve, and more than the Raft log's.
+/// Less than a node needs to accept new data, and more than it needs to run.
 const LEFT_BYTES: u64 = 25 << 20;
 /// Quota exceeded.
 const QUOTA_EXCEEDED: u8 = 0x97;
@@ -81,55 +81,50 @@ async fn a_nearly_full_disk_refuses_messages_that_need_storing_and_loses_nothing
     assert_eq!(back.next_message(SOON).await.payload, "tried");
 }
 
+/// A message needs space on a majority of the disks, wherever its subscriber was connected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_nodes_refuse_messages_that_a_full_node_would_have_to_store() {
-    const MESSAGES_MAX: u64 = 20_000;
-    let mut cluster = Setup::nodes(3)
-        .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "100000")
-        .build();
+async fn a_node_with_space_refuses_messages_only_when_both_other_disks_are_nearly_full() {
+    let mut cluster = Setup::nodes(3).build();
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), DISK_BYTES) else {
-        return;
-    };
-    let data_dir = disk.path().join("node-1");
-    cluster.node_mut(1).set_data_dir(&data_dir);
+    let mut disks = Vec::new();
+    for id in [1, 2] {
+        let Some(disk) = SmallDisk::mount(&folder.path().join(format!("disk-{id}")), DISK_BYTES)
+        else {
+            return;
+        };
+        cluster.node_mut(id).set_data_dir(&disk.path().join("node"));
+        disks.push(disk);
+    }
     cluster.start_all();
     cluster.all_ready().await;
     let sleeper = cluster.connect(1, "sleeper").persistent();
     let first = sleeper.clone().open().await;
     first.subscribed("kept", 1).await;
-    first.subscribed("$share/group/shared", 1).await;
     first.disconnect().await;
-    let publisher = cluster.connect(2, "publisher").open().await;
+    let member = cluster.connect(1, "member").persistent().open().await;
+    member.subscribed("$share/group/shared", 1).await;
+    member.disconnect().await;
+    let local = cluster.connect(1, "local").open().await;
+    let publisher = cluster.connect(3, "publisher").open().await;
 
-    disk.fill(LEFT_BYTES);
-    let mut acknowledged = Vec::new();
-    for number in 0..MESSAGES_MAX {
-        match publisher.publish("kept", 1, numbered(number)).await {
-            Ok(QUOTA_EXCEEDED) => break,
-            Ok(code) if code < 0x80 => acknowledged.push(number),
-            other => panic!("{other:?}"),
-        }
-    }
-    assert!(acknowledged.len() < MESSAGES_MAX as usize, "never refused");
-    assert!(cluster.node_mut(1).is_running());
-    let shared = publisher.publish("shared", 1, "refused").await;
-    assert_eq!(shared, Ok(QUOTA_EXCEEDED), "a share group's only member");
+    disks[0].fill(LEFT_BYTES);
+    answers(&local, "shared", |code| code == QUOTA_EXCEEDED).await;
+    assert_eq!(publisher.publish("kept", 1, numbered(0)).await, Ok(0));
 
-    disk.make_room();
-    let last = MESSAGES_MAX;
-    eventually(
-        "the node takes messages again",
-        SOON,
-        async || match publisher.publish("kept", 1, numbered(last)).await {
-            Ok(code) if code < 0x80 => Ok(()),
-            other => Err(format!("{other:?}")),
-        },
-    )
-    .await;
+    disks[1].fill(LEFT_BYTES);
+    answers(&publisher, "shared", |code| code == QUOTA_EXCEEDED).await;
+    assert_eq!(
+        publisher.publish("kept", 1, numbered(99)).await,
+        Ok(QUOTA_EXCEEDED)
+    );
+
+    disks[1].make_room();
+    answers(&publisher, "shared", |code| code == 0).await;
+    assert_eq!(publisher.publish("kept", 1, numbered(1)).await, Ok(0));
     let mut back = sleeper.open().await;
-    let stream = NumberedStream::receive(&mut back, last, START).await;
-    stream.assert_contains(&acknowledged);
+    NumberedStream::receive(&mut back, 1, SOON)
+        .await
+        .assert_exactly(2);
 }
 
 /// Connects until the CONNACK has the expected code. `None` expects success.
@@ -157,7 +152,7 @@ async fn one_node(sessions: &str) -> Option<(Cluster, SmallDisk, tempfile::TempD
     Some((cluster, disk, folder))
 }
 
-/// `sessions` selects disk or memory. With memory there is no journal to check the free space.
+/// `sessions` selects disk or memory.
 async fn nothing_new_is_taken(sessions: &str) {
     let Some((cluster, disk, _folder)) = one_node(sessions).await else {
         return;

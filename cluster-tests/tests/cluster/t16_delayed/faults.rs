@@ -6,8 +6,8 @@ use raftmq_cluster_tests::{Client, Cluster, FAILOVER, eventually};
 
 use super::{next, publish, sleeping, subscriber, waiting};
 
-/// The deadline for a node to notice that another one is back and to hand over its backlog.
-const HANDED_OVER: Duration = Duration::from_secs(20);
+/// The deadline for a message with the longest delay in these tests.
+const DUE: Duration = Duration::from_secs(20);
 
 async fn passed(since: Instant, time: Duration) {
     eventually("the time has passed", time * 2, async || {
@@ -68,7 +68,7 @@ async fn a_message_due_while_all_nodes_are_down_is_published_after_the_restart()
         let id = format!("sleeper-{node}");
         let mut back = cluster.connect(node, &id).persistent().open().await;
         assert!(back.session_present());
-        let message = back.next_message(HANDED_OVER).await;
+        let message = back.next_message(DUE).await;
         assert_eq!(message.topic, "later");
         nothing_more(&cluster, &mut back, &format!("fence-{node}")).await;
         back.disconnect().await;
@@ -89,14 +89,13 @@ async fn a_message_not_yet_due_stays_delayed_after_all_nodes_restart() {
     cluster.start_all();
     cluster.all_ready().await;
     let mut back = cluster.connect(2, "sleeper").persistent().open().await;
-    assert_eq!(back.next_message(HANDED_OVER).await.topic, "later");
+    assert_eq!(back.next_message(DUE).await.topic, "later");
     assert!(sent.elapsed() >= Duration::from_secs(10));
     nothing_more(&cluster, &mut back, "fence").await;
 }
 
-/// The session's node is down when the message is due, so the publishing node keeps it for the session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_whose_node_is_down_gets_the_message_when_the_node_is_back() {
+async fn a_session_whose_node_is_down_gets_the_message_on_another_node() {
     let mut cluster = Cluster::start(3).await;
     sleeping(&cluster, 3, "sleeper", &["later"]).await;
     let _mortal = cluster.connect(3, "mortal").open().await;
@@ -112,11 +111,9 @@ async fn a_session_whose_node_is_down_gets_the_message_when_the_node_is_back() {
     let mut watcher = subscriber(&cluster, 2, "watcher", &["later"]).await;
     publish(&publisher, "$delayed/1/later", 1, "x").await;
     assert_eq!(next(&mut watcher).await.1, "x");
-    cluster.node_mut(3).start();
-    cluster.all_ready().await;
-    let mut back = cluster.connect(3, "sleeper").persistent().open().await;
+    let mut back = cluster.connect(2, "sleeper").persistent().open().await;
     assert!(back.session_present());
-    assert_eq!(back.next_message(HANDED_OVER).await.topic, "later");
+    assert_eq!(back.next_message(DUE).await.topic, "later");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -131,7 +131,7 @@ async fn every_gauge_shows_its_current_value_and_its_maximum() {
     let maxima = [
         ("connections", each([1, 1, 4])),
         ("delayed_publishs", each([0, 0, 0])),
-        ("forwards", each([0, 1, 0])),
+        ("forwards", each([0, 0, 0])),
         ("handshakings", each([1, 1, 2])),
         ("handshakings_active", each([1, 1, 1])),
         ("handshakings_rate", same(AtMost(8))),

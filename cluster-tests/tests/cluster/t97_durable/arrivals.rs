@@ -2,29 +2,26 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::kills_or;
 use raftmq_cluster_tests::{
-    Cluster, RawClient, Receiver, SOON, Seed, eventually, numbered, packet,
+    Cluster, RawClient, Receiver, SOON, START, Seed, eventually, numbered, packet,
 };
 
 /// Each session moves to the node that dies, and then to a surviving node.
 const SESSIONS: usize = 40;
 /// Pending messages of each session when its client connects.
 const MESSAGES: u64 = 5;
-/// With more rounds a QoS 2 session can miss messages, though rarely (docs/guarantees.md).
-const ROUNDS_DEFAULT: usize = 1;
+const ROUNDS_DEFAULT: usize = 2;
 /// The pause between connection attempts.
 const RETRY: Duration = Duration::from_millis(50);
-/// The time from the node's return until its session state has reached the new owners. State that no node fetches is
-/// forwarded after 12 s.
-const ALL_ARRIVED: Duration = Duration::from_secs(8);
 
 /// A client with a persistent session.
 #[derive(Clone)]
 struct Mover {
     id: String,
+    qos: u8,
     seen: Arc<Mutex<Receiver>>,
 }
 
@@ -36,7 +33,7 @@ impl Mover {
         else {
             return;
         };
-        while let Some(frame) = client.frame_within(ALL_ARRIVED * 4).await {
+        while let Some(frame) = client.frame_within(START).await {
             let answer = self.seen.lock().expect("no panic").take(&frame);
             client.send(&answer).await;
         }
@@ -68,6 +65,7 @@ async fn made(cluster: &Cluster, node: u64, number: usize, qos: u8) -> Mover {
     client.next_frame(SOON).await.expect("a SUBACK");
     Mover {
         id,
+        qos,
         seen: Arc::default(),
     }
 }
@@ -89,11 +87,7 @@ async fn arrive_at_a_dying_node(
     let tasks: Vec<_> = movers.iter().map(start).collect();
     tokio::time::sleep(Duration::from_micros(seed.below(30_000) as u64)).await;
     cluster.node_mut(nodes[0]).kill9();
-    tokio::time::sleep(Duration::from_millis(seed.below(3_000) as u64)).await;
-    cluster.node_mut(nodes[0]).start();
-    cluster.all_ready().await;
-    let since = Instant::now();
-    eventually("all that was published", ALL_ARRIVED, async || {
+    eventually("all that was published", START, async || {
         let mut lacking = movers.iter().map(|mover| (&mover.id, mover.missing(count)));
         match lacking.find(|(_, missing)| !missing.is_empty()) {
             None => Ok(()),
@@ -101,26 +95,25 @@ async fn arrive_at_a_dying_node(
         }
     })
     .await;
-    println!(
-        "node {} is back, and all is there after {:?}",
-        nodes[0],
-        since.elapsed()
-    );
     tasks.iter().for_each(|task| task.abort());
+    cluster.node_mut(nodes[0]).start();
+    cluster.all_ready().await;
 }
 
-async fn all_follow(qos: u8) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_moving_to_a_dying_node_resume_elsewhere_with_all_messages_in_order() {
     let mut seed = Seed::new();
     let mut cluster = Cluster::start(3).await;
     let mut movers = Vec::new();
     for number in 0..SESSIONS {
+        let qos = [1, 2][number % 2];
         movers.push(made(&cluster, 1 + number as u64 % 3, number, qos).await);
     }
     let mut count = 0;
     for _ in 0..kills_or(ROUNDS_DEFAULT) {
         let publisher = cluster.connect(1, "publisher").open().await;
         for _ in 0..MESSAGES {
-            assert_eq!(publisher.publish("load", qos, numbered(count)).await, Ok(0));
+            assert_eq!(publisher.publish("load", 2, numbered(count)).await, Ok(0));
             count += 1;
         }
         arrive_at_a_dying_node(&mut cluster, &movers, &mut seed, count).await;
@@ -128,16 +121,11 @@ async fn all_follow(qos: u8) {
     for mover in &movers {
         let seen = mover.seen.lock().expect("no panic");
         let repeated = seen.given().repeated();
-        assert!(qos < 2 || repeated.is_empty(), "{}: {repeated:?}", mover.id);
+        assert!(
+            mover.qos < 2 || repeated.is_empty(),
+            "{}: {repeated:?}",
+            mover.id
+        );
+        seen.given().first_copies().assert_exactly(count);
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_moving_to_a_dying_node_resume_elsewhere_with_all_qos_1_messages() {
-    all_follow(1).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_moving_to_a_dying_node_resume_elsewhere_with_all_qos_2_messages() {
-    all_follow(2).await;
 }

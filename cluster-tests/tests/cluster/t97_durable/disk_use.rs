@@ -1,35 +1,51 @@
 //! Delivered messages are removed from the disk.
 
-use raftmq_cluster_tests::{Cluster, SOON, eventually};
+use std::io;
+use std::path::Path;
 
-/// Several times the allowed size of a journal without pending messages.
+use bytes::Bytes;
+use raftmq_cluster_tests::{Cluster, SOON, START, eventually};
+
+use super::{publish_all, resumes_with, subscribe_and_leave};
+
 const TRAFFIC_BYTES: usize = 300 << 20;
-const PAYLOAD_BYTES: usize = 128 << 10;
-/// Compaction of the journal starts at 64 MiB, and writes continue meanwhile.
-const JOURNAL_BYTES_MAX: u64 = 128 << 20;
+const PAYLOAD_BYTES: usize = 256 << 10;
+/// The log grows by 72 MiB between snapshots, and keeps 32 MiB below one. The table may pin 32 MiB more, and the log
+/// begins and ends with a partly used segment of 16 MiB.
+const DISK_BYTES_MAX: u64 = 176 << 20;
 
-async fn journal_bytes(cluster: &Cluster, node: u64) -> Result<u64, String> {
-    let path = format!("/api/v1/stats/{node}");
-    let stats = cluster.node(node).http().try_json(&path).await?;
-    let bytes = stats["stats"]["journal_bytes.max"].as_u64();
-    bytes.ok_or_else(|| stats.to_string())
+fn bytes_in(path: &Path) -> io::Result<u64> {
+    match path.is_dir() {
+        true => path.read_dir()?.map(|entry| bytes_in(&entry?.path())).sum(),
+        false => Ok(path.metadata()?.len()),
+    }
 }
 
-/// Measured on the subscriber's node, which journals every message wherever the publisher is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_disk_holds_pending_messages_and_not_delivered_ones() {
-    let cluster = Cluster::start(3).await;
-    let mut subscriber = cluster.connect(2, "subscriber").persistent().open().await;
+    let mut cluster = Cluster::start(1).await;
+    subscribe_and_leave(cluster.connect(1, "sleeper"), "pending").await;
+    let mut subscriber = cluster.connect(1, "subscriber").persistent().open().await;
     subscriber.subscribed("much", 1).await;
     let publisher = cluster.connect(1, "publisher").open().await;
-    let payload = "x".repeat(PAYLOAD_BYTES);
+    publish_all(&publisher, "pending", 2, 0..10).await;
+    let payload = Bytes::from(vec![b'x'; PAYLOAD_BYTES]);
     for _ in 0..TRAFFIC_BYTES / PAYLOAD_BYTES {
-        let code = publisher.publish("much", 1, payload.clone()).await;
-        assert_eq!(code, Ok(0));
+        assert_eq!(publisher.publish("much", 1, payload.clone()).await, Ok(0));
         subscriber.next_message(SOON).await;
     }
-    let most = eventually("the gauge", SOON, async || journal_bytes(&cluster, 2).await).await;
-    println!("at most {most} bytes");
-    assert!(most > PAYLOAD_BYTES as u64, "it was written");
-    assert!(most < JOURNAL_BYTES_MAX, "{most} bytes");
+    eventually("a compacted log", START, async || {
+        match bytes_in(cluster.node(1).data_dir()) {
+            Ok(..DISK_BYTES_MAX) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    let stats = cluster.node(1).http().json("/api/v1/stats/1").await;
+    let most = stats["stats"]["journal_bytes.max"].as_u64();
+    assert!(most > Some(PAYLOAD_BYTES as u64), "it was written: {stats}");
+    publish_all(&publisher, "pending", 2, 10..20).await;
+    cluster.node_mut(1).restart();
+    cluster.all_ready().await;
+    resumes_with(cluster.connect(1, "sleeper"), 20).await;
 }

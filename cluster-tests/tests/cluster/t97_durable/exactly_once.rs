@@ -1,7 +1,7 @@
 //! A node dies during a QoS 2 exchange, and its client resumes on another node.
 
 use raftmq_cluster_tests::{
-    Cluster, FAILOVER, LinkState, RawClient, Receiver, SOON, START, Setup, eventually, packet,
+    Cluster, NumberedStream, RawClient, Receiver, SOON, START, number_of, numbered, packet,
 };
 
 const DUP: u8 = 0b1000;
@@ -56,42 +56,93 @@ async fn receive(client: &mut RawClient, receiver: &mut Receiver, last: u64) {
     }
 }
 
-/// The publisher's node dies after passing a message to only some recipients. The client resends it to another node,
-/// and each subscriber gets it once [MQTT-4.3.3-10]. After PUBCOMP the identifier is free again, even for a message
-/// whose first copy was lost [MQTT-4.3.3-12].
+/// The publisher's node dies before the client has read PUBREC. The client resends the message to another node, and
+/// each subscriber gets it once [MQTT-4.3.3-10]. After PUBCOMP the identifier is free again, even for a message whose
+/// first copy was lost [MQTT-4.3.3-12].
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_whose_node_dies_before_pubrec_reaches_each_subscriber_once() {
     const ID: u16 = 7;
-    let mut cluster = Setup::nodes(3).linked().start().await;
+    let mut cluster = Cluster::start(3).await;
     let roles = cluster.roles().await;
-    let (dies, late, early) = (roles.followers[0], roles.followers[1], roles.leader);
-    let mut subscribers = Vec::new();
-    for (node, id) in [(early, "early"), (late, "late")] {
-        let client = subscriber(&cluster, node, id).await;
-        subscribers.push((client, Receiver::default()));
+    let (dies, one, other) = (roles.leader, roles.followers[0], roles.followers[1]);
+    let mut connected = Vec::new();
+    for (connect, filter, qos) in [
+        (cluster.connect(one, "ordinary"), "once", 2),
+        (
+            cluster.connect(other, "ordinary-member"),
+            "$share/a/once",
+            2,
+        ),
+        (
+            cluster.connect(one, "member").persistent(),
+            "$share/b/once",
+            2,
+        ),
+        (cluster.connect(other, "persistent").persistent(), "once", 2),
+        (cluster.connect(other, "qos-0").persistent(), "once", 0),
+    ] {
+        let client = connect.open().await;
+        client.subscribed(filter, qos).await;
+        connected.push(client);
     }
     drop(subscriber(&cluster, dies, "waits").await);
     let mut publisher = connect(&cluster, dies, "publisher").await;
-    cluster.link(dies, late).set(LinkState::Cut);
-    cluster.link(late, dies).set(LinkState::Cut);
     publisher.send(&publish(0, ID, 0)).await;
-    let (client, receiver) = &mut subscribers[0];
-    receive(client, receiver, 0).await;
+    let mut stream = NumberedStream::receive(&mut connected[0], 0, SOON).await;
     cluster.node_mut(dies).kill9();
-    cluster.heal();
-    let mut publisher = connect(&cluster, early, "publisher").await;
+    let mut publisher = connect(&cluster, one, "publisher").await;
     publish_whole(&mut publisher, DUP, ID, 0).await;
     publish_whole(&mut publisher, 0, ID, 1).await;
     publish_whole(&mut publisher, DUP, ID, 2).await;
-    cluster.node_mut(dies).start();
-    cluster.all_ready().await;
-    publish_whole(&mut publisher, DUP, ID, 3).await;
-    let waits = connect(&cluster, dies, "waits").await;
-    subscribers.push((waits, Receiver::default()));
-    for (client, receiver) in &mut subscribers {
-        receive(client, receiver, 3).await;
-        receiver.given().assert_exactly(4);
+    connected.push(cluster.connect(other, "waits").persistent().open().await);
+    for client in &mut connected {
+        stream.extend(&NumberedStream::receive(client, 2, SOON).await);
+        assert_eq!(
+            std::mem::take(&mut stream).numbers(),
+            [0, 1, 2],
+            "{}",
+            client.id()
+        );
     }
+}
+
+/// The table has both messages when PUBREC is sent, and their repeats on another node change nothing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retained_and_a_delayed_message_count_once_when_they_are_repeated_elsewhere() {
+    const RETAIN: u8 = 1;
+    let delayed = |flags: u8, packet_id: u16, number: u64| {
+        let mut publish = packet::publish(4, "$delayed/1/once", 2, packet_id, &numbered(number));
+        publish[0] |= flags;
+        publish
+    };
+    let mut cluster = Cluster::start(3).await;
+    let mut client = subscriber(&cluster, 2, "subscriber").await;
+    for (node, flags) in [(3, 0), (1, DUP)] {
+        let mut publisher = connect(&cluster, node, "publisher").await;
+        // The plain message needs no commit of the table, and must not overtake the retained one.
+        publisher
+            .send(
+                &[
+                    publish(flags | RETAIN, 1, 0),
+                    publish(flags, 2, 1),
+                    delayed(flags, 3, 2),
+                ]
+                .concat(),
+            )
+            .await;
+        for packet_id in 1..=3 {
+            acknowledged(&mut publisher, 0x50, packet_id).await;
+        }
+        cluster.node_mut(3).kill9();
+    }
+    let mut publisher = connect(&cluster, 1, "publisher").await;
+    publisher.send(&delayed(0, 4, 3)).await;
+    let mut receiver = Receiver::default();
+    receive(&mut client, &mut receiver, 3).await;
+    receiver.given().assert_exactly(4);
+    let mut late = cluster.connect(2, "late").persistent().open().await;
+    late.subscribed("once", 1).await;
+    assert_eq!(number_of(&late.next_message(SOON).await), 0);
 }
 
 /// This holds even if ordinary subscribers on all shards of the member's node got the first copy.
@@ -114,7 +165,7 @@ async fn a_share_group_misses_nothing_that_was_sent_again() {
 }
 
 /// The node dies while one delivery awaits PUBREC and the client has not processed the PUBREL of another. The client
-/// resumes elsewhere. When the node is back, both exchanges complete with their original identifiers
+/// resumes elsewhere, and both exchanges complete with their original identifiers
 /// [MQTT-4.3.3-10], [MQTT-4.4.0-1].
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_flight_messages_of_a_dead_node_are_not_sent_as_new_elsewhere() {
@@ -134,27 +185,15 @@ async fn in_flight_messages_of_a_dead_node_are_not_sent_as_new_elsewhere() {
     acknowledged(&mut client, 0x62, 1).await;
     cluster.node_mut(3).kill9();
     let mut client = connect(&cluster, 2, "subscriber").await;
+    for (first, reply) in [
+        (0x62, packet::acknowledgement(0x70, 1)),
+        (0x34 | DUP, packet::acknowledgement(0x50, 2)),
+    ] {
+        let frame = client.next_frame(SOON).await.expect("a repeat");
+        assert_eq!((frame.first, &receiver.take(&frame)), (first, &reply));
+        client.send(&reply).await;
+    }
     publish_whole(&mut publisher, 0, 3, 2).await;
-    receive(&mut client, &mut receiver, 2).await;
-    cluster.node_mut(3).start();
-    cluster.all_ready().await;
-    let fetched = eventually(
-        "node 3 has nothing for it any more",
-        FAILOVER * 8,
-        async || {
-            let frame = client.frame_within(SOON / 50).await;
-            if let Some(frame) = frame {
-                let answer = receiver.take(&frame);
-                client.send(&answer).await;
-            }
-            let stats = cluster.node(3).http().try_json("/api/v1/stats/3").await?;
-            match stats.to_string().contains("\"message_storages.count\":0") {
-                true => Ok(()),
-                false => Err(stats.to_string()),
-            }
-        },
-    );
-    fetched.await;
     publish_whole(&mut publisher, 0, 4, 3).await;
     receive(&mut client, &mut receiver, 3).await;
     while !receiver.has_released_all() {

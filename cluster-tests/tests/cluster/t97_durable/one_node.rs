@@ -1,21 +1,10 @@
 //! One node, killed at chosen moments.
 
 use raftmq_cluster_tests::{
-    Client, Cluster, Frame, NumberedStream, RawClient, SOON, Version, eventually, numbered, packet,
-    within,
+    Cluster, Frame, NumberedStream, RawClient, SOON, Version, eventually, packet,
 };
 
-async fn publish_all(publisher: &Client, topic: &str, qos: u8, count: u64) {
-    let mut waiting = Vec::new();
-    for number in 0..count {
-        let sent = publisher.submit(topic, qos, false, numbered(number)).await;
-        waiting.push(sent.expect("connected"));
-    }
-    for acknowledged in waiting {
-        let code = within("PUBACK", SOON, acknowledged.wait()).await;
-        assert!(code.is_ok_and(|code| code < 0x80));
-    }
-}
+use super::publish_all;
 
 /// Waits until no delivery is in flight.
 async fn nothing_is_under_way(cluster: &Cluster) {
@@ -48,7 +37,7 @@ async fn queue_survives(version: Version, qos: u8) {
         first.disconnect().await;
     }
     let publisher = cluster.connect(1, "publisher").open().await;
-    publish_all(&publisher, "kept", qos, COUNT).await;
+    publish_all(&publisher, "kept", qos, 0..COUNT).await;
     kill_and_restart(&mut cluster).await;
     for id in ids {
         let mut back = sleeper(&cluster, id).open().await;

@@ -1,87 +1,89 @@
-//! A node is partitioned, is declared down, and rejoins without a restart. It then begins a new life.
+//! Links between running nodes break under [`Load`].
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use raftmq_cluster_tests::{
-    Client, Cluster, FAILOVER, LinkState, NumberedStream, START, Setup, eventually, numbered,
-};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use raftmq_cluster_tests::{Cluster, FAILOVER, Filter, LinkState, START, Seed, eventually};
 
-const ROUNDS: usize = 3;
+use super::load::{Load, setup};
+use super::{is_offline, kills_or};
 
-/// Publishes with many messages in flight until `stop` is set. Returns their number; all are acknowledged.
-async fn publish(publisher: &Client, qos: u8, stop: &AtomicBool) -> u64 {
-    let mut number = 0;
-    while !stop.load(Ordering::Relaxed) {
-        let mut waiting = Vec::new();
-        for _ in 0..50 {
-            let sent = publisher
-                .submit("stream", qos, false, numbered(number))
-                .await;
-            waiting.push(sent.expect("connected"));
-            number += 1;
-        }
-        for acknowledged in waiting {
-            let code = acknowledged.wait().await;
-            assert!(code.as_ref().is_ok_and(|code| *code < 0x80), "{code:?}");
-        }
-    }
-    number
+const BROKEN: [LinkState; 2] = [LinkState::Cut, LinkState::BlackHole];
+/// The length of a fault before service is tried. Leases have expired by then, and elections have begun.
+const FAULT_MIN: Duration = Duration::from_secs(2);
+
+/// Sends a QoS 2 message through a new persistent session.
+async fn round_trip(cluster: &Cluster, node: u64) -> Option<u64> {
+    let id = format!("probe-{node}");
+    let mut client = cluster
+        .connect(node, &id)
+        .expiry_seconds(60)
+        .try_open()
+        .await
+        .ok()?;
+    client.subscribe(&[Filter::new(&id, 2)]).await.ok()?;
+    client.publish(&id, 2, "x").await.ok()?;
+    client.message_within(FAILOVER).await.map(|_| node)
 }
 
-/// Partitions the node until the others have ended its non-persistent sessions.
-async fn cut_off(cluster: &Cluster, node: u64, by: u64) {
-    let mortal = cluster.connect(node, "mortal").open().await;
-    cluster.set_links_of(node, LinkState::Cut);
-    eventually("the node is given up", FAILOVER * 3, async || match cluster
-        .clients_like(by, "mortal")
-        .await?
-        .len()
-    {
-        0 => Ok(()),
-        left => Err(format!("{left} left")),
+async fn two_nodes_serve(cluster: &Cluster) {
+    eventually("two nodes serve persistent sessions", START, async || {
+        let probe = |node| tokio::time::timeout(FAILOVER, round_trip(cluster, node));
+        let mut probes: FuturesUnordered<_> = cluster.ids().into_iter().map(probe).collect();
+        let mut serving: Vec<u64> = Vec::new();
+        while serving.len() < 2 {
+            let outcome = probes.next().await.ok_or(format!("only {serving:?}"))?;
+            serving.extend(outcome.ok().flatten());
+        }
+        Ok(())
     })
     .await;
-    drop(mortal);
-    cluster.heal();
-    cluster.all_ready().await;
 }
 
-async fn nothing_is_lost(qos: u8) {
-    let cluster = Setup::nodes(3)
-        .linked()
-        .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "1000000")
-        .start()
-        .await;
-    let roles = cluster.roles().await;
-    let (cut, near) = (roles.followers[0], roles.leader);
-    let sleeper = cluster.connect(cut, "sleeper").persistent();
-    let client = sleeper.clone().open().await;
-    client.subscribed("stream", qos).await;
-    client.disconnect().await;
-    let publisher = cluster.connect(near, "publisher").inflight(50).open().await;
-    let stop = AtomicBool::new(false);
-    let cutting = async {
-        for _ in 0..ROUNDS {
-            cut_off(&cluster, cut, near).await;
-        }
-        stop.store(true, Ordering::Relaxed);
-    };
-    let (count, ()) = tokio::join!(publish(&publisher, qos, &stop), cutting);
-    let mut back = sleeper.open().await;
-    let stream = NumberedStream::receive(&mut back, count - 1, START).await;
-    match qos {
-        2 => stream.assert_exactly(count),
-        _ => stream.assert_contains(&(0..count).collect::<Vec<_>>()),
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_any_one_link_broken_two_nodes_serve_and_nothing_is_lost() {
+    let mut seed = Seed::new();
+    let cluster = setup(3).linked().start().await;
+    let mut load = Load::start(&cluster, &mut seed).await;
+    for (one, other) in [(1, 2), (2, 3), (3, 1)]
+        .into_iter()
+        .cycle()
+        .take(kills_or(3))
+    {
+        let (state, roles) = (seed.pick(&BROKEN), cluster.roles().await);
+        println!("{state:?} between {one} and {other} of {roles:?}");
+        cluster.link(one, other).set(state);
+        cluster.link(other, one).set(state);
+        tokio::time::sleep(FAULT_MIN).await;
+        two_nodes_serve(&cluster).await;
+        cluster.heal();
+        cluster.all_ready().await;
+        load.is_served().await;
     }
+    load.finish(&cluster).await;
 }
 
-/// Messages in flight to the node return to the publisher's node, which keeps them for the next life.
+/// A black hole delivers the node's old proposals when it heals. They must not count after those of other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_begins_a_new_life_gets_the_backlog_of_its_sessions() {
-    nothing_is_lost(1).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_begins_a_new_life_gets_its_qos_2_backlog_exactly_once() {
-    nothing_is_lost(2).await;
+async fn a_node_that_was_declared_down_rejoins_and_nothing_is_lost_or_repeated() {
+    let mut seed = Seed::new();
+    let cluster = setup(3).linked().start().await;
+    let mut load = Load::start(&cluster, &mut seed).await;
+    for round in 0..kills_or(2) {
+        let roles = cluster.roles().await;
+        let (node, state) = match round % 2 {
+            0 => (roles.followers[0], LinkState::BlackHole),
+            _ => (roles.leader, seed.pick(&BROKEN)),
+        };
+        println!("{state:?} around {node} of {roles:?}");
+        let mortal = load.client_with_will(&cluster, node).await;
+        cluster.set_links_of(node, state);
+        two_nodes_serve(&cluster).await;
+        is_offline(&cluster, roles.followers[1], mortal.id()).await;
+        cluster.heal();
+        cluster.all_ready().await;
+        load.is_served().await;
+    }
+    load.finish(&cluster).await;
 }

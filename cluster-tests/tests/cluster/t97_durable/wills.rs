@@ -1,4 +1,4 @@
-//! A node is killed and restarts before it is declared down. The wills of its clients reach all offline subscribers.
+//! Wills reach persistent subscribers once, also when nodes die, and before later messages of the same client.
 
 use raftmq_cluster_tests::{Client, Cluster, Connect, SOON, START, Will};
 
@@ -68,5 +68,44 @@ async fn after_a_crash_of_all_nodes_a_will_reaches_the_sessions_of_each() {
         let mut back = watcher(&cluster, node).open().await;
         assert!(back.session_present());
         gets(&mut back, &["will/one"]).await;
+    }
+}
+
+/// A device reports its state by a will and by a message after each CONNACK. The last word must be "online".
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_will_does_not_overtake_the_first_message_of_the_next_connection() {
+    const ROUNDS: u64 = 30;
+    let mut cluster = Cluster::start(3).await;
+    let roles = cluster.roles().await;
+    let nodes = [roles.followers[0], roles.followers[1], roles.leader];
+    let mut watcher = watcher(&cluster, nodes[1]).open().await;
+    watcher.subscribed("state", 1).await;
+    let device = cluster
+        .connect(1, "device")
+        .will(Will::new("state", "offline"));
+    let mut connections = vec![device.clone().open().await];
+    for (round, node) in (0..=ROUNDS).zip(nodes.into_iter().cycle()) {
+        // The earlier connection loses its node, breaks, or is taken over.
+        if round == ROUNDS {
+            cluster.node_mut(roles.leader).kill9();
+        } else if round.is_multiple_of(2) {
+            connections.clear();
+        }
+        let connect = device.clone().at(cluster.node(node).mqtt());
+        let connect = if round % 8 < 4 {
+            connect.persistent()
+        } else {
+            connect
+        };
+        let client = connect.open().await;
+        assert_eq!(client.publish("state", 1, "online").await, Ok(0));
+        for expected in ["offline", "online"] {
+            assert_eq!(
+                watcher.next_message(SOON).await.payload,
+                expected,
+                "round {round}"
+            );
+        }
+        connections.push(client);
     }
 }

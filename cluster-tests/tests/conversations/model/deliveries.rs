@@ -184,6 +184,7 @@ impl Session {
             message.publisher.clone(),
             message.topic.clone(),
             delivery.qos,
+            message.qos == 2,
         );
         match self.last.insert(stream, number) {
             Some(last) if last > number => Err(format!("it comes behind message {last}")),

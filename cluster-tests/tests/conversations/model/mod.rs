@@ -64,8 +64,9 @@ pub struct Session {
     unreleased: BTreeMap<u16, usize>,
     /// The client's own QoS 2 messages until it sends PUBREL, and whether the server surely has them.
     published: BTreeMap<u16, (Publish, bool)>,
-    /// The last message of each publisher, topic and QoS.
-    last: BTreeMap<(String, String, u8), usize>,
+    /// The last message of each publisher, topic and QoS of the delivery. Messages that were published with QoS 2 are
+    /// streams of their own, also where a subscription lowers their QoS.
+    last: BTreeMap<(String, String, u8, bool), usize>,
 }
 
 /// A current or past subscription.
