@@ -4,6 +4,7 @@
 use super::{ends::Suspects, forwarding};
 use crate::engine::Engine;
 use parking_lot::Mutex;
+use raftmq_proto::v1;
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Records, SessionId},
@@ -90,17 +91,20 @@ pub(super) async fn run(engine: Arc<Engine>) {
     }
 }
 
-async fn round(engine: &Engine, suspects: &mut Suspects) -> Result<(), RecordsLost> {
-    let mut records = Records::default();
+async fn round(engine: &Arc<Engine>, suspects: &mut Suspects) -> Result<(), RecordsLost> {
+    let (mut records, mut ends) = (Records::default(), Records::default());
     let unwanted = {
         let queues = engine.store.queues().read();
         let table = engine.store.table().read();
-        if suspects.examine(&queues, &table, Instant::now(), &mut records) {
+        if suspects.examine(&queues, &table, Instant::now(), &mut ends) {
             engine.queue_duties.wake();
         }
         forwarding::carry(&queues, &table, &mut records);
         forwarding::reassign(&queues, &table, engine.resolver(), &mut records)
     };
+    if !ends.is_empty() {
+        tokio::spawn(propose_ends(engine.clone(), ends));
+    }
     if !records.is_empty() {
         engine
             .store
@@ -114,4 +118,16 @@ async fn round(engine: &Engine, suspects: &mut Suspects) -> Result<(), RecordsLo
     forwarding::forget_carried(engine);
     tokio::task::yield_now().await;
     Ok(())
+}
+
+/// Waits until every serving node knows that the sessions have ended. Otherwise a node that is behind could claim an
+/// ended queue anew, and take a repeated QoS 2 message for a new one.
+async fn propose_ends(engine: Arc<Engine>, ends: Records) {
+    // This command changes nothing, but its outcome passes the fence.
+    let kind = Some(v1::op::Kind::ForgetOutgoing(v1::ForgetOutgoing { upto: 0 }));
+    let is_fenced = engine.store.propose(v1::Op { kind }).await.is_ok();
+    let proposer = engine.store.queues().proposer();
+    if !is_fenced || proposer.propose(ends, Urgency::Awaited).await.is_err() {
+        engine.queue_duties.examine_all();
+    }
 }

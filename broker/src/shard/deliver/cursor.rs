@@ -94,7 +94,13 @@ impl Cursor {
         records: &mut RecordBuffer,
     ) {
         self.done(number, records);
-        if qos == QoS::ExactlyOnce && self.stalled_until < records.position() {
+        if qos == QoS::ExactlyOnce {
+            self.stall(key, records);
+        }
+    }
+
+    fn stall(&mut self, key: SessionKey, records: &mut RecordBuffer) {
+        if self.stalled_until < records.position() {
             self.stalled_until = records.position();
             records.wait(Wait::Serve(key));
         }
@@ -113,7 +119,10 @@ impl Cursor {
             Pumped::Dropped(_, delivery) => {
                 self.skip(key, delivery.number(), delivery.qos(), records)
             }
-            Pumped::Forgone(_, delivery) => self.received(delivery.number(), records),
+            Pumped::Forgone(_, delivery) => {
+                self.received(delivery.number(), records);
+                self.stall(key, records);
+            }
         }
     }
 }

@@ -54,6 +54,21 @@ pub(crate) enum Mail {
     Run(Box<dyn FnOnce(&ShardRef) + Send>),
 }
 
+impl Mail {
+    /// The bytes that count against the limit of a mailbox.
+    fn message_bytes(&self) -> usize {
+        match self {
+            Mail::Publications { frames, .. } => frames.len(),
+            Mail::Queues(news) => news
+                .passed
+                .iter()
+                .map(|passed| passed.message.frame.len() + passed.targets.len())
+                .sum(),
+            _ => 0,
+        }
+    }
+}
+
 /// The inbound queue of one shard.
 #[derive(Default)]
 pub struct Mailbox {
@@ -65,10 +80,8 @@ pub struct Mailbox {
 impl Mailbox {
     /// Appends mail, and wakes the shard if the mailbox was empty.
     pub(crate) fn put(&self, mail: Mail) {
-        if let Mail::Publications { frames, .. } = &mail {
-            self.waiting_bytes
-                .fetch_add(frames.len(), Ordering::Relaxed);
-        }
+        self.waiting_bytes
+            .fetch_add(mail.message_bytes(), Ordering::Relaxed);
         let was_empty = {
             let mut waiting = self.mail.lock();
             waiting.push(mail);
@@ -119,11 +132,9 @@ pub(in crate::shard) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox
         .await;
         shard.borrow_mut().begin_turn();
         for mail in batch.drain(..) {
-            if let Mail::Publications { frames, .. } = &mail {
-                mailbox
-                    .waiting_bytes
-                    .fetch_sub(frames.len(), Ordering::Relaxed);
-            }
+            mailbox
+                .waiting_bytes
+                .fetch_sub(mail.message_bytes(), Ordering::Relaxed);
             open(&shard, mail);
         }
         // Let the connections of this shard run between two batches.

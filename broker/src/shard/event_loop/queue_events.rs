@@ -16,22 +16,22 @@ use crate::{
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{codec::ReasonCode, publication::Publication, session::DropReason};
 use raftmq_store::queues::{Claim, Loss};
-use std::task::Poll;
 
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {
-    std::future::poll_fn::<(), _>(|cx| {
-        let mut shard = shard.borrow_mut();
-        while let Poll::Ready(outcome) = shard.records.poll_outcome(cx) {
-            shard.begin_turn();
-            match outcome {
-                Ok(stale) => shard.proposal_applied(&stale),
-                Err(_) => shard.proposals_lost(),
-            }
+    loop {
+        let outcome = std::future::poll_fn(|cx| shard.borrow_mut().records.poll_outcome(cx)).await;
+        if !outcome.as_ref().is_ok_and(Vec::is_empty) {
+            // The table's event goes first if it is in the mailbox, because it has the exact reason for the client.
+            tokio::task::yield_now().await;
         }
-        Poll::Pending
-    })
-    .await;
+        let mut shard = shard.borrow_mut();
+        shard.begin_turn();
+        match outcome {
+            Ok(stale) => shard.proposal_applied(&stale),
+            Err(_) => shard.proposals_lost(),
+        }
+    }
 }
 
 impl Shard {

@@ -81,29 +81,42 @@ impl Shard {
 
     /// Resolves the table's condition of a pending acknowledgement. No subscriber gets a parked message that has failed.
     pub(in crate::shard) fn table_decided(&mut self, waiting: usize, outcome: Condition) {
-        if let Some(key) = self.pending_acks.client_of(waiting)
-            && let Some(all) = self.parked.0.get_mut(&key)
-            && let Some(at) = all.iter().position(|parked| parked.waiting == waiting)
-        {
-            match outcome {
-                Condition::Kept => all[at].gate = Gate::Open,
-                Condition::Failed => _ = all.remove(at),
-            }
-            let open = all
-                .iter()
-                .take_while(|parked| parked.gate == Gate::Open)
-                .count();
-            for parked in all.drain(..open) {
-                self.records.append(&parked.record);
-                self.records.wait(Wait::Ack(parked.waiting));
-            }
-            if all.is_empty() {
-                self.parked.0.remove(&key);
-            }
-            if outcome == Condition::Failed {
+        let key = self.pending_acks.client_of(waiting);
+        self.resolve_condition(waiting, outcome);
+        let Some((key, mut all)) = key.and_then(|key| self.parked.0.remove_entry(&key)) else {
+            return;
+        };
+        match (
+            all.iter().position(|parked| parked.waiting == waiting),
+            outcome,
+        ) {
+            (None, _) => {}
+            (Some(at), Condition::Kept) => all[at].gate = Gate::Open,
+            (Some(at), Condition::Failed) => {
                 self.resolve_condition(waiting, outcome);
+                all.remove(at);
+                // A disconnected client repeats the failed message, and the later ones must not overtake it.
+                if self
+                    .sessions
+                    .get(key)
+                    .is_none_or(|entry| entry.connection.is_none())
+                {
+                    for later in all.drain(at..) {
+                        self.resolve_condition(later.waiting, outcome);
+                    }
+                }
             }
         }
-        self.resolve_condition(waiting, outcome);
+        let open = all
+            .iter()
+            .take_while(|parked| parked.gate == Gate::Open)
+            .count();
+        for parked in all.drain(..open) {
+            self.records.append(&parked.record);
+            self.records.wait(Wait::Ack(parked.waiting));
+        }
+        if !all.is_empty() {
+            self.parked.0.insert(key, all);
+        }
     }
 }
