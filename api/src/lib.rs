@@ -31,8 +31,9 @@ pub use http::tls::{
 };
 pub use node::{Identity, Node, NodeError, PeerNode, query_server};
 pub use replicated::{
-    BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode, KnownRetained,
-    KnownSession, KnownSubscription, PIECE_RETAINED, PIECE_ROWS, PIECE_SESSIONS, ReplicatedView,
-    ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
+    BackupStream, BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
+    KnownRetained, KnownSession, KnownSubscription, PIECE_RETAINED, PIECE_ROWS, PIECE_SESSIONS,
+    ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
     SubscriptionPlace, SubscriptionScope,
 };
+pub use resources::backup::{ImportCounts, ImportError, ImportReport};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
     table::{Ban, BanOf},
@@ -22,6 +23,9 @@ pub const PIECE_ROWS: usize = 512;
 
 /// Retained messages scanned per piece.
 pub const PIECE_RETAINED: usize = 512;
+
+/// The bytes of a backup file.
+pub type BackupStream = BoxStream<'static, std::io::Result<Bytes>>;
 
 /// The handlers' interface to the replicated state.
 pub trait ReplicatedView: Send + Sync + 'static {
@@ -114,6 +118,13 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn queues_checkpoint(&self) -> BoxFuture<'_, Result<u64, ReplicationError>>;
     /// The number of sessions whose queues a node has not yet imported from the data of version 0.1.0.
     fn unimported_sessions(&self, node_id: u64) -> BoxFuture<'_, u64>;
+    /// A backup file with every write that was acknowledged before the call.
+    fn export(&self) -> BoxFuture<'_, Result<BackupStream, ReplicationError>>;
+    /// Checks a whole backup file, and then adds the items that the cluster lacks.
+    fn import(
+        &self,
+        file: Vec<u8>,
+    ) -> BoxFuture<'_, Result<crate::ImportReport, crate::ImportError>>;
     /// Whether this node may serve, else why not.
     fn readiness(&self) -> Result<(), String>;
 }

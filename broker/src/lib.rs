@@ -4,6 +4,7 @@
 //! [`node`] is where to begin: it builds all parts. `shard` is where the work happens.
 
 mod admin;
+mod backup;
 pub mod cli;
 mod clock;
 pub mod cluster_ca;

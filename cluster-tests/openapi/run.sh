@@ -33,6 +33,8 @@ readonly left_out=(
     --exclude-operation-id put_cluster_node --exclude-operation-id delete_cluster_node
     # A generated filter could switch off the log, which this script searches for panics.
     --exclude-operation-id set_log --exclude-operation-id set_node_log
+    # No generated file has the checksums of a backup.
+    --exclude-operation-id import_backup
 )
 
 say() { printf '\n== %s (%d s)\n' "$*" "$SECONDS"; }

@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 2] = [
+pub const VERSIONS: [Version; 3] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -37,7 +37,25 @@ pub const VERSIONS: [Version; 2] = [
                   a second Raft group holds the queues of persistent sessions, which no longer move between nodes; \
                   the table has the commands FormQueues and ForgetOutgoing",
     },
+    Version {
+        number: 3,
+        since: "0.2.0",
+        changes: "the table has the commands UseProtocol and Restore, which import a backup",
+    },
 ];
+
+/// The version that the import of a backup needs.
+pub const WITH_RESTORE: u32 = 3;
+
+/// The version that a node must speak to understand the command; 0 if the command is never held back.
+#[must_use]
+pub fn needed_for(op: &v1::Op) -> u32 {
+    match &op.kind {
+        Some(v1::op::Kind::UseProtocol(op)) => op.version,
+        Some(v1::op::Kind::Restore(_)) => WITH_RESTORE,
+        _ => 0,
+    }
+}
 
 /// Advice for the operator when two nodes have no version in common.
 pub const REMEDY: &str =
@@ -65,7 +83,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 2,
-        newest: 2,
+        newest: 3,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

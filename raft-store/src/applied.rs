@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_proto::v1::{Entry, Op, op::Kind};
+use raftmq_proto::versions::needed_for;
 use tokio::sync::watch;
 
 use crate::batcher::in_flight::InFlight;
@@ -125,6 +126,8 @@ impl Followers {
 
     /// Updates the state that depends on the table's list of nodes.
     pub(crate) fn nodes_may_have_changed(&self) {
+        let in_use = self.table.read().protocol_in_use();
+        self.local.peer_versions.require(in_use);
         // A replaced data directory may still receive the log for a while.
         if self.table.read().is_removed(self.local.raft_id) {
             self.local.set_removed();
@@ -206,6 +209,12 @@ impl Replicated for Followers {
 
     fn apply(&self, index: u64, command: Bytes) -> io::Result<()> {
         let entry = decode_entry(command, |encoded| self.in_flight.take(encoded))?;
+        let ops = entry.batches.iter().flat_map(|batch| &batch.ops);
+        let needed = ops.map(needed_for).max().unwrap_or(0);
+        self.local
+            .peer_versions
+            .understands(needed)
+            .map_err(io::Error::other)?;
         let applied = self.table.apply(index, &entry);
         self.entry_applied(index, &entry, applied);
         Ok(())
@@ -239,9 +248,9 @@ impl Replicated for Followers {
 
 /// `LastPart` counts because it can complete any command.
 fn changes_nodes(op: &Op) -> bool {
-    use Kind::{LastPart, NodeDown, NodeUp, SetDrain};
+    use Kind::{LastPart, NodeDown, NodeUp, SetDrain, UseProtocol};
     matches!(
         op.kind,
-        Some(NodeUp(_) | NodeDown(_) | SetDrain(_) | LastPart(_))
+        Some(NodeUp(_) | NodeDown(_) | SetDrain(_) | LastPart(_) | UseProtocol(_))
     )
 }

@@ -25,7 +25,7 @@ pub struct StoreConfig {
     pub node_name: String,
     /// Version of the program, for listings.
     pub version: String,
-    /// Versions of the protocol that this node speaks with others: [`Spoken::OWN`], except in tests.
+    /// Versions of the protocol that this node speaks with others: [`Spoken::OWN`], or fewer.
     pub protocol: Spoken,
     /// "host:port" under which the other nodes reach this one; used when `peers` does not name it.
     pub rpc_address: String,

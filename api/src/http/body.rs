@@ -27,6 +27,13 @@ impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
         let limit = api.config().max_body_bytes;
+        Self::up_to(limit, request, api).await
+    }
+}
+
+impl<T: DeserializeOwned> JsonBody<T> {
+    /// Reads a body of at most `limit` bytes.
+    pub(crate) async fn up_to(limit: usize, request: Request, api: &Api) -> Result<Self, ApiError> {
         let bytes = tokio::time::timeout(api.config().request_timeout, read(request, limit));
         let bytes = bytes.await.map_err(|_| too_slow())??;
         let value = serde_json::from_slice(&bytes);

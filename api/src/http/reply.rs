@@ -68,7 +68,7 @@ pub(crate) fn text(text: impl Into<Body>) -> Response {
     typed("text/plain; charset=utf-8", text.into())
 }
 
-fn typed(content_type: &'static str, body: Body) -> Response {
+pub(crate) fn typed(content_type: &'static str, body: Body) -> Response {
     (
         [(header::CONTENT_TYPE, HeaderValue::from_static(content_type))],
         body,

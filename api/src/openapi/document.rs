@@ -145,6 +145,10 @@ fn good(operation: &Operation, shapes: &mut Shapes) -> Value {
                 json!({"application/json": {"schema": schema}}),
             )
         }
+        Answer::Text(Text::File) => (
+            "A file.",
+            json!({"application/octet-stream": {"schema": {"type": "string"}}}),
+        ),
         Answer::Text(Text::Ok) => ("Done.", text(json!({"type": "string", "const": "ok"}))),
         Answer::Text(Text::Line(what)) => (*what, text(json!({"type": "string"}))),
         Answer::Text(Text::Prometheus) => (

@@ -93,6 +93,8 @@ impl Header {
 /// An answer that is text.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Text {
+    /// A file to download.
+    File,
     /// The word `ok`.
     Ok,
     /// Any single line; the field describes it.

@@ -1,5 +1,6 @@
 //! One module per resource of the HTTP API.
 
+pub(crate) mod backup;
 mod banned;
 mod brokers;
 mod client_json;
@@ -51,7 +52,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = subscriptions::endpoints(clients::endpoints(endpoints));
     let endpoints = banned::endpoints(mqtt::endpoints(routes::endpoints(endpoints)));
     let endpoints = membership::endpoints(cluster::endpoints(endpoints));
-    let endpoints = explain::endpoints(endpoints);
+    let endpoints = backup::endpoints(explain::endpoints(endpoints));
     let endpoints = metrics::endpoints(stats::endpoints(endpoints));
     let endpoints = offlines::endpoints(retains::endpoints(endpoints));
     let endpoints = flapping::endpoints(delayed::endpoints(endpoints));

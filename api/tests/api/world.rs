@@ -315,6 +315,19 @@ impl ReplicatedView for View {
         let written = self.replicated().map(|()| 91);
         Box::pin(async move { written })
     }
+    fn export(&self) -> BoxFuture<'_, Result<raftmq_api::BackupStream, ReplicationError>> {
+        let file: raftmq_api::BackupStream =
+            Box::pin(futures::stream::iter([Ok(bytes::Bytes::from("RAFTMQBK"))]));
+        Box::pin(async { Ok(file) })
+    }
+
+    fn import(
+        &self,
+        _: Vec<u8>,
+    ) -> BoxFuture<'_, Result<raftmq_api::ImportReport, raftmq_api::ImportError>> {
+        Box::pin(async { Ok(raftmq_api::ImportReport::default()) })
+    }
+
     fn unimported_sessions(&self, _: u64) -> BoxFuture<'_, u64> {
         Box::pin(async { self.unimported_sessions })
     }

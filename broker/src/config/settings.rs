@@ -382,6 +382,9 @@ settings! {
         /// Changes to the replicated state (connects, subscribes and others) that can wait on this node for the
         /// leader. When the queue is full, clients have to wait with new ones.
         proposal_queue: usize = 16_384, 64 => 1_048_576;
+        /// The newest version of the protocol between nodes that this node speaks, if the program knows it. The
+        /// cluster uses no newer command while one member has this limit, so an upgrade can be rolled back.
+        max_protocol_version: u32 = 255, 2 => 255;
     }
 
     /// Plugins, which can be loaded, unloaded and configured while the node runs.

@@ -7,6 +7,7 @@
 //! - `output`: the terminal. `service`: whether the cluster serves. `confirmation`: confirmation before changes.
 //! - Each other file has one command, or two related ones.
 
+mod backup;
 mod bans;
 mod clients;
 mod cluster;
@@ -68,6 +69,8 @@ fn unless_reader_left(failure: Failure) -> Result<(), Failure> {
 
 async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
     match command {
+        Command::Export(file) => backup::export(server, &file).await,
+        Command::Import(file) => backup::import(server, &file).await,
         Command::Nodes => nodes::nodes(server).await,
         Command::Cluster(detail) => cluster::cluster(server, detail).await,
         Command::Doctor(detail) => doctor::doctor(server, detail).await,

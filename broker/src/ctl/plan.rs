@@ -1,7 +1,7 @@
 //! A parsed `raftmq ctl` command.
 
 use raftmq_api::client::Client;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 /// The command, the target node and the output format.
 #[derive(Debug)]
@@ -139,6 +139,10 @@ pub enum Command {
     },
     /// Publishes a message.
     Publish(Publication),
+    /// Writes a backup.
+    Export(PathBuf),
+    /// Adds the content of a backup.
+    Import(PathBuf),
     /// Follows events.
     Tail(Parameters),
     /// Rates of each node.

@@ -65,6 +65,24 @@ impl Server {
             .await
     }
 
+    /// POST of JSON, as one of many. Waits up to a minute for the node's rate limit.
+    pub async fn post_patiently(&self, path: &str, body: &Value) -> Result<Reply, Failure> {
+        let url = format!("{BASE}{path}");
+        for _ in 0..60 {
+            let method = "POST".parse().map_err(|_| unreadable("the method"))?;
+            let reply = self
+                .client
+                .send(method, &url, Some(body.to_string().into_bytes()))
+                .await?;
+            match reply.status {
+                200..=299 => return Ok(reply),
+                429 => tokio::time::sleep(std::time::Duration::from_secs(1)).await,
+                _ => return Err(self.refusal(&reply)),
+            }
+        }
+        self.post(path, body).await
+    }
+
     /// PUT of JSON.
     pub async fn put(&self, path: &str, body: &Value) -> Result<Reply, Failure> {
         self.send("PUT", path, Some(body.to_string().into_bytes()))

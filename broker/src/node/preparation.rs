@@ -178,7 +178,10 @@ pub(super) fn store_config(
         node_id: config.node.id,
         node_name: config.node_name(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        protocol: Spoken::OWN,
+        protocol: Spoken {
+            newest: cluster.max_protocol_version.min(Spoken::OWN.newest),
+            ..Spoken::OWN
+        },
         rpc_address,
         server_reference: config.mqtt.server_reference.clone().unwrap_or_default(),
         data_dir: config.node.data_dir.clone(),

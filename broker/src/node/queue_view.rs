@@ -85,6 +85,7 @@ pub(super) async fn unimported_sessions(engine: &Engine, node_id: u64) -> u64 {
             let is_unimported = |session: &Session| {
                 u64::from(session.node) == node_id
                     && table.is_inherited(session)
+                    && !session.is_restored
                     && !queues.queue(session.id).is_some_and(is_complete)
             };
             let mut last = None;

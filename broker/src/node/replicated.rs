@@ -108,6 +108,17 @@ impl ReplicatedView for TableView {
         self.engine.store.table().read().applied_index()
     }
 
+    fn export(&self) -> BoxFuture<'_, Result<raftmq_api::BackupStream, ReplicationError>> {
+        Box::pin(crate::backup::export(&self.engine))
+    }
+
+    fn import(
+        &self,
+        file: Vec<u8>,
+    ) -> BoxFuture<'_, Result<raftmq_api::ImportReport, raftmq_api::ImportError>> {
+        Box::pin(crate::backup::import(&self.engine, file))
+    }
+
     fn nodes(&self) -> Vec<KnownNode> {
         let table = self.engine.store.table().read();
         let nodes = table.nodes();

@@ -40,7 +40,7 @@ use std::{
     time::Duration,
 };
 
-pub use opening::admit;
+pub use opening::{admit, awaits_import, limits_of};
 
 /// The journal's folder in the data directory.
 pub const JOURNAL_DIR: &str = "sessions";

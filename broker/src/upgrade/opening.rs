@@ -47,7 +47,7 @@ pub async fn admit(engine: &Engine, client_id: &str, clean_start: bool) -> Resul
     while let Some(node) = awaited_on(engine, client_id) {
         if Instant::now() >= deadline {
             return Err(format!(
-                "node {node} has not imported the session since the upgrade"
+                "node {node} has not imported the session since the upgrade, or from a backup"
             ));
         }
         // Boxed, so that the timer does not enlarge the task of every connection.
@@ -56,7 +56,7 @@ pub async fn admit(engine: &Engine, client_id: &str, clean_start: bool) -> Resul
     Ok(())
 }
 
-fn awaits_import(session: &Session, table: &Table, queues: &Queues) -> bool {
+pub fn awaits_import(session: &Session, table: &Table, queues: &Queues) -> bool {
     table.is_inherited(session)
         && queues
             .queue(session.id)
@@ -97,7 +97,7 @@ impl<'e> Awaiting<'e> {
         let table = self.engine.store.table().read();
         let mut last = None;
         for session in table.sessions_from(after).take(SLICE_SESSIONS) {
-            if awaits_import(session, &table, &queues) {
+            if !session.is_restored && awaits_import(session, &table, &queues) {
                 self.clients.push(session.client_id.clone());
             }
             last = Some(&session.client_id);
@@ -182,7 +182,7 @@ fn openings(
         .iter()
         .filter_map(|client_id| table.session(client_id))
     {
-        if awaits_import(session, &table, &queues) && is_complete(session) {
+        if awaits_import(session, &table, &queues) && is_complete(session) && !session.is_restored {
             let owner = Owner {
                 claim: Claim {
                     session: session.id,
@@ -202,7 +202,7 @@ fn openings(
     records
 }
 
-fn limits_of(engine: &Engine, client_id: &str) -> QueueLimits {
+pub fn limits_of(engine: &Engine, client_id: &str) -> QueueLimits {
     let limits = engine.settings.outbound_limits_of(client_id);
     QueueLimits {
         waiting_max: limits.queue_messages_max,

@@ -1,8 +1,10 @@
 //! The output of `raftmq ctl` against a real cluster, for people and for scripts.
 
+mod backup;
 mod changes;
 mod log_filter;
 mod outage;
+mod rolling_upgrade;
 mod streams;
 mod terminal;
 

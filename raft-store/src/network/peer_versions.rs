@@ -1,6 +1,7 @@
 //! Which version of the protocol this node speaks with each of the others.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use parking_lot::RwLock;
@@ -20,6 +21,8 @@ type Heard = Result<Spoken, String>;
 #[derive(Debug)]
 pub struct PeerVersions {
     own: Speaker,
+    /// The version that the cluster has begun to use; 0: none.
+    in_use: AtomicU32,
     /// By node id.
     heard: RwLock<HashMap<u64, Heard>>,
     log: RefusalLog,
@@ -29,21 +32,48 @@ impl PeerVersions {
     pub(crate) fn new(own: Speaker) -> Self {
         Self {
             own,
+            in_use: AtomicU32::new(0),
             heard: RwLock::default(),
             log: RefusalLog::default(),
         }
     }
 
+    fn spoken(&self) -> Spoken {
+        let Spoken { oldest, newest } = self.own.versions;
+        let oldest = oldest.max(self.in_use.load(Ordering::Relaxed));
+        Spoken { oldest, newest }
+    }
+
+    /// Stops speaking the versions before this one.
+    pub(crate) fn require(&self, version: u32) {
+        self.in_use.fetch_max(version, Ordering::Relaxed);
+    }
+
+    /// Checks that this node can read commands and snapshots of this version.
+    pub(crate) fn understands(&self, version: u32) -> Result<(), String> {
+        if version <= self.own.versions.newest {
+            return Ok(());
+        }
+        Err(format!(
+            "the cluster uses version {version} of the protocol between nodes, but {}. Install the newer RaftMQ, \
+             or remove the setting cluster.max_protocol_version",
+            self.own
+        ))
+    }
+
     /// The description of this node that each message carries.
     pub fn own(&self) -> proto::Speaker {
-        (&self.own).into()
+        proto::Speaker {
+            oldest_version: self.spoken().oldest,
+            ..proto::Speaker::from(&self.own)
+        }
     }
 
     /// The highest version in common with the node. `None` if there is none, or the node has sent nothing yet.
     pub fn common(&self, node_id: u64) -> Option<u32> {
         let heard = self.heard.read();
         let spoken = heard.get(&node_id)?.as_ref().ok()?;
-        self.own.versions.common(*spoken)
+        self.spoken().common(*spoken)
     }
 
     /// The reason and the remedy, if the node's versions are incompatible.
@@ -57,11 +87,11 @@ impl PeerVersions {
     /// There is no common version. The message names the remedy and is also logged.
     pub fn admit(&self, speaker: Option<&proto::Speaker>, from: u64) -> Result<(), Status> {
         let spoken = speaker.map_or(Spoken::FIRST, Spoken::from);
-        if self.own.versions.common(spoken).is_some() {
+        if self.spoken().common(spoken).is_some() {
             return Ok(());
         }
         let sender = Speaker::sender(speaker, from);
-        match sender.common(&self.own) {
+        match sender.common(&Speaker::sender(Some(&self.own()), 0)) {
             Ok(_) => Ok(()),
             Err(reason) => {
                 self.refused(sender.node_id, &reason);
@@ -110,6 +140,16 @@ impl PeerVersions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_older_node_is_refused_once_the_newer_version_is_in_use() {
+        let (old, new) = (node(1, 2, 2), node(2, 2, 3));
+        assert!(new.admit(Some(&old.own()), 0).is_ok());
+        new.require(3);
+        assert!(new.admit(Some(&old.own()), 0).is_err());
+        assert!(old.admit(Some(&new.own()), 0).is_err());
+        assert!(old.understands(3).is_err() && new.understands(3).is_ok());
+    }
 
     fn node(node_id: u64, oldest: u32, newest: u32) -> PeerVersions {
         PeerVersions::new(Speaker {

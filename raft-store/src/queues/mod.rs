@@ -11,9 +11,10 @@
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages` | message bodies, stored once for all their deliveries |
 //! | `counts` | message counts for operators |
-//! | `snapshot` | the state as bytes |
+//! | `snapshot`, `backup` | the state as bytes; one queue in a backup |
 
 mod apply;
+mod backup;
 mod batches;
 mod counts;
 mod messages;

@@ -190,7 +190,7 @@ impl Queue {
     }
 
     /// The number of deliveries at the front that the connection may have been sent.
-    fn reach(&self) -> usize {
+    pub(super) fn reach(&self) -> usize {
         let sendable = self.deliveries.partition_point(|d| d.packet_id != 0);
         let front = self.deliveries.range(..sendable).enumerate();
         let mut open = front.filter(|(_, d)| d.qos == 2 && d.stage != Stage::Received);

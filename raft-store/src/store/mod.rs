@@ -2,6 +2,7 @@
 
 mod diagnostics;
 mod open;
+mod protocol;
 mod queue_wiring;
 mod raft_config;
 mod readiness;

@@ -106,9 +106,15 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
     });
     let replica = Arc::new(Replica::new(&followers));
     let [table, queues] = groups;
+    let table = open_group(config, table, table_log, Arc::clone(&followers), &failure)?;
+    let in_use = followers.table.read().protocol_in_use();
+    local
+        .peer_versions
+        .understands(in_use)
+        .map_err(OpenError::Config)?;
     Ok(Opened {
         local,
-        table: open_group(config, table, table_log, followers, &failure)?,
+        table,
         queues: open_group(config, queues, queue_log, replica, &failure)?,
         failure,
     })

@@ -5,6 +5,8 @@ mod delayed;
 mod nodes;
 mod parts;
 mod queues;
+mod restore;
+mod retained;
 mod subscriptions;
 
 use std::sync::Arc;
@@ -132,6 +134,11 @@ impl Run<'_> {
             Some(Kind::EndDelayed(op)) => self.end_delayed(proposer, op),
             Some(Kind::FormQueues(op)) => self.form_queues(epoch, op),
             Some(Kind::ForgetOutgoing(op)) => self.forget_outgoing(op),
+            Some(Kind::UseProtocol(op)) => {
+                self.table.protocol_in_use = self.table.protocol_in_use.max(op.version);
+                Outcome::ProtocolInUse
+            }
+            Some(Kind::Restore(op)) => self.restore(epoch, proposer, op),
             Some(Kind::Part(op)) => self.keep_part(proposer, op),
             Some(Kind::LastPart(op)) => self.apply_parts(epoch, proposer, op),
             Some(Kind::DropParts(_)) => {
@@ -250,6 +257,7 @@ impl Run<'_> {
             connected: true,
             clean_start: op.clean_start,
             session_present: false,
+            is_restored: false,
             expiry_seconds: op.expiry_seconds,
             in_memory: op.in_memory,
             created_at_ms: known.map_or(op.now_ms, |s| s.created_at_ms),
@@ -420,21 +428,6 @@ impl Run<'_> {
             None => Err(Refusal::NoSession),
             Some(session) if session.epoch.0 != epoch => Err(Refusal::StaleEpoch),
             Some(session) => Ok(session),
-        }
-    }
-
-    fn set_retained(&mut self, op: &v1::SetRetained) -> Outcome {
-        let Some(message) = &op.message else {
-            return Outcome::Refused(Refusal::Malformed);
-        };
-        let kept = Message {
-            payload: self.to_keep(&message.payload),
-            properties: self.to_keep(&message.properties),
-            ..message.clone()
-        };
-        match self.table.retained.set(Arc::new(kept)) {
-            Ok(()) => Outcome::Retained,
-            Err(_) => Outcome::Refused(Refusal::InvalidTopic),
         }
     }
 

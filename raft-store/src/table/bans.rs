@@ -290,7 +290,7 @@ impl Bans {
         })
     }
 
-    fn of(&self, of: BanOf) -> &BTreeMap<Arc<str>, Arc<Ban>> {
+    pub fn of(&self, of: BanOf) -> &BTreeMap<Arc<str>, Arc<Ban>> {
         match of {
             BanOf::Client => &self.clients,
             BanOf::User => &self.users,

@@ -11,7 +11,7 @@
 //! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
 //! | `wills` | the recipients of a will |
 //! | `query`, `listing` | routing and single rows; paginated lists |
-//! | `snapshot` | the state as a file |
+//! | `snapshot`, `backup` | the state as a file; as the items of a backup |
 //! | `hash` | a hash of the state |
 //! | `shared` | concurrent access: locks and generations |
 //!
@@ -19,6 +19,7 @@
 
 mod apply;
 mod attributes;
+mod backup;
 mod bans;
 mod counts;
 mod delayed;
@@ -53,8 +54,8 @@ pub use ids::{Epoch, Incarnation, NodeId, SessionId};
 pub use listing::{Listed, Piece, Place, Scope};
 pub use outbox::{Outgoing, OutgoingKind};
 pub use outcome::{
-    Applied, Countable, EndReason, Ended, LostClient, Outcome, Previous, Refusal, Subscribed,
-    TableEvent,
+    Applied, Countable, EndReason, Ended, LostClient, Outcome, Previous, Refusal, Restored,
+    Subscribed, TableEvent,
 };
 pub use persistence::QueuesFormed;
 pub use query::{ShareMember, Subscriber, Visitor};
@@ -108,6 +109,7 @@ impl NodeEntry {
 #[derive(Clone, Default)]
 pub struct Table {
     applied_index: u64,
+    protocol_in_use: u32,
     nodes: BTreeMap<NodeId, NodeEntry>,
     /// Raft ids of permanently removed data directories: one for each node that ever left or lost its disk.
     removed: BTreeSet<u64>,
@@ -131,6 +133,11 @@ impl Table {
     /// Whether the data directory with this Raft id has been permanently removed from the cluster.
     pub fn is_removed(&self, raft_id: u64) -> bool {
         self.removed.contains(&raft_id)
+    }
+
+    /// The protocol version that every member must speak; 0: any.
+    pub fn protocol_in_use(&self) -> u32 {
+        self.protocol_in_use
     }
 
     /// Index of the last log entry that was applied.

@@ -84,6 +84,10 @@ pub enum Outcome {
     QueuesFormed,
     /// The messages have left the outbox.
     OutgoingForgotten,
+    /// The cluster uses the protocol version.
+    ProtocolInUse,
+    /// An item of a backup was valid.
+    Restored(Restored),
     /// The deadlines up to the tick's time were processed.
     Ticked,
     /// The tables are compared as they are after this entry.
@@ -279,4 +283,15 @@ pub enum Countable {
     },
     /// A will was published.
     WillPublished(Arc<Message>),
+}
+
+/// The effect of an item of a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restored {
+    /// The item was added.
+    Added,
+    /// The table has such an item, and keeps its own.
+    Existing,
+    /// The time of the item is over.
+    Expired,
 }

@@ -29,9 +29,10 @@ impl Table {
     }
 
     /// Whether the session is persistent and has not been claimed since the group of the queues was formed. Its
-    /// messages may still be in the journal of its node.
+    /// messages may still be in the journal of its node. Likewise for a session from a backup.
     pub fn is_inherited(&self, session: &Session) -> bool {
         let formed = self.queues_formed();
-        session.is_persistent && formed.is_none_or(|formed| session.epoch < formed.epoch)
+        let is_older = formed.is_none_or(|formed| session.epoch < formed.epoch);
+        session.is_persistent && (is_older || session.is_restored)
     }
 }

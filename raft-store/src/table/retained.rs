@@ -32,7 +32,7 @@ impl Default for Retained {
 }
 
 /// When a message expires, Unix milliseconds.
-fn expires_at_ms(message: &Message) -> Option<u64> {
+pub(super) fn expires_at_ms(message: &Message) -> Option<u64> {
     let seconds = message.expiry_seconds?;
     Some(
         message

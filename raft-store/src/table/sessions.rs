@@ -105,6 +105,8 @@ pub struct Session {
     pub expiry_seconds: u32,
     /// Whether it was created with an expiry interval above 0. It then has a replicated queue until it ends.
     pub is_persistent: bool,
+    /// Whether it comes from a backup, and has not been claimed since.
+    pub is_restored: bool,
     /// Whether packets are sent without waiting until its records are stored. Follows the latest claim.
     pub in_memory: bool,
     /// Unix milliseconds.

@@ -59,12 +59,13 @@ mod kind {
 /// A point-in-time view of a table. It shares unchanged data with the live table.
 pub struct Frozen {
     applied_index: u64,
+    protocol_in_use: u32,
     nodes: Vec<(NodeId, NodeEntry)>,
     removed: Vec<u64>,
     sessions: Vec<Arc<HashTable<Arc<Session>>>>,
-    retained: Vec<Arc<FxHashMap<Arc<str>, Arc<Message>>>>,
-    bans: Arc<Bans>,
-    delayed: Vec<Arc<FxHashMap<u64, Arc<DelayedMessage>>>>,
+    pub(super) retained: Vec<Arc<FxHashMap<Arc<str>, Arc<Message>>>>,
+    pub(super) bans: Arc<Bans>,
+    pub(super) delayed: Vec<Arc<FxHashMap<u64, Arc<DelayedMessage>>>>,
     parts: Parts,
     queues_formed: Option<QueuesFormed>,
     outbox_forgotten: u64,
@@ -95,6 +96,7 @@ impl Table {
     /// Returns a point-in-time view. Takes microseconds, because the data is copied on write.
     pub fn freeze(&self) -> Frozen {
         Frozen {
+            protocol_in_use: self.protocol_in_use,
             applied_index: self.applied_index,
             nodes: self
                 .nodes
@@ -192,6 +194,7 @@ impl Table {
 
     fn restore_head(&mut self, head: TableHead) {
         self.applied_index = head.applied_index;
+        self.protocol_in_use = head.protocol_in_use;
         self.removed = head.removed_raft_ids.into_iter().collect();
         self.outbox = Outbox::empty_after(head.outbox_forgotten);
         self.queues_formed = head.queues_epoch.map(|epoch| QueuesFormed {
@@ -254,6 +257,7 @@ impl Frozen {
     fn head(&self) -> TableHead {
         let formed = self.queues_formed.as_ref();
         TableHead {
+            protocol_in_use: self.protocol_in_use,
             applied_index: self.applied_index,
             removed_raft_ids: self.removed.clone(),
             queues_epoch: formed.map(|formed| formed.epoch.0),
@@ -292,7 +296,7 @@ impl Frozen {
         }
     }
 
-    fn sessions_in_order(&self) -> impl Iterator<Item = &Session> {
+    pub(super) fn sessions_in_order(&self) -> impl Iterator<Item = &Session> {
         self.sessions.iter().flat_map(|shard| {
             let mut sessions: Vec<&Session> = shard.iter().map(Arc::as_ref).collect();
             sessions.sort_unstable_by(|one, other| one.client_id.cmp(&other.client_id));
@@ -330,7 +334,9 @@ impl Frozen {
     }
 }
 
-fn in_order<K: Ord + Hash, T>(shards: &[Arc<FxHashMap<K, Arc<T>>>]) -> impl Iterator<Item = &T> {
+pub(super) fn in_order<K: Ord + Hash, T>(
+    shards: &[Arc<FxHashMap<K, Arc<T>>>],
+) -> impl Iterator<Item = &T> {
     shards.iter().flat_map(|shard| {
         let mut keys: Vec<_> = shard.keys().collect();
         keys.sort_unstable();
@@ -438,6 +444,7 @@ fn stored_session(session: &Session) -> TableSession {
         in_memory: session.in_memory,
         id: session.id.0,
         is_persistent: session.is_persistent,
+        is_restored: session.is_restored,
     }
 }
 
@@ -451,6 +458,7 @@ fn session_of(stored: TableSession, kinds: &mut ConnectionKinds) -> Session {
     };
     Session {
         id: SessionId(id),
+        is_restored: stored.is_restored,
         is_persistent,
         client_id: stored.client_id.into(),
         node: NodeId(stored.node_id),
@@ -469,7 +477,7 @@ fn session_of(stored: TableSession, kinds: &mut ConnectionKinds) -> Session {
     }
 }
 
-fn stored_subscriptions(session: &Session) -> impl Iterator<Item = TableSubscriptions> {
+pub(super) fn stored_subscriptions(session: &Session) -> impl Iterator<Item = TableSubscriptions> {
     session
         .subscriptions
         .chunks(SUBSCRIPTIONS_PER_RECORD)

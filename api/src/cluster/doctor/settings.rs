@@ -17,6 +17,7 @@ type Values<'a> = BTreeMap<u64, Option<&'a str>>;
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     version(evidence)
         .into_iter()
+        .chain(protocol(evidence))
         .chain(settings(evidence))
         .collect()
 }
@@ -31,6 +32,23 @@ fn version(evidence: &Evidence) -> Option<Finding> {
     )
     .fixed_by(VERSION_FIX);
     differing(finding, versions.collect())
+}
+
+fn protocol(evidence: &Evidence) -> Option<Finding> {
+    let spoken: Vec<_> = answered(&evidence.nodes)
+        .map(|(node, answer)| (node.id, answer.protocol_version.to_string()))
+        .collect();
+    let message = "The nodes speak different protocol versions";
+    let finding = Finding::new(Severity::Warning, "protocol_differs", message).fixed_by(
+        "Finish the upgrade, and give cluster.max_protocol_version the same value on each node.",
+    );
+    differing(
+        finding,
+        spoken
+            .iter()
+            .map(|(id, version)| (*id, Some(version.as_str())))
+            .collect(),
+    )
 }
 
 fn settings(evidence: &Evidence) -> Vec<Finding> {

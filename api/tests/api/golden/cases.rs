@@ -227,6 +227,12 @@ pub const CASES: &[Case] = &[
         "node_plugin_unload.refused",
         "PUT /api/v1/plugins/1/rmqtt-counter/unload",
     ),
+    ask("export_backup", "GET /api/v1/backup"),
+    send(
+        "import_backup",
+        "POST /api/v1/backup",
+        r#"{"file": "UkFGVE1RQks="}"#,
+    ),
     ask("get_log", "GET /api/v1/log"),
     send(
         "set_log",

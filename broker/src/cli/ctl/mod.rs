@@ -99,6 +99,16 @@ enum CtlCommand {
     Plugin(plugin::PluginCommand),
     /// Show or change the log level of running nodes
     Log(log::LogArgs),
+    /// Write a backup of sessions, queues, retained and delayed messages, and bans
+    Export {
+        /// The file to write. An existing one is replaced when the backup is complete
+        file: PathBuf,
+    },
+    /// Add the content of a backup; existing sessions, messages and bans are kept
+    Import {
+        /// A file that 'export' wrote
+        file: PathBuf,
+    },
     /// Move the clients of a node to the other nodes, for example before maintenance
     Drain(nodes::DrainArgs),
     /// Let a drained node take clients again
@@ -203,6 +213,8 @@ impl CtlCommand {
             Self::Unban(args) => args.command(),
             Self::Plugins => Command::Plugins,
             Self::Plugin(command) => command.command(),
+            Self::Export { file } => Command::Export(file),
+            Self::Import { file } => Command::Import(file),
             Self::Log(args) => args.command(),
             Self::Drain(args) => args.command(),
             Self::Undrain(args) => args.command(),

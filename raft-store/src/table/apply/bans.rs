@@ -59,7 +59,7 @@ impl Run<'_> {
     }
 
     /// The connected clients that a ban matches, in order. A ban by user or address scans all sessions.
-    fn connected_of(&self, ban: &Ban) -> Vec<Arc<str>> {
+    pub(super) fn connected_of(&self, ban: &Ban) -> Vec<Arc<str>> {
         let sessions = &self.table.sessions;
         let is_named = |session: &&Session| {
             let suspect = Suspect {
@@ -84,7 +84,7 @@ impl Run<'_> {
     }
 
     /// Disconnects a banned client. Its session behaves as after a lost connection.
-    fn send_away(&mut self, client_id: &str, now_ms: u64) {
+    pub(super) fn send_away(&mut self, client_id: &str, now_ms: u64) {
         let Some(session) = self.table.sessions.get(client_id) else {
             return;
         };

@@ -123,7 +123,7 @@ impl Session {
     }
 }
 
-fn is_valid(wanted: &v1::Subscription) -> bool {
+pub(super) fn is_valid(wanted: &v1::Subscription) -> bool {
     let share_is_valid =
         wanted.share.is_empty() || topic::validate_share_name(&wanted.share).is_ok();
     let is_of_one_kind = wanted.limit == 0 || wanted.share.is_empty();

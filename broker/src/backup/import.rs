@@ -1,0 +1,124 @@
+//! Imports a backup file: each session into the table first, then its queue.
+//!
+//! Between the two steps, the session collects new messages and its client must wait, as in the import of a journal. So
+//! a repeated import completes an interrupted one.
+
+use super::file;
+use crate::{clock::wall_clock_ms, engine::Engine, upgrade};
+use raftmq_api::{ImportError, ImportReport};
+use raftmq_proto::{
+    v1::{self, backup_item::Kind},
+    versions::WITH_RESTORE,
+};
+use raftmq_store::{
+    Urgency,
+    queues::{Claim, Owner, Records},
+    table::{Outcome, Refusal, Restored},
+};
+
+/// At most the smallest `cluster.proposal_queue`.
+const ITEMS_AT_ONCE: usize = 64;
+
+fn refused(why: impl std::fmt::Display) -> ImportError {
+    ImportError::Refused(why.to_string())
+}
+
+pub async fn import(engine: &Engine, bytes: Vec<u8>) -> Result<ImportReport, ImportError> {
+    file::read(&bytes[..], drop).map_err(|error| ImportError::Invalid(error.to_string()))?;
+    engine
+        .store
+        .use_protocol(WITH_RESTORE)
+        .await
+        .map_err(refused)?;
+    let mut reader = file::Reader::open(&bytes[..]).map_err(refused)?;
+    let (mut report, mut items) = (ImportReport::default(), Vec::new());
+    let mut has_more = true;
+    while has_more {
+        let item = reader.item().map_err(refused)?;
+        has_more = item.is_some();
+        items.extend(item);
+        if items.len() == ITEMS_AT_ONCE || !has_more {
+            add_to_table(engine, &items, &mut report).await?;
+            add_to_queues(engine, &items).await?;
+            items.clear();
+        }
+    }
+    Ok(report)
+}
+
+async fn add_to_table(
+    engine: &Engine,
+    items: &[Kind],
+    report: &mut ImportReport,
+) -> Result<(), ImportError> {
+    let (now_ms, mut proposals) = (wall_clock_ms(), Vec::new());
+    for saved in items {
+        if !matches!(saved, Kind::Queue(_)) {
+            let item = Some(v1::BackupItem {
+                kind: Some(saved.clone()),
+            });
+            let kind = Some(v1::op::Kind::Restore(v1::Restore { item, now_ms }));
+            proposals.push((saved, engine.store.propose(v1::Op { kind })));
+        }
+    }
+    for (saved, proposal) in proposals {
+        let counts = match saved {
+            Kind::Retained(_) => &mut report.retained_messages,
+            Kind::Delayed(_) => &mut report.delayed_messages,
+            Kind::Ban(_) => &mut report.bans,
+            Kind::Session(_) | Kind::Queue(_) => &mut report.sessions,
+        };
+        match proposal.await.map_err(refused)? {
+            Outcome::Restored(Restored::Added) => counts.imported += 1,
+            Outcome::Restored(Restored::Existing) => counts.existing += 1,
+            Outcome::Restored(Restored::Expired) => counts.expired += 1,
+            Outcome::Refused(Refusal::TooMany) => return Err(refused("there are too many bans")),
+            other => return Err(refused(format!("the table answered {other:?}"))),
+        }
+    }
+    Ok(())
+}
+
+async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(), ImportError> {
+    let (records, log) = (records_for(engine, items)?, engine.store.queues());
+    if records.is_empty() {
+        return Ok(());
+    }
+    if log.lacks_disk_space() {
+        return Err(refused("the disk has no space for the queues"));
+    }
+    if log.bytes() + records.as_bytes().len() as u64 > engine.settings.queued_bytes_max {
+        return Err(refused("the limit for all queues together is reached"));
+    }
+    let proposer = log.proposer();
+    proposer
+        .propose(records, Urgency::Awaited)
+        .await
+        .map(drop)
+        .map_err(refused)
+}
+
+fn records_for(engine: &Engine, items: &[Kind]) -> Result<Records, ImportError> {
+    let queues = engine.store.queues().read();
+    let table = engine.store.table().read();
+    let mut records = Records::default();
+    for item in items {
+        if let Kind::Queue(part) = item
+            && let Some(session) = table.session(&part.client_id)
+            && session.is_restored
+            && upgrade::awaits_import(session, &table, &queues)
+        {
+            let owner = Owner {
+                claim: Claim {
+                    session: session.id,
+                    epoch: session.epoch.0,
+                },
+                client_id: &part.client_id,
+                node: session.node.0,
+                limits: upgrade::limits_of(engine, &part.client_id),
+            };
+            records.restore(owner, part).map_err(refused)?;
+        }
+    }
+    Ok(records)
+}

@@ -1,0 +1,100 @@
+//! `export` from one cluster, and `import` into another.
+
+use super::{ctl, json, shown};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, packet};
+
+async fn raw(cluster: &Cluster, id: &str) -> RawClient {
+    RawClient::connect(cluster.node(1).mqtt(), 4, id, false)
+        .await
+        .0
+}
+
+async fn answered(client: &mut RawClient, packet: &[u8]) {
+    client.send(packet).await;
+    client.next_frame(SOON).await.expect("an answer");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_restores_everything_once_and_a_cut_one_nothing() {
+    let (old, mut new) = (Cluster::start(1).await, Cluster::start(1).await);
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("backup");
+    let file = path.to_str().unwrap();
+    let away = old.connect(1, "away").persistent().open().await;
+    away.subscribed("queue", 1).await;
+    away.disconnect().await;
+    let publisher = old.connect(1, "publisher").open().await;
+    // The queue takes several parts and several requests.
+    for number in 0..12_u8 {
+        publisher
+            .publish("queue", 1, vec![number; 100_000])
+            .await
+            .unwrap();
+    }
+    for topic in ["lacking", "existing"] {
+        publisher.publish_retained(topic, 1, "old").await.unwrap();
+    }
+    publisher
+        .publish("$delayed/3600/later", 1, "x")
+        .await
+        .unwrap();
+    let ban = serde_json::json!({"as": "clientid", "who": "banned"});
+    old.node(1).http().post("/api/v1/banned", &ban).await;
+    let (mut reader, mut writer) = (raw(&old, "reader").await, raw(&old, "writer").await);
+    answered(&mut reader, &packet::subscribe(4, 1, "once", 2)).await;
+    let mut unreleased = packet::publish(4, "once", 2, 7, b"first");
+    answered(&mut writer, &unreleased).await;
+    let in_flight = reader.next_frame(SOON).await.expect("a PUBLISH");
+    assert_eq!(json(&old, 1, &["export", file]).await["sessions"], 3);
+
+    shown(
+        &new,
+        1,
+        &["publish", "existing", "new", "--retain", "--qos", "1"],
+    )
+    .await;
+    let whole = std::fs::read(file).unwrap();
+    std::fs::write(file, &whole[..whole.len() - 1]).unwrap();
+    let cut = ctl(&new, 1, &["import", file]).await;
+    assert!(
+        cut.code == Some(1) && cut.stderr.contains("damaged"),
+        "{cut:?}"
+    );
+    std::fs::write(file, whole).unwrap();
+    let first = json(&new, 1, &["import", file]).await;
+    new.node_mut(1).restart();
+    new.all_ready().await;
+    let second = json(&new, 1, &["import", file]).await;
+    for (kind, added, all) in [
+        ("sessions", 3, 3),
+        ("retained_messages", 1, 2),
+        ("delayed_messages", 1, 1),
+        ("bans", 1, 1),
+    ] {
+        assert_eq!(first[kind]["imported"], added, "{first}");
+        assert_eq!(second[kind]["existing"], all, "{second}");
+    }
+
+    assert!(new.connect(1, "banned").try_open().await.is_err());
+    let mut publisher = new.connect(1, "publisher").open().await;
+    for (topic, payload) in [("lacking", "old"), ("existing", "new")] {
+        publisher.subscribed(topic, 1).await;
+        assert_eq!(publisher.next_message(SOON).await.payload, payload);
+    }
+    publisher.publish("queue", 1, vec![12_u8]).await.unwrap();
+    let mut away = new.connect(1, "away").persistent().open().await;
+    for number in 0..=12_u8 {
+        assert_eq!(away.next_message(SOON).await.payload[0], number);
+    }
+    let (mut reader, mut writer) = (raw(&new, "reader").await, raw(&new, "writer").await);
+    let again = reader.next_frame(SOON).await.expect("a PUBLISH");
+    assert_eq!(
+        (again.first, again.body),
+        (in_flight.first | 8, in_flight.body)
+    );
+    unreleased[0] |= 8;
+    answered(&mut writer, &unreleased).await;
+    publisher.publish("once", 2, "second").await.unwrap();
+    let next = reader.next_frame(SOON).await.expect("a PUBLISH");
+    assert!(next.body.ends_with(b"second"));
+}

@@ -1,0 +1,118 @@
+//! One queue as parts of a backup, and the records that restore those parts. Each record counts once.
+
+use raftmq_proto::v1::BackupQueue;
+
+use super::reader::{Malformed, Reader};
+use super::{
+    ImportedDelivery, Owner, Path, Queue, Queues, Record, Records, SessionId, Source, Stage, Target,
+};
+
+/// A part ends with the first message beyond this size.
+const PART_BYTES: usize = 256 << 10;
+/// Added to a session's id, this is the `log` of [`Source::Carried`] for the parts behind the front.
+const BACKUP_LOGS: u64 = 0xBA << 56;
+
+impl Queues {
+    /// The parts of a queue, with the front last.
+    pub(crate) fn backup(
+        &self,
+        session: SessionId,
+        client_id: &str,
+    ) -> impl Iterator<Item = BackupQueue> {
+        let queue = self.queue(session);
+        let all = queue
+            .into_iter()
+            .flat_map(move |queue| self.as_if_offline(queue));
+        let mut all = all.zip(0..).peekable();
+        let part = move |place: u64, deliveries: Vec<u8>| BackupQueue {
+            client_id: client_id.to_owned(),
+            place,
+            deliveries: deliveries.into(),
+            ..Default::default()
+        };
+        let mut parts = std::iter::from_fn(move || {
+            let (place, mut bytes) = (all.peek()?.1, Vec::new());
+            while let Some((delivery, _)) =
+                all.next_if(|(next, _)| bytes.len() < PART_BYTES || next.stage != Stage::Waiting)
+            {
+                delivery.append_to(&mut bytes);
+            }
+            Some(part(place, bytes))
+        });
+        let mut front = parts.next().unwrap_or_else(|| part(0, Vec::new()));
+        let unreleased = queue.into_iter().flat_map(Queue::unreleased);
+        front.unreleased = unreleased.flat_map(u16::to_le_bytes).collect();
+        parts.chain([front])
+    }
+
+    /// The deliveries as they would be if the client's node died now.
+    fn as_if_offline<'a>(&'a self, queue: &'a Queue) -> impl Iterator<Item = ImportedDelivery<'a>> {
+        let reach = if queue.is_connected() {
+            queue.reach()
+        } else {
+            0
+        };
+        let mut at_ms = 0;
+        let all = queue.after(0).enumerate().map(move |(at, delivery)| {
+            let message = self.message(delivery);
+            // The import sorts by time, and the clocks of nodes differ.
+            at_ms = message.at_ms.max(at_ms);
+            ImportedDelivery {
+                stage: match delivery.stage {
+                    Stage::Waiting if at < reach => Stage::MaybeSent,
+                    stage => stage,
+                },
+                packet_id: delivery.packet_id,
+                options: delivery.options(),
+                at_ms,
+                frame: &message.frame,
+            }
+        });
+        all.filter(|delivery| delivery.options.qos > 0 || delivery.stage == Stage::Waiting)
+    }
+}
+
+impl<'a> ImportedDelivery<'a> {
+    /// The deliveries of a part.
+    pub fn all_in(part: &'a BackupQueue) -> Result<Vec<Self>, Malformed> {
+        let (mut from, mut all) = (Reader(&part.deliveries), Vec::new());
+        while !from.is_empty() {
+            all.push(Self::read(&mut from)?);
+        }
+        Ok(all)
+    }
+}
+
+impl Records {
+    /// Appends the records that restore a part.
+    pub fn restore(&mut self, owner: Owner<'_>, part: &BackupQueue) -> Result<(), Malformed> {
+        // Also for the front, because a malformed record would stop every node.
+        let deliveries = ImportedDelivery::all_in(part)?;
+        if part.place == 0 {
+            self.push(&Record::Imported {
+                owner,
+                unreleased: part.unreleased.as_chunks().0,
+                deliveries: &part.deliveries,
+            });
+            return Ok(());
+        }
+        let (session, path) = (owner.claim.session, Path::InheritedQueue(owner.client_id));
+        let log = BACKUP_LOGS | session.0;
+        for (delivery, place) in deliveries.iter().zip(part.place..u64::MAX) {
+            let mut targets = Vec::new();
+            let target = Target {
+                session,
+                path,
+                options: delivery.options,
+            };
+            target.append_to(&mut targets);
+            self.push(&Record::Published {
+                source: Source::Carried { log, place },
+                at_ms: delivery.at_ms,
+                frame: delivery.frame,
+                targets: &targets,
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! Holds the commands of a new protocol version back until all members speak it.
+
+use raftmq_proto::v1::{Op, UseProtocol, op::Kind};
+
+use super::Store;
+use crate::table::Outcome;
+
+impl Store {
+    /// Makes the cluster use this version for good. Call it before proposing a command of that version.
+    ///
+    /// # Errors
+    /// A member is older, or is down: it could return with any version. Or the command was not committed.
+    pub async fn use_protocol(&self, version: u32) -> Result<(), String> {
+        if self.table().read().protocol_in_use() >= version {
+            return Ok(());
+        }
+        self.read_barrier()
+            .await
+            .map_err(|error| error.to_string())?;
+        let members = self.members().into_keys();
+        let obstacles: Vec<_> = members
+            .filter_map(|node| self.holds_back(node, version))
+            .collect();
+        if !obstacles.is_empty() {
+            return Err(format!(
+                "version {version} of the protocol between nodes is held back: {}. Run every member with this \
+                 version of RaftMQ and without cluster.max_protocol_version",
+                obstacles.join(", ")
+            ));
+        }
+        let kind = Some(Kind::UseProtocol(UseProtocol { version }));
+        match self.propose(Op { kind }).await {
+            Ok(Outcome::ProtocolInUse) => Ok(()),
+            Ok(_) => Err("this node is not up".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    fn holds_back(&self, node: u64, version: u32) -> Option<String> {
+        if !self.table().read().is_node_up(node.into()) {
+            return Some(format!("node {node} is down"));
+        }
+        let spoken = match node == self.inner.local.node_id {
+            true => Some(self.peer_versions().own().newest_version),
+            false => self.peer_versions().common(node),
+        };
+        match spoken {
+            Some(spoken) if spoken >= version => None,
+            Some(spoken) => Some(format!("node {node} speaks version {spoken}")),
+            None => Some(format!("node {node} has not named its version")),
+        }
+    }
+}

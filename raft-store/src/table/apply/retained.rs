@@ -1,0 +1,25 @@
+//! Sets and deletes retained messages.
+
+use std::sync::Arc;
+
+use raftmq_proto::v1::{self, Message};
+
+use super::super::{Outcome, Refusal};
+use super::Run;
+
+impl Run<'_> {
+    pub(super) fn set_retained(&mut self, op: &v1::SetRetained) -> Outcome {
+        let Some(message) = &op.message else {
+            return Outcome::Refused(Refusal::Malformed);
+        };
+        let kept = Message {
+            payload: self.to_keep(&message.payload),
+            properties: self.to_keep(&message.properties),
+            ..message.clone()
+        };
+        match self.table.retained.set(Arc::new(kept)) {
+            Ok(()) => Outcome::Retained,
+            Err(_) => Outcome::Refused(Refusal::InvalidTopic),
+        }
+    }
+}

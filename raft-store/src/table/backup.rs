@@ -1,0 +1,37 @@
+//! The table and the queues as the items of a backup.
+
+use raftmq_proto::v1::{BackupSession, backup_item::Kind};
+
+use super::Frozen;
+use super::snapshot::{in_order, stored_subscriptions};
+use crate::queues::Queues;
+
+impl Frozen {
+    /// The items of a backup, made on demand. Connected clients count as disconnected at `now_ms`.
+    pub fn backup(&self, queues: &Queues, now_ms: u64) -> impl Iterator<Item = Kind> {
+        let bans = self.bans.iter().map(|ban| Kind::Ban(ban.stored()));
+        let retained = in_order(&self.retained).cloned().map(Kind::Retained);
+        let delayed = in_order(&self.delayed).map(|delayed| Kind::Delayed(delayed.stored()));
+        let persistent = self.sessions_in_order().filter(|s| s.is_persistent);
+        let sessions = persistent.flat_map(move |session| {
+            let saved = BackupSession {
+                client_id: session.client_id.to_string(),
+                expiry_seconds: session.expiry_seconds,
+                created_at_ms: session.created_at_ms,
+                disconnected_at_ms: match session.connected {
+                    true => now_ms,
+                    false => session.disconnected_at_ms,
+                },
+                in_memory: session.in_memory,
+                attributes: Some(session.attributes()),
+                subscriptions: stored_subscriptions(session)
+                    .flat_map(|part| part.subscriptions)
+                    .collect(),
+            };
+            let parts = queues.backup(session.id, &session.client_id);
+            std::iter::once(Kind::Session(saved)).chain(parts.map(Kind::Queue))
+        });
+        // Delayed messages come last, so that their subscribers exist when they become due.
+        bans.chain(retained).chain(sessions).chain(delayed)
+    }
+}
