@@ -116,3 +116,66 @@ impl Records {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Claim, Options};
+    use super::*;
+
+    const SESSION: SessionId = SessionId(1);
+
+    fn publish(queues: &mut Queues, number: u8, at_ms: u64) {
+        let (mut records, mut targets) = (Records::default(), Vec::new());
+        let target = Target {
+            session: SESSION,
+            path: Path::InheritedQueue("a"),
+            options: Options {
+                qos: 1,
+                ..Options::default()
+            },
+        };
+        target.append_to(&mut targets);
+        let frame = vec![number; PART_BYTES];
+        records.push(&Record::Published {
+            source: Source::Unchecked,
+            at_ms,
+            frame: &frame,
+            targets: &targets,
+        });
+        queues.apply(records.as_bytes(), &mut ()).expect("records");
+    }
+
+    fn restore(queues: &mut Queues, parts: &[BackupQueue]) {
+        let owner = Owner {
+            claim: Claim {
+                session: SESSION,
+                epoch: 1,
+            },
+            client_id: "a",
+            node: 1,
+            limits: Queue::unclaimed("a").limits(),
+        };
+        let mut records = Records::default();
+        for part in parts {
+            records.restore(owner, part).expect("a part");
+        }
+        queues.apply(records.as_bytes(), &mut ()).expect("records");
+    }
+
+    #[test]
+    fn an_interrupted_and_repeated_import_keeps_each_message_once_and_in_order() {
+        let (mut old, mut new) = (Queues::default(), Queues::default());
+        for (number, at_ms) in [(0, 10), (1, 30), (2, 20)] {
+            publish(&mut old, number, at_ms);
+        }
+        let parts: Vec<_> = old.backup(SESSION, "a").collect();
+        assert_eq!(parts.len(), 3);
+        restore(&mut new, &parts[..1]);
+        publish(&mut new, 3, 100);
+        restore(&mut new, &parts);
+        restore(&mut new, &parts);
+        let deliveries = new.queue(SESSION).expect("a queue").after(0);
+        let numbers: Vec<_> = deliveries.map(|d| new.message(d).frame[0]).collect();
+        assert_eq!(numbers, [0, 1, 2, 3]);
+    }
+}

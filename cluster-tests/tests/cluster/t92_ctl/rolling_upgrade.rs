@@ -15,7 +15,7 @@ fn start_old(node: &mut Node) {
     match std::env::var("RAFTMQ_OLDER_BIN") {
         // The shell drops the path of the current program.
         Ok(older) => node.set_launcher(&["sh", "-c", r#"shift; exec "$0" "$@""#, &older]),
-        Err(_) => node.set_launcher(&["env", "RAFTMQ_CLUSTER__MAX_PROTOCOL_VERSION=2"]),
+        Err(_) => node.set_launcher(&["env", "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION=2"]),
     }
     node.start();
 }
