@@ -14,7 +14,7 @@ const ASKED_AT_ONCE: usize = 6;
 const ABSENT: u64 = 3;
 
 /// Endpoints that need only the local table or local state, so their responses stay complete.
-const COMPLETE: [&str; 11] = [
+const COMPLETE: [&str; 12] = [
     "/openapi.json",
     "/clients/{clientid}/online",
     "/subscriptions",
@@ -22,6 +22,7 @@ const COMPLETE: [&str; 11] = [
     "/routes",
     "/routes/{topic}",
     "/retains",
+    "/backup",
     "/banned",
     "/delayed_publishs",
     "/delayed_publishs/detail",
