@@ -109,6 +109,12 @@ impl Engine {
         all.any(EngineSettings::limits_levels)
     }
 
+    /// Whether any listener has a mount point, or its own highest QoS.
+    pub fn listeners_differ(&self) -> bool {
+        let mut settings = self.listeners.iter().map(|listener| &listener.settings);
+        settings.any(|own| !own.mount_point.is_empty() || own.max_qos != self.settings.max_qos)
+    }
+
     /// Whether this node's disk is nearly full. The node then refuses requests that need more disk space.
     pub fn is_disk_full(&self) -> bool {
         match &self.journal {

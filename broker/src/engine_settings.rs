@@ -24,6 +24,10 @@ pub const BRIDGE_QUEUE_MESSAGES: u32 = 100_000;
 pub struct EngineSettings {
     /// See `mqtt.max_packet_size`; bytes.
     pub max_packet_size: u32,
+    /// See `mqtt.max_payload_size`.
+    pub payload_bytes_max: usize,
+    /// A listener's `mount_point`, or an empty text.
+    pub mount_point: String,
     /// See `mqtt.connect_timeout`.
     pub connect_timeout: Duration,
     /// See `mqtt.max_inflight`.
@@ -73,6 +77,7 @@ pub struct EngineSettings {
     proxy_trusted: Vec<ipnet::IpNet>,
     min_keep_alive_seconds: u16,
     max_keep_alive_seconds: u16,
+    refuse_long_keep_alive: bool,
     keep_alive_multiplier: f64,
     session_expiry_default_seconds: u32,
     session_expiry_seconds_max: u32,
@@ -86,6 +91,12 @@ impl EngineSettings {
             compatibility: config.node.compatibility,
             max_packet_size: u32::try_from(mqtt.max_packet_size.get()).unwrap_or(u32::MAX),
             connect_timeout: mqtt.connect_timeout,
+            payload_bytes_max: match mqtt.max_payload_size.get() {
+                0 => usize::MAX,
+                bytes => bytes,
+            },
+            mount_point: String::new(),
+            refuse_long_keep_alive: mqtt.refuse_long_keep_alive,
             max_inflight: mqtt.max_inflight,
             outbound_limits: outbound_limits(mqtt),
             durability: mqtt.sessions,
@@ -124,6 +135,13 @@ impl EngineSettings {
             u32::try_from(size.get()).unwrap_or(u32::MAX)
         });
         self.max_inflight = listener.max_inflight.unwrap_or(self.max_inflight);
+        self.max_qos = listener
+            .max_qos
+            .and_then(QoS::from_number)
+            .unwrap_or(self.max_qos);
+        self.topic_alias_max = listener.topic_alias_max.unwrap_or(self.topic_alias_max);
+        self.allow_anonymous = listener.allow_anonymous.unwrap_or(self.allow_anonymous);
+        self.mount_point = listener.mount_point.clone().unwrap_or_default();
         if let Some(queue) = listener.max_queued_messages {
             self.outbound_limits.queue_messages_max = u32::try_from(queue).unwrap_or(u32::MAX);
         }
@@ -210,6 +228,13 @@ impl EngineSettings {
             0 => 0,
             _ => asked.max(self.min_keep_alive_seconds).min(longest),
         }
+    }
+
+    /// See `mqtt.refuse_long_keep_alive`.
+    pub fn refuses_keep_alive(&self, request: &ConnectRequest) -> bool {
+        self.refuse_long_keep_alive
+            && request.version != Version::V5
+            && !(1..=self.max_keep_alive_seconds).contains(&request.keep_alive_seconds)
     }
 
     /// The idle time after which a client is disconnected, in milliseconds; 0: never [MQTT-3.1.2-22]. [MQTT-3.2.2-22]

@@ -3,7 +3,7 @@
 //!
 //! The copies of one publication differ in the version of MQTT, in whether there is a packet
 //! identifier, and in a few bits of the first byte; so four templates serve every subscriber. Only a
-//! copy with subscription identifiers, or for a client that accepts topic aliases, is encoded on its own.
+//! copy with subscription identifiers, or for a client with topic aliases or a mount point, is encoded on its own.
 
 use crate::{
     codec::{OutgoingPublish, PacketId, QoS, Version},
@@ -114,7 +114,7 @@ impl<'p, 's> Fanout<'p, 's> {
             has_packet_id: delivery.qos != QoS::AtMostOnce,
         };
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
-        if form.version == Version::V5 && is_own {
+        if (form.version == Version::V5 && is_own) || wire.mount_bytes > 0 {
             self.append_own(wire, delivery, packet_id);
             return at;
         }
@@ -132,10 +132,14 @@ impl<'p, 's> Fanout<'p, 's> {
     fn append_own(&self, wire: &mut Wire<'_>, delivery: Delivery<'_>, packet_id: u16) {
         let mut packet = self.packet(delivery);
         packet.packet_id = PacketId::new(packet_id);
+        let below_mount = packet.topic.get(usize::from(wire.mount_bytes)..);
+        packet.topic = below_mount
+            .filter(|topic| !topic.is_empty())
+            .unwrap_or(packet.topic);
         if let Some(aliases) = wire.aliases.as_deref_mut() {
             alias(&mut packet, aliases, wire.max_packet_size);
         }
-        encode(&packet, Version::V5, wire.out);
+        encode(&packet, wire.version, wire.out);
     }
 
     fn template(&mut self, form: Form, delivery: Delivery<'_>) -> &Template {

@@ -140,6 +140,7 @@ fn ports(layers: &mut Layers) {
         ("http.addr", config.http.addr),
         ("rpc.addr", config.rpc.addr),
     ];
+    let listeners = &listeners[usize::from(!config.mqtt.listen)..];
     for (index, (key, addr)) in listeners.iter().enumerate() {
         for (earlier_key, earlier) in &listeners[..index] {
             if overlap(*addr, *earlier) {

@@ -9,6 +9,10 @@ use super::types::{CertificateName, ClientCertificates, MQTT_LISTENER, ProxyProt
 /// Adds a problem for every contradiction.
 pub(super) fn contradictions(layers: &mut Layers) {
     let listeners = layers.config.listeners.clone();
+    if listeners.is_empty() && !layers.config.mqtt.listen {
+        let message = "mqtt.listen: no client could connect, because there is no other listener";
+        layers.contradiction(&["mqtt.listen"], message);
+    }
     for (name, listener) in &listeners {
         let mut found = Vec::new();
         if name == MQTT_LISTENER {
@@ -18,6 +22,11 @@ pub(super) fn contradictions(layers: &mut Layers) {
         found.extend(place(listener));
         found.extend(certificates(listener));
         found.extend(limits(listener, layers));
+        if let Some(mount_point) = &listener.mount_point
+            && let Err(error) = raftmq_mqtt::topic::validate_name(mount_point)
+        {
+            found.push(("mount_point", error.to_string()));
+        }
         if listener.transport.socket() == SocketKind::Udp
             && listener
                 .proxy_protocol
@@ -122,7 +131,8 @@ fn ports(layers: &mut Layers) {
         let is_udp = listener.transport.socket() == SocketKind::Udp;
         Some((key(name, "addr"), listener.addr?, is_udp))
     });
-    let fixed = fixed.into_iter().map(|(key, addr)| (key, addr, false));
+    let fixed = fixed.into_iter().skip(usize::from(!config.mqtt.listen));
+    let fixed = fixed.map(|(key, addr)| (key, addr, false));
     let places: Vec<(String, SocketAddr, bool)> = fixed.chain(own).collect();
     let sockets = config
         .listeners

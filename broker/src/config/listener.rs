@@ -12,7 +12,7 @@ use super::settings::{MAX_PACKET_SIZE, Range};
 use super::suggest::hint;
 use super::types::{
     ByteCount, CertificateName, CertificateUse, ClientCertificates, Durability, ProxyProtocol,
-    TransportKind, UrlPaths,
+    TlsVersion, TransportKind, UrlPaths,
 };
 use super::value::{Input, Value};
 
@@ -70,7 +70,6 @@ macro_rules! listener_settings {
     (@range $low:expr => $high:expr) => { Some(($low, $high)) };
 }
 
-const KIB: u64 = 1 << 10;
 const GIB: u64 = 1 << 30;
 const SECOND: u64 = 1_000;
 
@@ -82,13 +81,16 @@ listener_settings! {
     /// Path of the Unix socket, for `unix` only. The permissions of its directory and the umask decide who may open
     /// it.
     socket: Option<PathBuf> = None;
-    /// URL path for `ws` and `wss`, or a list of paths. Requests for other paths get 404 (Not Found).
+    /// URL path for `ws` and `wss`, or a list of paths. Requests for other paths get 404 (Not Found). `/*` stands
+    /// for every path.
     http_path: UrlPaths = UrlPaths::usual(), 1 => 256;
     /// PEM file with the certificate, followed by its intermediate certificates, for `tls`, `wss` and `quic`. New
     /// connections use a changed file within seconds.
     tls_certificate: Option<PathBuf> = None;
     /// PEM file with the private key of the certificate, not encrypted.
     tls_key: Option<PathBuf> = None;
+    /// Oldest version of TLS that clients may use.
+    tls_min_version: TlsVersion = TlsVersion::V1_2;
     /// Whether the node asks clients for a certificate. With `optional`, clients without one are admitted; with
     /// `required`, they are refused. Both need `client_ca`.
     client_certificates: ClientCertificates = ClientCertificates::Off;
@@ -97,12 +99,27 @@ listener_settings! {
     /// PEM file with the certificate revocation lists (CRL) of the CAs in `client_ca`.
     client_crl: Option<PathBuf> = None;
     /// Which name in a client's certificate identifies the client: `cn` is the common name of the subject, `san` the
-    /// first alternative name (DNS name, mail address or URI). A certificate without that name is refused.
+    /// first alternative name (DNS name, mail address or URI), `subject` the whole subject (`CN=a,O=b,C=DE`). A
+    /// certificate without that name is refused.
     certificate_name: CertificateName = CertificateName::Off;
     /// Use of the name from the certificate. `user_name`: it replaces the user name in CONNECT.
     /// `client_id`: it becomes the client identifier of a client that sends none, and a client that sends another one
     /// is refused. `both`: both of these.
     certificate_use: CertificateUse = CertificateUse::UserName;
+    /// Replaces `mqtt.allow_anonymous` for this listener.
+    allow_anonymous: Option<bool> = None;
+    /// Whether login plugins check the clients of this listener. With `false`, a client can claim any user name.
+    check_logins: bool = true;
+    /// Whether clients may send an empty client identifier, so that the node assigns one.
+    allow_empty_client_id: bool = true;
+    /// Text with which the client identifier in CONNECT has to begin.
+    client_id_prefix: Option<String> = None, 1 => 1_024;
+    /// Whether the user name replaces the client identifier, so that no user can take over the session of another.
+    /// Clients without a user name are then refused.
+    user_name_as_client_id: bool = false;
+    /// Prefix that the node adds to all topics from the clients of this listener, and removes from all topics to them,
+    /// such as `tenant-a/`. Access rules see the topics with the prefix.
+    mount_point: Option<String> = None, 1 => 1_024;
     /// Replaces `mqtt.proxy_protocol` for this listener; not for `quic`. On a Unix socket, every program that can
     /// open the socket is trusted, and a header is required only if this setting is given here.
     proxy_protocol: Option<ProxyProtocol> = None;
@@ -118,9 +135,13 @@ listener_settings! {
     /// Replaces `mqtt.max_bytes_per_second` for this listener.
     max_bytes_per_second: Option<ByteCount> = None, 0 => GIB;
     /// Replaces `mqtt.max_packet_size` for this listener.
-    max_packet_size: Option<ByteCount> = None, KIB => MAX_PACKET_SIZE;
+    max_packet_size: Option<ByteCount> = None, 20 => MAX_PACKET_SIZE;
     /// Replaces `mqtt.max_inflight` for this listener.
     max_inflight: Option<u16> = None, 1 => 65_535;
+    /// Replaces `mqtt.max_qos` for this listener.
+    max_qos: Option<u8> = None, 0 => 2;
+    /// Replaces `mqtt.topic_alias_max` for this listener.
+    topic_alias_max: Option<u16> = None, 0 => 65_535;
     /// Replaces `mqtt.max_queued_messages` for the clients of this listener, from the time they connect.
     max_queued_messages: Option<usize> = None, 0 => 10_000_000;
     /// Replaces `mqtt.sessions` for the sessions of clients whose latest CONNECT came through this listener.

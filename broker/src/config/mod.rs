@@ -50,6 +50,6 @@ pub(crate) use suggest::hint;
 pub use types::{
     ByteCount, CertificateName, CertificateUse, ClientCertificates, Compatibility, Durability,
     LogFilter, LogFormat, MQTT_LISTENER, PartitionPolicy, Peer, ProxyProtocol, QueueDrop, Secret,
-    SocketKind, TransportKind, UrlPaths, WebOrigins,
+    SocketKind, TlsVersion, TransportKind, UrlPaths, WebOrigins,
 };
-pub(crate) use value::parse_duration;
+pub(crate) use value::{parse_duration, quoted};

@@ -152,11 +152,16 @@ settings! {
     mqtt: MqttConfig {
         /// Address and port for MQTT over TCP.
         addr: SocketAddr = any(1883);
+        /// Whether the node opens `addr`. With `false`, clients can connect only to the `[listener.<name>]` tables.
+        listen: bool = true;
         /// Number of single-threaded runtimes that share the connections. `0` means one per core.
         shards: usize = 0, 0 => 1_024;
         /// Largest packet that a client may send, header included. MQTT 5 clients are told the limit (Maximum Packet
         /// Size). A client that exceeds it is disconnected.
-        max_packet_size: ByteCount = ByteCount(MIB as usize), KIB => MAX_PACKET_SIZE;
+        max_packet_size: ByteCount = ByteCount(MIB as usize), 20 => MAX_PACKET_SIZE;
+        /// Largest payload of a client's message or will. A larger message is dropped, and its client stays connected.
+        /// `0` means that only `max_packet_size` applies.
+        max_payload_size: ByteCount = ByteCount(0), 0 => MAX_PACKET_SIZE;
         /// Maximum number of connections at the same time. The limit of open files (`ulimit -n`) also applies; the
         /// lower one counts.
         max_connections: usize = 1_000_000, 1 => 100_000_000;
@@ -168,6 +173,8 @@ settings! {
         /// Longest keep alive interval of MQTT 5 clients. Clients that ask for a longer one, or for none, are told
         /// this one (Server Keep Alive). Older clients cannot be told, and keep the interval that they ask for.
         max_keep_alive: Duration = seconds(65_535), SECOND => 65_535 * SECOND;
+        /// Whether MQTT 3.1 and 3.1.1 clients are refused if they ask for more than `max_keep_alive`, or for none.
+        refuse_long_keep_alive: bool = false;
         /// A client is disconnected when it has sent nothing for its keep alive interval times this factor. The MQTT
         /// standard says 1.5. A larger factor tolerates slow links.
         keep_alive_multiplier: f64 = 1.5, 1 => 10;

@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 36] = [
+const KEYS: [&str; 38] = [
     "node.compatibility",
     "mqtt.max_packet_size",
+    "mqtt.max_payload_size",
     "mqtt.min_keep_alive",
     "mqtt.max_keep_alive",
+    "mqtt.refuse_long_keep_alive",
     "mqtt.keep_alive_multiplier",
     "mqtt.max_inflight",
     "mqtt.max_queued_messages",

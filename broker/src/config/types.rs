@@ -162,6 +162,15 @@ pub enum SocketKind {
     Unix,
 }
 
+/// A version of TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsVersion {
+    /// TLS 1.2.
+    V1_2,
+    /// TLS 1.3.
+    V1_3,
+}
+
 /// Whether clients must present a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCertificates {
@@ -182,6 +191,8 @@ pub enum CertificateName {
     CommonName,
     /// The first subject alternative name.
     AlternativeName,
+    /// The whole subject (RFC 4514).
+    Subject,
 }
 
 /// The CONNECT field that the name in a client's certificate supplies.

@@ -4,9 +4,11 @@
 //! | --- | --- |
 //! | [`open`] | opens the listening sockets, before the rest of the node exists |
 //! | [`connect_rate`] | limits the connections accepted per second |
+//! | [`client_ids`] | checks and replaces client identifiers |
 //! | [`client_rate`] | limits the messages and bytes per second of one client |
 //! | [`log_throttle`] | limits log lines that unauthenticated clients cause to one a minute |
 
+mod client_ids;
 pub mod client_rate;
 mod connect_rate;
 pub mod log_throttle;
@@ -21,6 +23,7 @@ use crate::{
     engine_settings::EngineSettings,
     transport::tls::TlsSource,
 };
+use client_ids::ClientIdRules;
 use client_rate::RateLimits;
 use connect_rate::ConnectRate;
 use log_throttle::LogThrottle;
@@ -59,6 +62,10 @@ pub struct Listener {
     pub certificate_name: CertificateName,
     /// The CONNECT field that the name from the certificate supplies.
     pub certificate_use: CertificateUse,
+    /// The rules for client identifiers.
+    pub client_ids: ClientIdRules,
+    /// Whether login plugins check the clients.
+    pub checks_logins: bool,
     /// Rate-limits log lines about connections without a PROXY protocol header.
     pub headerless: LogThrottle,
     /// Rate-limits log lines about refused client certificates.
@@ -113,6 +120,8 @@ impl Listener {
             http_paths: own.http_path.0.clone(),
             certificate_name: own.certificate_name,
             certificate_use: own.certificate_use,
+            client_ids: ClientIdRules::new(own),
+            checks_logins: own.check_logins,
             headerless: LogThrottle::default(),
             uncertified: LogThrottle::default(),
             tcp_keepalive: own.tcp_keepalive.or(mqtt.tcp_keepalive),
@@ -135,6 +144,8 @@ impl Listener {
             http_paths: Vec::new(),
             certificate_name: CertificateName::Off,
             certificate_use: CertificateUse::UserName,
+            client_ids: ClientIdRules::default(),
+            checks_logins: false,
             headerless: LogThrottle::default(),
             uncertified: LogThrottle::default(),
             tcp_keepalive: None,

@@ -34,12 +34,13 @@ impl Node {
         let listeners = self.engine.listeners.iter().enumerate();
         let mut open = listeners.filter_map(|(place, listener)| {
             let address = match place {
-                0 => Some(self.addresses.mqtt),
+                0 => self.addresses.mqtt,
                 _ => listener.address.parse().ok(),
             };
             let address = reachable(address?);
             let header = listener.settings.believed_proxy(Some(address.ip()));
             let is_open = listener.transport == TransportKind::Tcp
+                && listener.settings.allow_anonymous == self.engine.settings.allow_anonymous
                 && matches!(header, ProxyProtocol::Off | ProxyProtocol::Any);
             is_open.then_some(address)
         });

@@ -45,7 +45,9 @@ impl LocalNode {
             };
             router::explain(&table, &run)
         };
-        let live = self.receiver_states(&explanation, &extensions).await;
+        let live = self
+            .receiver_states(&explanation, &extensions, &question.topic)
+            .await;
         let mut reply = reply(explanation, live, link_states(engine));
         if engine.journal.is_none() {
             // A node without a journal stores no backlog for the sessions of other nodes.
@@ -102,6 +104,7 @@ impl LocalNode {
         &self,
         explanation: &Explanation,
         extensions: &Extensions,
+        topic: &str,
     ) -> Vec<LiveSubscriber> {
         let engine = &self.engine;
         let members = explanation.groups.iter().flat_map(|group| &group.members);
@@ -120,7 +123,10 @@ impl LocalNode {
         let shards = engine.mailboxes.iter().zip(by_shard);
         let asked = shards
             .filter(|(_, clients)| !clients.is_empty())
-            .map(|(mailbox, clients)| mailbox.ask(move |shard| shard.receiver_states(clients)));
+            .map(|(mailbox, clients)| {
+                let topic = topic.to_owned();
+                mailbox.ask(move |shard| shard.receiver_states(clients, &topic))
+            });
         let limits = engine.settings.outbound_limits;
         let answers = join_all(asked).await.into_iter().flatten().flatten();
         answers
@@ -145,6 +151,7 @@ fn live(
         client_id: reception.client_id.to_string(),
         connected: reception.connected,
         slow: reception.slow,
+        withheld: reception.withheld,
         inflight: reception.inflight as u64,
         inflight_max: reception.inflight_max.into(),
         queue: reception.queue as u64,

@@ -61,10 +61,15 @@ pub(super) fn of_absent_publisher(
     if extensions.access.is_none() && !access.is_to_system() {
         return allowed("there are no access rules");
     }
+    let mut rules = extensions.access.iter().flat_map(|access| &access.rules);
+    if rules.any(|rule| rule.subject.listener.is_some()) {
+        return not_checked("the access rules depend on the listener. Name a connected client");
+    }
     let who = Principal {
         client_id: &question.publisher,
         user_name: question.username.as_deref(),
         password: None,
+        listener: crate::config::MQTT_LISTENER,
         // No host has the unspecified address (RFC 1122 §3.2.1.3), so no rule targets it.
         ip: question
             .ip_address

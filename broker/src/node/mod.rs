@@ -51,8 +51,8 @@ pub struct Node {
 /// The listening addresses of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Addresses {
-    /// MQTT over TCP.
-    pub mqtt: SocketAddr,
+    /// MQTT over TCP, unless `mqtt.listen` is off.
+    pub mqtt: Option<SocketAddr>,
     /// HTTP API.
     pub http: SocketAddr,
     /// Other nodes.

@@ -226,12 +226,16 @@ impl Ports {
             error,
         };
         let shards = shard_count(config);
-        let first = open::tcp(config.mqtt.addr, shards).map_err(mqtt_error)?;
-        let mqtt_address = open::address_of(&first).unwrap_or(config.mqtt.addr);
+        let first = match config.mqtt.listen {
+            true => open::tcp(config.mqtt.addr, shards).map_err(mqtt_error)?,
+            false => Vec::new(),
+        };
+        let mqtt_address = open::address_of(&first);
         let mut listen_sockets: Vec<ListenSockets> = first
             .into_iter()
             .map(|listen_socket| vec![(0, listen_socket)])
             .collect();
+        listen_sockets.resize_with(shards, Vec::new);
         let mut quic = Vec::new();
         for (index, (name, own)) in config.listeners.iter().enumerate() {
             // Index 0 is the listener at `mqtt.addr`.

@@ -22,8 +22,8 @@ mod limits;
 mod observers;
 
 pub(crate) use contract::access::{
-    Access, AccessRequest, AccessRules, Judgement, PasswordMark, Principal, RulesOf, Unmatched,
-    Verdict,
+    Access, AccessRequest, AccessRules, Judgement, PasswordMark, Principal, ReadFilter, RulesOf,
+    Unmatched, Verdict,
 };
 #[cfg(test)]
 pub(crate) use contract::access::{Action, Options, Permission, Rule, Subject, TopicPattern};

@@ -154,6 +154,8 @@ pub struct Shard {
     stopping: bool,
     /// Whether any listener limits the number of topic levels.
     limits_levels: bool,
+    /// Whether any listener has a mount point, or its own highest QoS.
+    listeners_differ: bool,
 }
 
 /// Bytes read from a socket at once.
@@ -202,6 +204,7 @@ impl Shard {
             near_keep_alive_timeout: Vec::new(),
             stopping: false,
             limits_levels: engine.limits_levels(),
+            listeners_differ: engine.listeners_differ(),
             engine,
         }
     }
@@ -227,6 +230,7 @@ impl Shard {
             // Collected notices go to the old set of plugins, which asked for them.
             self.hand_over_notices();
             self.extensions.refresh();
+            self.renew_read_filters();
         }
         self.refresh_links();
         // The flusher also updates the gauges, so it must run even if there is nothing to write.

@@ -5,6 +5,7 @@ use super::{
     deliver::retained::Replay,
     report::gauges::{self, Held, Load},
 };
+use crate::plugin::ReadFilter;
 use raftmq_mqtt::session::Session;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -45,6 +46,8 @@ pub(crate) struct SessionEntry {
     pub connection: Option<Box<Connection>>,
     /// Retained messages still to be sent for new subscriptions.
     pub replay: Option<Box<Replay>>,
+    /// The topics that the client may receive, as of its latest connection. `None` allows all.
+    pub read_filter: Option<Box<ReadFilter>>,
 }
 
 impl SessionEntry {
@@ -65,7 +68,16 @@ impl SessionEntry {
             session,
             connection: None,
             replay: None,
+            read_filter: None,
         }
+    }
+
+    /// Whether the access rules and the mount point let the client receive a message with this topic name.
+    #[inline]
+    pub fn may_read(&self, topic: &str) -> bool {
+        self.read_filter
+            .as_deref()
+            .is_none_or(|filter| filter.allows(topic))
     }
 
     /// An exclusive lower bound for the epochs of the state in this entry.

@@ -121,7 +121,13 @@ fn introduction(node: &Node, config: &Config) -> String {
     let (addresses, version) = (node.addresses(), env!("CARGO_PKG_VERSION"));
     let mut lines = vec![
         ("dashboard", dashboard(node)),
-        ("MQTT", addresses.mqtt.to_string()),
+        (
+            "MQTT",
+            addresses.mqtt.map_or_else(
+                || "only at these listeners:".to_owned(),
+                |mqtt| mqtt.to_string(),
+            ),
+        ),
     ];
     lines.extend(config.listeners.iter().map(|(name, listener)| {
         let kind = listener.transport.word();

@@ -112,6 +112,10 @@ impl Publication<'_> {
             let why = "chance decides which member of the share group gets it".to_owned();
             return Some((Outcome::Unknown, "any_member", why));
         }
+        if subscriber.live.is_some_and(|live| live.withheld) {
+            let why = "the subscriber may not receive this topic".to_owned();
+            return Some((Outcome::NotDelivered, "receive_denied", why));
+        }
         // A shared subscription cannot have No Local [MQTT-3.8.3-4].
         let is_own = !self.publisher.is_empty() && self.publisher == table.client_id;
         if is_own && table.options & NO_LOCAL != 0 && subscriber.choice == Choice::Everybody {

@@ -53,6 +53,7 @@ impl Peer {
 
     fn split(&mut self) -> (&mut Session, Wire<'_>, &mut Scratch) {
         let wire = Wire {
+            mount_bytes: 0,
             version: Version::V4,
             out: &mut self.out,
             window: self.window,
@@ -588,6 +589,7 @@ fn a_message_in_flight_does_not_expire_and_its_exchange_continues() {
     let mut sent_at = |now_ms: u64| {
         let mut out = vec![];
         let mut wire = Wire {
+            mount_bytes: 0,
             version: Version::V5,
             out: &mut out,
             window: 1,

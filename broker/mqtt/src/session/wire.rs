@@ -14,6 +14,8 @@ pub struct Wire<'a> {
     pub out: &'a mut Vec<u8>,
     /// Maximum number of QoS 1 and 2 deliveries in flight: the lower of the client's Receive Maximum and ours.
     pub window: u16,
+    /// The length of the prefix that is removed from each topic name: the client's mount point.
+    pub mount_bytes: u16,
     /// The client's Maximum Packet Size, in bytes.
     pub max_packet_size: u32,
     /// The client counts as slow when at least this many bytes are unsent.

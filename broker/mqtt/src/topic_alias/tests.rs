@@ -80,6 +80,7 @@ impl Reader {
         };
         let mut out = Vec::new();
         let mut wire = Wire {
+            mount_bytes: 0,
             version: Version::V5,
             out: &mut out,
             window: 1,

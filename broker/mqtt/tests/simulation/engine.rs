@@ -53,6 +53,7 @@ impl Line {
 
     fn wire(&mut self) -> Wire<'_> {
         Wire {
+            mount_bytes: 0,
             version: self.version,
             out: &mut self.out,
             window: self.window,

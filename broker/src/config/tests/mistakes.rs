@@ -94,7 +94,7 @@ const WRONG_FILES: &[(&str, &[&str])] = &[
     ),
     (
         "[mqtt]\nmax_packet_size = 1\n",
-        &["FILE:2:19: mqtt.max_packet_size: 1B is out of range: 1KiB to 268435460B"],
+        &["FILE:2:19: mqtt.max_packet_size: 1B is out of range: 20B to 268435460B"],
     ),
     (
         "[mqtt]\nkeep_alive_multiplier = 0.5\n",

@@ -6,7 +6,7 @@ use crate::config::settings::Range;
 use crate::config::suggest::hint;
 use crate::config::types::{
     CertificateName, CertificateUse, ClientCertificates, Compatibility, Durability, LogFormat,
-    PartitionPolicy, ProxyProtocol, QueueDrop, TransportKind,
+    PartitionPolicy, ProxyProtocol, QueueDrop, TlsVersion, TransportKind,
 };
 
 /// A setting whose values are words.
@@ -53,7 +53,12 @@ impl Choice for CertificateName {
         ("off", Self::Off),
         ("cn", Self::CommonName),
         ("san", Self::AlternativeName),
+        ("subject", Self::Subject),
     ];
+}
+
+impl Choice for TlsVersion {
+    const WORDS: &'static [(&'static str, Self)] = &[("1.2", Self::V1_2), ("1.3", Self::V1_3)];
 }
 
 impl Choice for CertificateUse {
@@ -119,6 +124,7 @@ choices!(
     QueueDrop,
     PartitionPolicy,
     LogFormat,
+    TlsVersion,
     TransportKind,
     ClientCertificates,
     CertificateName,

@@ -114,7 +114,7 @@ pub(super) trait Value {
 }
 
 /// Quotes and escapes a string for TOML.
-pub(super) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
     for character in text.chars() {

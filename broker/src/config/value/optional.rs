@@ -36,6 +36,7 @@ macro_rules! optional {
 // The initial values do not matter: parsing overwrites or discards them.
 optional! {
     bool = false,
+    u8 = 0_u8,
     u16 = 0_u16,
     u32 = 0_u32,
     usize = 0_usize,

@@ -7,6 +7,8 @@
 //! unknown_users = "deny"         # or "ignore": the next plugin is asked
 //! workers = 1                    # passwords checked at once
 //! max_waiting = 256              # clients that wait for a check; further ones get "Server busy"
+//! listeners.guests = "/etc/raftmq/guests"   # replaces password_file for this listener
+//! client_ids.meter = "meter-1"   # the only client identifier of this user
 //! ```
 //!
 //! Password hashing is slow by design, so it never runs on a shard's thread, and both running and waiting checks are
@@ -27,7 +29,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::{
         Arc,
@@ -45,6 +47,8 @@ pub(in crate::plugin) struct AuthFile;
 #[serde(deny_unknown_fields, default)]
 struct File {
     password_file: PathBuf,
+    listeners: BTreeMap<String, PathBuf>,
+    client_ids: BTreeMap<String, String>,
     superusers: BTreeSet<String>,
     unknown_users: UnknownUsers,
     workers: usize,
@@ -55,6 +59,8 @@ impl Default for File {
     fn default() -> Self {
         Self {
             password_file: PathBuf::new(),
+            listeners: BTreeMap::new(),
+            client_ids: BTreeMap::new(),
             superusers: BTreeSet::new(),
             unknown_users: UnknownUsers::Deny,
             workers: 1,
@@ -74,10 +80,23 @@ impl File {
             return out_of_range("max_waiting", WAITING_MAX);
         }
         if self.password_file.as_os_str().is_empty() {
-            return Err(Mistake::new("password_file", "it is missing"));
+            return match self.listeners.is_empty() {
+                true => Err(Mistake::new("password_file", "it is missing")),
+                false => Ok(Passwords::default()),
+            };
         }
         Passwords::read(&self.password_file)
             .map_err(|problem| Mistake::new("password_file", problem))
+    }
+
+    fn passwords_of_listeners(&self) -> Result<BTreeMap<String, Passwords>, Mistake> {
+        let mut all = BTreeMap::new();
+        for (name, path) in &self.listeners {
+            let passwords = Passwords::read(path)
+                .map_err(|problem| Mistake::new(name, problem).within("listeners"))?;
+            all.insert(name.clone(), passwords);
+        }
+        Ok(all)
     }
 }
 
@@ -107,12 +126,16 @@ impl Plugin for AuthFile {
         let settings: File = file::parse(text)?;
         let passwords = settings.passwords();
         let passwords = passwords.map_err(|mistake| mistake.told(text))?;
+        let of_listeners = settings.passwords_of_listeners();
+        let of_listeners = of_listeners.map_err(|mistake| mistake.told(text))?;
         let config = json!(settings);
         // Plugins are prepared on the node's main runtime, at the start and by the HTTP API alike.
         let runtime = Handle::try_current().map_err(|error| error.to_string())?;
         let verifier = Verifier {
             book: Arc::new(UserTable {
                 passwords,
+                of_listeners,
+                client_ids: settings.client_ids,
                 superusers: settings.superusers,
                 unknown_users: settings.unknown_users,
             }),
@@ -136,15 +159,20 @@ impl Prepared for PreparedFile {
 
     fn attributes(&self) -> Value {
         json!({
-            "users": self.verifier.book.passwords.len(),
-            "users_with_sha512": self.verifier.book.passwords.quick_hashes(),
+            "users": self.verifier.book.files().map(Passwords::len).sum::<usize>(),
+            "users_with_sha512": self.verifier.book.files().map(Passwords::quick_hashes).sum::<usize>(),
             "waiting": self.verifier.waiting.load(Relaxed),
             "turned_away": self.verifier.turned_away.load(Relaxed),
         })
     }
 
     fn remarks(&self) -> Vec<String> {
-        self.verifier.book.passwords.remarks().to_vec()
+        self.verifier
+            .book
+            .files()
+            .flat_map(Passwords::remarks)
+            .cloned()
+            .collect()
     }
 
     fn extend(&self, extensions: &mut Extensions) {
@@ -155,15 +183,32 @@ impl Prepared for PreparedFile {
 /// The users of the password file.
 struct UserTable {
     passwords: Passwords,
+    /// Replaces `passwords` for these listeners.
+    of_listeners: BTreeMap<String, Passwords>,
+    client_ids: BTreeMap<String, String>,
     superusers: BTreeSet<String>,
     unknown_users: UnknownUsers,
 }
 
 impl UserTable {
+    fn files(&self) -> impl Iterator<Item = &Passwords> {
+        self.of_listeners.values().chain([&self.passwords])
+    }
+
     /// Slow: hashes the password.
-    fn look_up(&self, user_name: &str, password: &[u8]) -> Decision {
-        match self.passwords.candidate(user_name) {
-            Candidate::Own(hash) if hash.is_of(password) => Decision::Admit(Grant {
+    fn look_up(&self, credentials: &Credentials) -> Decision {
+        let user_name = credentials.user_name.as_deref().unwrap_or_default();
+        let password = credentials.password.as_deref().unwrap_or_default();
+        let passwords = self
+            .of_listeners
+            .get(&*credentials.listener)
+            .unwrap_or(&self.passwords);
+        let is_own_id = self
+            .client_ids
+            .get(user_name)
+            .is_none_or(|own| *own == credentials.client_id);
+        match passwords.candidate(user_name) {
+            Candidate::Own(hash) if hash.is_of(password) && is_own_id => Decision::Admit(Grant {
                 superuser: self.superusers.contains(user_name),
                 ..Grant::default()
             }),
@@ -171,15 +216,15 @@ impl UserTable {
             Candidate::Decoy(hash) => {
                 // Check against another user's hash only to take the same time. The result is ignored.
                 std::hint::black_box(hash.is_of(password));
-                self.without_user(user_name)
+                self.without_user(passwords, user_name)
             }
-            Candidate::Nobody => self.without_user(user_name),
+            Candidate::Nobody => self.without_user(passwords, user_name),
         }
     }
 
-    fn without_user(&self, user_name: &str) -> Decision {
+    fn without_user(&self, passwords: &Passwords, user_name: &str) -> Decision {
         match self.unknown_users {
-            UnknownUsers::Ignore if !self.passwords.is_unreadable(user_name) => Decision::Pass,
+            UnknownUsers::Ignore if !passwords.is_unreadable(user_name) => Decision::Pass,
             _ => Decision::Deny(Denial::BadCredentials),
         }
     }
@@ -237,11 +282,7 @@ impl Authenticator for Verifier {
             };
             let checked = runtime.spawn_blocking(move || {
                 let _turn = turn;
-                let user_name = credentials.user_name.as_deref().unwrap_or_default();
-                book.look_up(
-                    user_name,
-                    credentials.password.as_deref().unwrap_or_default(),
-                )
+                book.look_up(&credentials)
             });
             // The task fails only when the node stops.
             let decision = checked.await.unwrap_or(Decision::Deny(Denial::Unavailable));
@@ -281,6 +322,7 @@ mod tests {
 
     fn credentials(user_name: Option<&str>, password: Option<&str>) -> Arc<Credentials> {
         Arc::new(Credentials {
+            listener: "mqtt".into(),
             client_id: "c".into(),
             user_name: user_name.map(str::to_owned),
             password: password.map(|password| password.as_bytes().to_vec()),

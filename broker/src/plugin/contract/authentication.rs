@@ -124,6 +124,8 @@ pub(crate) struct Credentials {
     pub password: Option<Vec<u8>>,
     pub login_kind: LoginKind,
     pub peer: SocketAddr,
+    /// The name of the client's listener.
+    pub listener: Arc<str>,
     /// 3, 4 or 5.
     pub protocol_version: u8,
 }

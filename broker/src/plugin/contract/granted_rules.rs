@@ -159,6 +159,7 @@ mod tests {
     }
 
     const C: Principal<'_> = Principal {
+        listener: "mqtt",
         client_id: "c",
         user_name: Some("u"),
         password: None,
@@ -226,6 +227,7 @@ mod tests {
             ..AccessRules::default()
         };
         let who = Principal {
+            listener: "mqtt",
             client_id: "c",
             user_name: Some("u"),
             password: None,

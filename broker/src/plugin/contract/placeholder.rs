@@ -113,6 +113,11 @@ pub(crate) fn could_be(unknown: &str, asked: &str, wildcards: Wildcards) -> bool
     reached[end] || matches && asked[end - 1] == "#" && reached[end - 1]
 }
 
+/// The levels before the first unknown one, each with its slash.
+pub(crate) fn known_prefix(unknown: &str) -> &str {
+    unknown.split(UNKNOWN).next().unwrap_or_default()
+}
+
 /// Fills in the placeholders of a text. `None`: a placeholder has no value.
 pub(crate) fn filled(text: &str, values: &[(&str, Option<&str>)]) -> Option<String> {
     let mut filled = String::with_capacity(text.len());

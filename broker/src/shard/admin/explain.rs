@@ -25,6 +25,8 @@ pub struct ReceiverState {
     pub inflight_max: u16,
     /// Queued messages.
     pub queue: usize,
+    /// Whether the client may not receive the topic.
+    pub withheld: bool,
     /// The current access decision for the first denied filter, or for the first filter if none is denied. `None` if
     /// the client is not connected.
     pub(crate) subscribe: Option<(Arc<str>, Judgement)>,
@@ -38,18 +40,18 @@ impl Shard {
     }
 
     /// The current state of these sessions. A session without an entry is reported as offline and empty.
-    pub fn receiver_states(&mut self, clients: Vec<Receiver>) -> Vec<ReceiverState> {
-        self.extensions.refresh();
+    pub fn receiver_states(&mut self, clients: Vec<Receiver>, topic: &str) -> Vec<ReceiverState> {
+        self.begin_turn();
         let receiver_states = clients
             .into_iter()
-            .map(|(client_id, filters)| self.reception(client_id, &filters));
+            .map(|(client_id, filters)| self.reception(client_id, &filters, topic));
         receiver_states.collect()
     }
 
     /// The topic name after rewriting, for a PUBLISH of this client. Returns `None` if the client is not connected
     /// here.
     pub(crate) fn published_name(&mut self, client_id: &str, name: &str) -> Option<String> {
-        self.extensions.refresh();
+        self.begin_turn();
         let key = self.sessions.find(client_id)?;
         self.sessions.get(key)?.connection.as_ref()?;
         Some(self.rewritten_name(key, name).into_owned())
@@ -57,7 +59,7 @@ impl Shard {
 
     /// The current access decision for a PUBLISH of this client. Returns `None` if the client is not connected here.
     pub(crate) fn publish_decision(&mut self, client_id: &str, topic: &str) -> Option<Judgement> {
-        self.extensions.refresh();
+        self.begin_turn();
         let key = self.sessions.find(client_id)?;
         self.judgement(key, Access::Publish(topic))
     }
@@ -77,7 +79,12 @@ impl Shard {
         denied.or(judged.first()).cloned()
     }
 
-    fn reception(&mut self, client_id: Arc<str>, filters: &[Arc<str>]) -> ReceiverState {
+    fn reception(
+        &mut self,
+        client_id: Arc<str>,
+        filters: &[Arc<str>],
+        topic: &str,
+    ) -> ReceiverState {
         let subscribe = self.subscribe_decision(&client_id, filters);
         let inflight_max = self.engine.settings.max_inflight;
         let key = self.sessions.find(&client_id);
@@ -92,6 +99,7 @@ impl Shard {
             entry.session.outbound.inflight_len(),
             entry.session.outbound.queue_len(),
         );
+        let withheld = !entry.may_read(topic);
         let connection = entry.connection.as_deref_mut();
         let window = connection.as_deref().map(|connection| connection.window);
         ReceiverState {
@@ -101,6 +109,7 @@ impl Shard {
             inflight,
             inflight_max: window.unwrap_or(inflight_max),
             queue,
+            withheld,
             subscribe,
         }
     }

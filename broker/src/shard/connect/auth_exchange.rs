@@ -262,6 +262,7 @@ impl Shard {
             return reauthentication_failed();
         }
         connection.identity.renew(proven.grant);
+        self.renew_read_filter(key);
         self.send_auth(key, method, ReasonCode::Success, &Some(proven.data), None)
     }
 

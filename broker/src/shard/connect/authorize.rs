@@ -9,6 +9,7 @@ use crate::{
     config::Compatibility,
     connect_request::{self, ConnectRequest},
     engine_settings::EngineSettings,
+    listener::Listener,
     log_limit::LogLimit,
     plugin::{
         self, AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind,
@@ -102,17 +103,18 @@ pub(in crate::shard) async fn authorize(
     connect_stream: ConnectStream<'_>,
 ) -> Result<Authorized, Refusal> {
     let listener = connect_stream.listener;
+    mount_will(request, &listener.settings);
     check(shard, request, &listener.settings)?;
     check_reserved(request, listener.is_internal)?;
     bans::check(shard, request, peer)?;
     if listener.is_internal {
         return Ok(Authorized {
-            identity: ClientIdentity::new(request, peer, own_client()),
+            identity: ClientIdentity::new(request, peer, listener, own_client()),
             authentication: None,
         });
     }
     let (grant, authentication) = match request.authentication_method.take() {
-        None => (authenticate(shard, request, peer).await?, None),
+        None => (authenticate(shard, request, peer, listener).await?, None),
         Some(name) => {
             let outcome =
                 auth_exchange::authenticate(shard, request, &name, connect_stream).await?;
@@ -123,7 +125,11 @@ pub(in crate::shard) async fn authorize(
             (outcome.proven.grant, Some((authentication, proof)))
         }
     };
-    let identity = ClientIdentity::new(request, peer, grant);
+    if !listener.client_ids.fits_user(request) {
+        let why = "it has proved another user name than it sent (user_name_as_client_id)";
+        return Err(Refusal::new(ReasonCode::NotAuthorized, why));
+    }
+    let identity = ClientIdentity::new(request, peer, listener, grant);
     shard.borrow().rewrite_will(request);
     check_will_access(shard, request, &identity)?;
     Ok(Authorized {
@@ -148,6 +154,11 @@ fn check(
     }
     if request.version == Version::V3 && !is_client_id_of_3_1(request, settings) {
         let why = "a client identifier of MQTT 3.1 has 1 to mqtt.max_client_id_3_1 characters";
+        return Err(Refusal::new(ReasonCode::ClientIdentifierNotValid, why));
+    }
+    if settings.refuses_keep_alive(request) {
+        // These versions have no return code for it.
+        let why = "its keep alive is above mqtt.max_keep_alive (mqtt.refuse_long_keep_alive)";
         return Err(Refusal::new(ReasonCode::ClientIdentifierNotValid, why));
     }
     shard.counters.add(Metric::ClientAuthenticate, 1);
@@ -179,30 +190,35 @@ async fn authenticate(
     shard: &ShardRef,
     request: &ConnectRequest,
     peer: SocketAddr,
+    listener: &Listener,
 ) -> Result<Grant, Refusal> {
-    let (extensions, engine) = {
+    let extensions = {
         let mut shard = shard.borrow_mut();
         shard.begin_turn();
-        (shard.extensions.get().clone(), shard.engine.clone())
+        shard.extensions.get().clone()
     };
-    let settings = &engine.settings;
+    let settings = &listener.settings;
     let login_kind = LoginKind::new(request.is_certified, request.user_name.as_deref());
     let anonymous = AnonymousClients::from(settings.allow_anonymous);
-    let logins = Logins::of(&extensions);
+    let logins = match listener.checks_logins {
+        true => Logins::of(&extensions),
+        false => Logins::Absent,
+    };
     let needs_no_login = settings.compatibility == Compatibility::Rmqtt
         && login_kind == LoginKind::Anonymous
         && anonymous == AnonymousClients::Allowed
         && request.password.is_none();
-    let mut decision = match extensions.authenticators.is_empty() || needs_no_login {
+    let has_no_plugin = extensions.authenticators.is_empty() || !listener.checks_logins;
+    let mut decision = match has_no_plugin || needs_no_login {
         true => Decision::Pass,
         false => {
-            let credentials = credentials(request, login_kind, peer);
+            let credentials = credentials(request, login_kind, peer, listener);
             plugin::decide(&extensions.authenticators, credentials).await
         }
     };
     let is_unanswered = matches!(decision, Decision::Unanswered);
     if let (Decision::Pass | Decision::Unanswered, Some(rules)) = (&decision, &extensions.access) {
-        let stranger = ClientIdentity::new(request, peer, Grant::default());
+        let stranger = ClientIdentity::new(request, peer, listener, Grant::default());
         decision = rules.decide(&stranger.who(&request.client_id), login_kind, logins);
     }
     match decision {
@@ -220,8 +236,14 @@ async fn authenticate(
     }
 }
 
-fn credentials(request: &ConnectRequest, login_kind: LoginKind, peer: SocketAddr) -> Credentials {
+fn credentials(
+    request: &ConnectRequest,
+    login_kind: LoginKind,
+    peer: SocketAddr,
+    listener: &Listener,
+) -> Credentials {
     Credentials {
+        listener: listener.name.clone(),
         client_id: request.client_id.clone(),
         user_name: request.user_name.clone(),
         password: request.password.as_ref().map(|password| password.0.clone()),
@@ -276,7 +298,7 @@ fn not_admitted(shard: &ShardRef, login_kind: LoginKind) -> Refusal {
 /// is published.
 fn check_will_access(
     shard: &ShardRef,
-    request: &ConnectRequest,
+    request: &mut ConnectRequest,
     identity: &ClientIdentity,
 ) -> Result<(), Refusal> {
     let Some(message) = request.will.as_ref().and_then(|w| w.message.as_ref()) else {
@@ -286,6 +308,10 @@ fn check_will_access(
     let access = shard.extensions.get().access.as_ref();
     let will = AccessRequest::publish(&message.topic, request.will_qos, message.retain);
     if identity.may_set_will(&request.client_id, access, &will) {
+        return Ok(());
+    }
+    if access.is_some_and(|rules| rules.drops_denied_wills) {
+        request.will = None;
         return Ok(());
     }
     if let Some(left_out) = DENIED_WILLS.admit(Instant::now()) {
@@ -301,6 +327,14 @@ fn check_will_access(
     Err(Refusal::new(ReasonCode::NotAuthorized, why))
 }
 
+/// An empty topic stays empty, so that it is refused.
+fn mount_will(request: &mut ConnectRequest, settings: &EngineSettings) {
+    let message = request.will.as_mut().and_then(|will| will.message.as_mut());
+    if let Some(message) = message.filter(|message| !message.topic.is_empty()) {
+        message.topic.insert_str(0, &settings.mount_point);
+    }
+}
+
 fn check_will(
     request: &ConnectRequest,
     settings: &EngineSettings,
@@ -314,6 +348,10 @@ fn check_will(
             ReasonCode::TopicNameInvalid,
             "the topic of the will is invalid or has more levels than mqtt.max_topic_levels",
         ));
+    }
+    if message.payload.len() > settings.payload_bytes_max {
+        let why = "the payload of the will is larger than mqtt.max_payload_size";
+        return Err(Refusal::new(ReasonCode::PacketTooLarge, why));
     }
     if request.will_qos > settings.max_qos {
         return Err(Refusal::new(

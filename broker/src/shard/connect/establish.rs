@@ -343,6 +343,7 @@ impl Shard {
         connection.authentication = authentication;
         let written = acceptance.write(connection.max_packet_size, &mut connection.out);
         self.sessions.connect(key, connection);
+        self.renew_read_filter(key);
         self.report_connected(key, request.version, won.session_present);
         if written.is_err() {
             // Nothing may be sent before CONNACK [MQTT-3.2.0-1].
@@ -385,6 +386,7 @@ impl Shard {
             identity: Box::new(identity),
             window: request.receive_maximum.min(settings.max_inflight),
             max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
+            mount_bytes: u16::try_from(settings.mount_point.len()).unwrap_or(u16::MAX),
             congested_bytes: settings.out_buffer_bytes,
             inbound_aliases: None,
             outbound_aliases: OutboundAliases::new(

@@ -173,13 +173,14 @@ impl Ingress<'_> {
                 return None;
             }
         };
-        match certified(request, &named, self.listener) {
+        let request = certified(request, &named, self.listener);
+        match request.and_then(|request| identified(request, self.listener)) {
             Ok(request) => {
                 let rest = bytes[frame.total_len..].to_vec();
                 Some((transport, request, rest, peer))
             }
             Err(refused) => {
-                self.refuse_certified(&transport, peer, &refused).await;
+                self.refuse_identity(&transport, peer, &refused).await;
                 None
             }
         }
@@ -261,12 +262,7 @@ impl Ingress<'_> {
         crate::shard::connection::disconnect::linger(stream).await;
     }
 
-    async fn refuse_certified(
-        &self,
-        stream: &Transport,
-        peer: SocketAddr,
-        refused: &CertificateMismatch,
-    ) {
+    async fn refuse_identity(&self, stream: &Transport, peer: SocketAddr, refused: &WrongIdentity) {
         let refused_client = RefusedClient {
             client_id: &refused.client_id,
             username: None,
@@ -323,8 +319,8 @@ const TLS_HANDSHAKE: u8 = 22;
 /// The most bytes that a CONNECT needs for its fixed header, protocol name and version.
 const VERSION_PREFIX_BYTES: usize = 5 + 2 + 6 + 1;
 
-/// A client whose certificate lacks the required name, or has a different name than its CONNECT.
-struct CertificateMismatch {
+/// A client whose certificate lacks the required name, or whose client identifier the listener does not accept.
+struct WrongIdentity {
     version: Version,
     client_id: String,
     reason: ReasonCode,
@@ -336,9 +332,9 @@ fn certified(
     mut request: ConnectRequest,
     named: &Named,
     listener: &Listener,
-) -> Result<ConnectRequest, Box<CertificateMismatch>> {
+) -> Result<ConnectRequest, Box<WrongIdentity>> {
     let impostor = |request: ConnectRequest, reason, why| {
-        Box::new(CertificateMismatch {
+        Box::new(WrongIdentity {
             version: request.version,
             client_id: request.client_id,
             reason,
@@ -369,6 +365,22 @@ fn certified(
     let names_user = listener.certificate_use.names_user();
     request.is_certified = names_user || request.user_name.as_deref().is_none_or(str::is_empty);
     Ok(request)
+}
+
+/// Applies the listener's rules for client identifiers.
+fn identified(
+    mut request: ConnectRequest,
+    listener: &Listener,
+) -> Result<ConnectRequest, Box<WrongIdentity>> {
+    match listener.client_ids.apply(&mut request) {
+        Ok(()) => Ok(request),
+        Err((reason, why)) => Err(Box::new(WrongIdentity {
+            version: request.version,
+            client_id: request.client_id,
+            reason,
+            why,
+        })),
+    }
 }
 
 fn read_connect(frame: &Frame<'_>) -> Result<ConnectRequest, DecodeError> {

@@ -35,6 +35,8 @@ pub(crate) struct Connection {
     pub identity: Box<ClientIdentity>,
     /// The most QoS 1 and 2 deliveries that may be in flight.
     pub window: u16,
+    /// The length of the listener's mount point.
+    pub mount_bytes: u16,
     pub max_packet_size: u32,
     pub congested_bytes: usize,
     /// Topic aliases that the client has set. Allocated on first use.
@@ -97,6 +99,7 @@ impl Connection {
         Wire {
             version: self.version,
             window: self.window,
+            mount_bytes: self.mount_bytes,
             max_packet_size: self.max_packet_size,
             congested_bytes: self.congested_bytes,
             out: &mut self.out,

@@ -126,6 +126,9 @@ impl Shard {
             let Some(entry) = self.sessions.get_mut(key) else {
                 continue;
             };
+            if !entry.may_read(publication.topic) {
+                continue;
+            }
             if publication.retain {
                 remember_live(entry, || message.stored());
                 if publication.target.is_some() {
@@ -309,6 +312,9 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
+        if !entry.may_read(publication.topic) {
+            return;
+        }
         let delivery = Delivery {
             qos: qos.min(publication.qos),
             retain: true,

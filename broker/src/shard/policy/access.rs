@@ -2,6 +2,7 @@
 
 use crate::{
     connect_request::ConnectRequest,
+    listener::Listener,
     log_limit::LogLimit,
     plugin::{
         Access, AccessRequest, AccessRules, Extensions, Grant, Judgement, PasswordMark, Principal,
@@ -31,6 +32,7 @@ pub(crate) struct ClientIdentity {
     /// The client's address, from the socket or from a trusted proxy.
     pub peer: SocketAddr,
     pub superuser: bool,
+    listener: Arc<str>,
     password: Option<Box<PasswordMark>>,
     protocol_version: u8,
     rules: Option<Arc<AccessRules>>,
@@ -38,12 +40,18 @@ pub(crate) struct ClientIdentity {
 }
 
 impl ClientIdentity {
-    pub fn new(request: &ConnectRequest, peer: SocketAddr, grant: Grant) -> ClientIdentity {
+    pub fn new(
+        request: &ConnectRequest,
+        peer: SocketAddr,
+        listener: &Listener,
+        grant: Grant,
+    ) -> ClientIdentity {
         let password = request.password.as_ref();
         ClientIdentity {
             user_name: request.user_name.as_deref().map(Into::into),
             peer,
             superuser: grant.superuser,
+            listener: listener.name.clone(),
             password: password.map(|password| Box::new(PasswordMark::new(&password.0))),
             protocol_version: request.version.level(),
             rules: grant.rules,
@@ -70,6 +78,7 @@ impl ClientIdentity {
             user_name: self.user_name.as_deref(),
             password: self.password.as_deref(),
             ip: self.peer.ip(),
+            listener: &self.listener,
             protocol_version: Some(self.protocol_version),
         }
     }
@@ -176,17 +185,30 @@ impl Shard {
         Some((&entry.client_id, &connection.identity))
     }
 
+    /// A topic name or filter with the mount point of the client's listener. An empty topic stays invalid.
+    #[inline]
+    fn mounted<'t>(&self, key: SessionKey, topic: &'t str) -> Cow<'t, str> {
+        if !self.listeners_differ || topic.is_empty() {
+            return Cow::Borrowed(topic);
+        }
+        match self.settings_of(key).mount_point.as_str() {
+            "" => Cow::Borrowed(topic),
+            mount_point => Cow::Owned([mount_point, topic].concat()),
+        }
+    }
+
     /// The topic of a PUBLISH after rewriting.
     pub(in crate::shard) fn rewritten_name<'t>(
         &self,
         key: SessionKey,
         name: &'t str,
     ) -> Cow<'t, str> {
+        let name = self.mounted(key, name);
         let rewritten = self.extensions.get().rewrite.as_ref().and_then(|rules| {
             let (client_id, identity) = self.identity(key)?;
-            rules.name(name, client_id, identity.user_name.as_deref())
+            rules.name(&name, client_id, identity.user_name.as_deref())
         });
-        rewritten.map_or(Cow::Borrowed(name), Cow::Owned)
+        rewritten.map_or(name, Cow::Owned)
     }
 
     /// The filter of a SUBSCRIBE or UNSUBSCRIBE after rewriting, without `$share/<group>/`.
@@ -195,11 +217,12 @@ impl Shard {
         key: SessionKey,
         filter: &'t str,
     ) -> Cow<'t, str> {
+        let filter = self.mounted(key, filter);
         let rewritten = self.extensions.get().rewrite.as_ref().and_then(|rules| {
             let (client_id, identity) = self.identity(key)?;
-            rules.filter(filter, client_id, identity.user_name.as_deref())
+            rules.filter(&filter, client_id, identity.user_name.as_deref())
         });
-        rewritten.map_or(Cow::Borrowed(filter), Cow::Owned)
+        rewritten.map_or(filter, Cow::Owned)
     }
 
     /// Whether the client may subscribe to the filter with this QoS.
@@ -267,6 +290,10 @@ impl Shard {
     ) -> PublishDecision {
         if self.engine.settings.check_payload_format && has_invalid_utf8(publish) {
             return PublishDecision::Refused(ReasonCode::PayloadFormatInvalid);
+        }
+        if publish.payload.len() > self.engine.settings.payload_bytes_max {
+            // PUBACK cannot carry 0x95 (Packet too large), and 0x97 (Quota exceeded) would invite a retry.
+            return PublishDecision::Refused(ReasonCode::ImplementationSpecificError);
         }
         if !self.may_publish(key, publish) {
             return PublishDecision::Refused(ReasonCode::NotAuthorized);

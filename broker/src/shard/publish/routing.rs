@@ -111,7 +111,7 @@ impl Shard {
             Some(route) => route,
             None => self.first_route(publish.topic)?,
         };
-        self.check_publish(publish)?;
+        self.check_publish(key, publish)?;
         let Some(entry) = self.sessions.get(key) else {
             return Ok(());
         };
@@ -179,7 +179,7 @@ impl Shard {
         let Some(alias) = publish.properties.topic_alias() else {
             return Ok(None);
         };
-        let maximum = self.engine.settings.topic_alias_max;
+        let maximum = self.settings_of(key).topic_alias_max;
         let entry = self.sessions.get_mut(key);
         let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) else {
             return Ok(None);
@@ -197,8 +197,11 @@ impl Shard {
 
     /// Checks the rules for a PUBLISH that do not depend on its topic.
     /// [MQTT-3.3.4-6]
-    fn check_publish(&self, publish: &Publish<'_>) -> Result<(), ReasonCode> {
-        let settings = &self.engine.settings;
+    fn check_publish(&self, key: SessionKey, publish: &Publish<'_>) -> Result<(), ReasonCode> {
+        let settings = match self.listeners_differ {
+            true => self.settings_of(key),
+            false => &self.engine.settings,
+        };
         if publish.qos > settings.max_qos {
             return Err(ReasonCode::QosNotSupported);
         }

@@ -86,7 +86,7 @@ impl Shard {
                 return None;
             }
             let mut options = connection.options_of(&filter, wanted.options);
-            options.qos = options.qos.min(self.engine.settings.max_qos);
+            options.qos = options.qos.min(connection.listener.settings.max_qos);
             let subscription = v1::Subscription {
                 filter: parsed.filter.to_owned(),
                 share: parsed.share.unwrap_or_default().to_owned(),

@@ -153,9 +153,13 @@ impl Shard {
         let entry = self.sessions.get(key);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         let mut granted = connection.map_or(options, |c| c.options_of(filter, options));
-        granted.qos = options.qos.min(self.engine.settings.max_qos);
+        granted.qos = options.qos.min(self.settings_of(key).max_qos);
         let subscription = self.checked(key, filter).and_then(|parsed| {
             let filter = self.rewritten_filter(key, parsed.filter);
+            // A mount point can make a filter too long, or end directly before its wildcard.
+            if self.listeners_differ && raftmq_mqtt::topic::validate_filter(&filter).is_err() {
+                return Err(ReasonCode::TopicFilterInvalid);
+            }
             if !self.may_subscribe(key, &filter, options.qos) {
                 return Err(ReasonCode::NotAuthorized);
             }

@@ -37,6 +37,9 @@ pub(crate) fn named(chain: Option<&[CertificateDer<'_>]>, from: CertificateName)
         CertificateName::Off => return Named::Nobody,
         CertificateName::CommonName => common_name(&certificate),
         CertificateName::AlternativeName => alternative_name(&certificate),
+        CertificateName::Subject => Some(super::subject::text(
+            certificate.tbs_certificate().subject(),
+        )),
     };
     match name.filter(|name| !name.is_empty() && !name.chars().any(char::is_control)) {
         Some(name) => Named::Name(name),

@@ -5,8 +5,9 @@
 //! revoked certificates has to invalidate all tickets.
 
 mod client;
+mod subject;
 
-use crate::config::{ClientCertificates, ListenerConfig};
+use crate::config::{ClientCertificates, ListenerConfig, TlsVersion};
 use raftmq_api::{
     ClientVerifier, FileStamp, TlsError, TlsFiles, Validity, certificates, revocation_lists,
 };
@@ -45,6 +46,7 @@ struct InForce {
 
 struct Files {
     identity: TlsFiles,
+    min_version: TlsVersion,
     client_certificates: ClientCertificates,
     client_ca: Option<PathBuf>,
     client_crl: Option<PathBuf>,
@@ -77,6 +79,7 @@ impl TlsSource {
                 certificate: certificate.clone(),
                 key: key.clone(),
             },
+            min_version: listener.tls_min_version,
             client_certificates: listener.client_certificates,
             client_ca: listener.client_ca.clone(),
             client_crl: listener.client_crl.clone(),
@@ -137,8 +140,12 @@ fn read(files: &Files, alpn: &[Vec<u8>]) -> Result<InForce, TlsError> {
     validity.warn_out_of_date(&files.identity.certificate);
     let own_fault =
         |error: rustls::Error| TlsError::new(&files.identity.certificate, error.to_string());
+    let versions = match files.min_version {
+        TlsVersion::V1_2 => vec![&TLS13, &TLS12],
+        TlsVersion::V1_3 => vec![&TLS13],
+    };
     let builder = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_protocol_versions(&[&TLS13, &TLS12])
+        .with_protocol_versions(&versions)
         .map_err(own_fault)?;
     let builder = match verifier(files)? {
         Some(verifier) => builder.with_client_cert_verifier(verifier),

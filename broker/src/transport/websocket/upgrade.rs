@@ -74,7 +74,7 @@ fn accept<'r>(
 ) -> Result<(String, &'r str), Refusal> {
     let target = request.path.unwrap_or_default();
     let path = target.split('?').next().unwrap_or_default();
-    if !paths.iter().any(|known| known == path) {
+    if !paths.iter().any(|known| known == path || known == "/*") {
         return Err(Refusal("404 Not Found", "a path that is not in http_path"));
     }
     if request.method != Some("GET") {

@@ -29,7 +29,7 @@ use crate::{
     config::Compatibility,
     plugin::{
         AccessRules, Extensions, Plugin, Prepared,
-        contract::access::{Action, Permission, Rule, Subject, TopicPattern, Unmatched},
+        contract::access::{Action, Permission, Rule, RuleIndex, Subject, TopicPattern, Unmatched},
         host::{file, ignored_settings::IgnoredSettings},
     },
 };
@@ -57,6 +57,7 @@ const BUILT_IN: &str = r##"rules = [
 #[serde(deny_unknown_fields, default)]
 struct File {
     disconnect_if_pub_rejected: Option<bool>,
+    drop_denied_wills: bool,
     rules: Option<Rules>,
 }
 
@@ -74,10 +75,16 @@ struct Reading {
 impl Reading {
     fn new(text: &str, lists: &Rules) -> Result<Reading, String> {
         let mut reading = Reading::default();
+        // Lines are counted from rule to rule, because a file can have tens of thousands.
+        let (mut line, mut counted) = (1, 0);
         for parts in lists {
-            let line = parts
-                .first()
-                .map_or(1, |part| file::line_of(text, part.span().start));
+            let start = parts.first().map_or(counted, |part| part.span().start);
+            line += text
+                .get(counted..start)
+                .unwrap_or_default()
+                .matches('\n')
+                .count();
+            counted = start;
             let values: Vec<_> = parts.iter().map(toml::Spanned::get_ref).collect();
             let rule = rule::read(&values).map_err(|problem| format!("line {line}: {problem}"))?;
             reading.rules.push(rule);
@@ -170,6 +177,8 @@ impl Plugin for AccessControl {
         let (rules, shown) = (reading.rules, reading.shown);
         Ok(Box::new(PreparedRules {
             rules: AccessRules {
+                index: Some(RuleIndex::new(&rules)),
+                drops_denied_wills: settings.drop_denied_wills,
                 rules,
                 disconnects_publishers,
                 unmatched: match as_in_rmqtt {
@@ -177,7 +186,11 @@ impl Plugin for AccessControl {
                     false => Unmatched::Allowed,
                 },
             },
-            config: json!({"disconnect_if_pub_rejected": disconnects_publishers, "rules": shown}),
+            config: json!({
+                "disconnect_if_pub_rejected": disconnects_publishers,
+                "drop_denied_wills": settings.drop_denied_wills,
+                "rules": shown,
+            }),
             differences,
         }))
     }
@@ -198,7 +211,7 @@ impl Prepared for PreparedRules {
 
     fn begin(&self) {
         let has_name = |pattern: &TopicPattern| {
-            let (TopicPattern::Filter(text) | TopicPattern::Equal(text)) = pattern;
+            let text = pattern.text();
             text.contains("%c") || text.contains("%u")
         };
         let mut denying = self

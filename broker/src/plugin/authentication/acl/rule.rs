@@ -9,6 +9,9 @@ use raftmq_mqtt::topic;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
+const ACTIONS: &str =
+    r#"the action is "connect", "publish", "subscribe", "pubsub", "receive", "pubrecv" or "all""#;
+
 /// A rule for display, with its password hidden.
 pub(super) fn without_password(parts: &[&toml::Value]) -> Value {
     let mut shown = json!(parts);
@@ -54,11 +57,10 @@ pub(super) fn read(parts: &[&toml::Value]) -> Result<Rule, String> {
             Some("publish") => Action::Publish,
             Some("subscribe") => Action::Subscribe,
             Some("pubsub") => Action::Both,
+            Some("receive") => Action::Receive,
+            Some("pubrecv") => Action::PublishAndReceive,
             _ => {
-                return Err(
-                    "the action is \"connect\", \"publish\", \"subscribe\", \"pubsub\" or \"all\""
-                        .into(),
-                );
+                return Err(ACTIONS.into());
             }
         },
         topics: topics.map_or(Ok(Vec::new()), |topics| patterns(topics))?,
@@ -76,8 +78,8 @@ fn subject_of(value: &toml::Value, permission: Permission) -> Result<(Subject, b
         return Ok((Subject::default(), false));
     }
     let wrong = || {
-        "whom is \"all\" or a table of user, password, superuser, clientid, ipaddr and protocol, for example \
-         { user = \"admin\" }"
+        "whom is \"all\" or a table of user, password, superuser, clientid, ipaddr, protocol, listener, anonymous and \
+         wildcard_in_name, for example { user = \"admin\" }"
             .to_owned()
     };
     let table = value.as_table().ok_or_else(wrong)?;
@@ -94,6 +96,11 @@ fn subject_of(value: &toml::Value, permission: Permission) -> Result<(Subject, b
             "superuser" => superuser = value.as_bool().ok_or_else(wrong)? && allows,
             "clientid" => subject.client_id = Some(text?.to_owned()),
             "ipaddr" => subject.network = Some(network(text?)?),
+            "listener" => subject.listener = Some(text?.to_owned()),
+            "anonymous" => subject.anonymous = Some(value.as_bool().ok_or_else(wrong)?),
+            "wildcard_in_name" => {
+                subject.wildcard_in_name = Some(value.as_bool().ok_or_else(wrong)?)
+            }
             "protocol" => {
                 let version = value
                     .as_integer()
@@ -130,12 +137,19 @@ fn patterns(value: &toml::Value) -> Result<Vec<TopicPattern>, String> {
 }
 
 fn pattern(value: &toml::Value) -> Result<TopicPattern, String> {
-    let equal = value.get("eq").and_then(|eq| eq.as_str());
-    let text = equal.or_else(|| value.as_str());
-    let text = text.ok_or("a topic is \"a/#\" or { eq = \"a/#\" }")?;
+    let named = |name: &str| value.get(name)?.as_str().map(str::to_owned);
+    let pattern = named("eq")
+        .map(TopicPattern::Equal)
+        .or_else(|| named("within").map(TopicPattern::Within))
+        .or_else(|| named("verbatim").map(TopicPattern::Verbatim))
+        .or_else(|| {
+            value
+                .as_str()
+                .map(|text| TopicPattern::Filter(text.to_owned()))
+        });
+    let pattern =
+        pattern.ok_or("a topic is \"a/#\" or { eq = \"a/#\" }, also with within or verbatim")?;
+    let text = pattern.text();
     topic::validate_filter(text).map_err(|error| format!("{text:?}: {error}"))?;
-    Ok(match equal {
-        Some(text) => TopicPattern::Equal(text.to_owned()),
-        None => TopicPattern::Filter(text.to_owned()),
-    })
+    Ok(pattern)
 }

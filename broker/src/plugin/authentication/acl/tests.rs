@@ -1,7 +1,9 @@
 //! Tests of rule files, with and without RMQTT compatibility.
 
 use super::*;
-use crate::plugin::{Access, Decision, LoginKind, Logins, PasswordMark, Principal, Verdict};
+use crate::plugin::{
+    Access, Decision, LoginKind, Logins, PasswordMark, Principal, ReadFilter, Verdict,
+};
 
 const OWN: AccessControl = AccessControl {
     compatibility: Compatibility::Off,
@@ -29,6 +31,7 @@ fn the_rules_of_an_rmqtt_user_are_understood() {
     .expect("good rules");
     assert!(rules.disconnects_publishers);
     let who = |user_name, ip: &str| Principal {
+        listener: "mqtt",
         client_id: "c",
         user_name,
         password: None,
@@ -88,6 +91,7 @@ fn of_connecting(
     let rules = prepare(&format!("rules = [{rules}]")).expect(rules);
     let login_kind = LoginKind::new(false, user_name);
     let who = Principal {
+        listener: "mqtt",
         client_id: "c",
         user_name,
         password: Some(&PasswordMark::new(password.as_bytes())),
@@ -156,6 +160,7 @@ fn a_rule_with_a_password_applies_only_to_clients_that_sent_it() {
     for (password, expected) in [("p", Verdict::Allowed), ("q", Verdict::Denied)] {
         let mark = PasswordMark::new(password.as_bytes());
         let who = Principal {
+            listener: "mqtt",
             client_id: "c",
             user_name: Some("u"),
             password: Some(&mark),
@@ -210,6 +215,7 @@ const RMQTT: AccessControl = AccessControl {
 
 fn stranger<'a>(ip: &str, user_name: Option<&'a str>) -> Principal<'a> {
     Principal {
+        listener: "mqtt",
         client_id: "c",
         user_name,
         password: None,
@@ -310,4 +316,63 @@ fn differences_from_rmqtt_are_reported_with_their_lines() {
         assert_eq!(differences(&RMQTT, text), [""; 0]);
     }
     assert!(RMQTT.needed_because().is_some() && OWN.needed_because().is_none());
+}
+
+#[test]
+fn only_rules_for_receiving_filter_deliveries() {
+    let rules = rules_of(
+        &OWN,
+        r#"rules = [
+            ["deny", { listener = "guests" }, "receive", ["of/+/secret"]],
+            ["allow", { user = "root" }, "receive"],
+            ["deny", "all", "pubsub"],
+            ["deny", "all", "receive", ["news/%u/own"]],
+            ["allow", "all", "pubrecv", ["of/%u/#", "news/#", { verbatim = "%u" }, { eq = "+" }]],
+            ["deny", "all", "receive"],
+        ]"#,
+    );
+    let root = stranger("10.0.0.1", Some("root"));
+    assert!(ReadFilter::of(Some(&rules), &root, "").is_none());
+    for (listener, user_name, topic, expected) in [
+        ("guests", Some("root"), "of/u/secret", false),
+        ("guests", Some("root"), "other", true),
+        ("mqtt", Some("u"), "of/u/secret", true),
+        ("mqtt", Some("u"), "of/v/x", false),
+        ("mqtt", Some("u"), "%u", true),
+        ("mqtt", Some("u"), "u", false),
+        ("mqtt", Some("u"), "news/v/own", true),
+        ("mqtt", Some("+"), "of/v/x", false),
+        ("mqtt", None, "news/v/own", false),
+        ("mqtt", None, "news", true),
+    ] {
+        let who = Principal {
+            listener,
+            user_name,
+            ..root
+        };
+        let filter = ReadFilter::of(Some(&rules), &who, "").expect("a filter");
+        assert_eq!(filter.allows(topic), expected, "{who:?} {topic}");
+    }
+}
+
+#[test]
+fn a_mount_point_hides_all_topics_that_are_not_below_it() {
+    let filter = ReadFilter::of(None, &stranger("10.0.0.1", None), "a/").expect("a filter");
+    assert_eq!(
+        ["a/b", "a/", "a", "b/a/b"].map(|name| filter.allows(name)),
+        [true, false, false, false]
+    );
+}
+
+#[test]
+fn within_denies_only_the_subscriptions_that_it_covers() {
+    let rules = rules_of(
+        &OWN,
+        "rules = [['deny', 'all', 'subscribe', [{ within = 'a/#' }]]]",
+    );
+    let verdict = |filter| rules.verdict(&stranger("10.0.0.1", None), Access::Subscribe(filter));
+    assert_eq!(
+        ["a/+", "#"].map(verdict),
+        [Verdict::Denied, Verdict::Silent]
+    );
 }

@@ -91,6 +91,7 @@ const OWN: AuthHttp = AuthHttp {
 
 fn credentials() -> Credentials {
     Credentials {
+        listener: "mqtt".into(),
         client_id: "client".into(),
         user_name: Some("a user".into()),
         password: Some(b"%c&x".to_vec()),

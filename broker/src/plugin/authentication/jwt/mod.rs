@@ -301,6 +301,7 @@ mod tests {
         password: Option<&str>,
     ) -> Credentials {
         Credentials {
+            listener: "mqtt".into(),
             client_id: "client".into(),
             user_name: user_name.map(Into::into),
             password: password.map(Into::into),
@@ -448,6 +449,7 @@ mod tests {
         let rules = grant.rules.expect("rules");
         assert!(rules.disconnects_publishers);
         let who = Principal {
+            listener: "mqtt",
             client_id: "client",
             user_name: None,
             password: None,

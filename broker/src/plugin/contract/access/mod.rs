@@ -9,10 +9,14 @@
 //!
 //! Rules also apply to the CONNECT of a client on which no login plugin has decided; see [`AccessRules::decide`].
 
+mod index;
+mod read_filter;
 mod request;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use index::RuleIndex;
+pub(crate) use read_filter::ReadFilter;
 pub(crate) use request::{Access, AccessRequest, Options};
 
 use super::placeholder::{self, Placed, Wildcards};
@@ -29,6 +33,8 @@ pub(crate) struct Principal<'a> {
     pub user_name: Option<&'a str>,
     pub password: Option<&'a PasswordMark>,
     pub ip: IpAddr,
+    /// The name of the client's listener.
+    pub listener: &'a str,
     /// 3, 4 or 5; `None` if unknown.
     pub protocol_version: Option<u8>,
 }
@@ -66,6 +72,10 @@ pub(crate) struct AccessRules {
     /// has one.
     pub disconnects_publishers: bool,
     pub unmatched: Unmatched,
+    /// Whether a client with a denied will connects without it. Otherwise the client is refused.
+    pub drops_denied_wills: bool,
+    /// An index of `rules`. Short lists need none.
+    pub index: Option<RuleIndex>,
 }
 
 /// The policy for a request that no rule matches. An unmatched PUBLISH below `$SYS` is always denied.
@@ -104,6 +114,11 @@ pub(crate) struct Subject {
     pub password: Option<PasswordMark>,
     pub client_id: Option<String>,
     pub network: Option<IpNet>,
+    pub listener: Option<String>,
+    /// Whether the user name is missing or empty.
+    pub anonymous: Option<bool>,
+    /// Whether the user name or the client identifier contains `+` or `#`.
+    pub wildcard_in_name: Option<bool>,
     pub protocol_version: Option<u8>,
 }
 
@@ -116,6 +131,10 @@ pub(crate) enum Action {
     Both,
     /// CONNECT, PUBLISH and SUBSCRIBE.
     All,
+    /// The delivery of a message; see [`ReadFilter`].
+    Receive,
+    /// PUBLISH, and the delivery of a message.
+    PublishAndReceive,
 }
 
 /// Topics of a rule; `%c` in them stands for the client identifier, `%u` for the user name.
@@ -125,6 +144,27 @@ pub(crate) enum TopicPattern {
     Filter(String),
     /// Exactly this name or filter, wildcards included.
     Equal(String),
+    /// Like `Filter`, but a deny rule applies only to subscriptions that it covers completely.
+    Within(String),
+    /// Like `Filter`, without placeholders.
+    Verbatim(String),
+}
+
+impl TopicPattern {
+    /// The pattern as written.
+    pub fn text(&self) -> &str {
+        let (Self::Filter(text) | Self::Equal(text) | Self::Within(text) | Self::Verbatim(text)) =
+            self;
+        text
+    }
+
+    fn placed(&self, who: &Principal<'_>) -> Placed<'_> {
+        let values = [("%c", Some(who.client_id)), ("%u", who.user_name)];
+        match self {
+            Self::Verbatim(text) => Placed::Known(text.as_str().into()),
+            _ => placeholder::in_topic(self.text(), &values),
+        }
+    }
 }
 
 /// The origin of a list of rules.
@@ -294,8 +334,8 @@ impl AccessRules {
 
     /// The first matching rule and its index.
     fn deciding(&self, who: &Principal<'_>, wish: &AccessRequest<'_>) -> Option<(usize, &Rule)> {
-        let mut rules = self.rules.iter().enumerate();
-        rules.find(|(_, rule)| rule.applies(who, wish))
+        self.candidates(who.user_name)
+            .find(|(_, rule)| rule.applies(who, wish))
     }
 }
 
@@ -305,7 +345,10 @@ impl Rule {
         let of_this_action = matches!(
             (self.action, access),
             (Action::Both | Action::All, _)
-                | (Action::Publish, Access::Publish(_))
+                | (
+                    Action::Publish | Action::PublishAndReceive,
+                    Access::Publish(_)
+                )
                 | (Action::Subscribe, Access::Subscribe(_))
         );
         let of_these_options = match self.permission {
@@ -323,10 +366,8 @@ impl Rule {
 
     fn speaks_of(&self, pattern: &TopicPattern, who: &Principal<'_>, access: Access<'_>) -> bool {
         let (Access::Publish(asked) | Access::Subscribe(asked)) = access;
-        let (TopicPattern::Equal(text) | TopicPattern::Filter(text)) = pattern;
         let is_equal = matches!(pattern, TopicPattern::Equal(_));
-        let values = [("%c", Some(who.client_id)), ("%u", who.user_name)];
-        let filter = match placeholder::in_topic(text, &values) {
+        let filter = match pattern.placed(who) {
             Placed::Known(filter) => filter,
             // With an unknown name, the rule allows nothing, and denies every topic that any name could produce.
             Placed::Unknown(unknown) => {
@@ -341,6 +382,7 @@ impl Rule {
         match (access, self.permission) {
             _ if is_equal => filter == asked,
             (Access::Publish(name), _) => topic::matches(&filter, name),
+            _ if matches!(pattern, TopicPattern::Within(_)) => topic::covers(&filter, asked),
             (Access::Subscribe(asked), Permission::Allow) => topic::covers(&filter, asked),
             (Access::Subscribe(asked), Permission::Deny) => topic::overlaps(&filter, asked),
         }
@@ -358,10 +400,22 @@ impl Subject {
         let client = self.client_id.as_deref();
         let ip = who.ip.to_canonical();
         let (password, version) = (self.password.as_ref(), self.protocol_version);
+        let name = who.user_name.unwrap_or_default();
+        let has_wildcard = || name.contains(['+', '#']) || who.client_id.contains(['+', '#']);
         user.is_none_or(|user| who.user_name == Some(user))
             && password.is_none_or(|password| who.password == Some(password))
             && version.is_none_or(|version| who.protocol_version == Some(version))
             && client.is_none_or(|client| who.client_id == client)
             && self.network.is_none_or(|network| network.contains(&ip))
+            && self
+                .listener
+                .as_deref()
+                .is_none_or(|listener| who.listener == listener)
+            && self
+                .anonymous
+                .is_none_or(|wanted| name.is_empty() == wanted)
+            && self
+                .wildcard_in_name
+                .is_none_or(|wanted| has_wildcard() == wanted)
     }
 }

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 fn who<'a>(client_id: &'a str, user_name: Option<&'a str>) -> Principal<'a> {
     Principal {
+        listener: "mqtt",
         client_id,
         user_name,
         password: None,

@@ -1,0 +1,84 @@
+//! The topics that one client may receive. The rules for `"receive"` are resolved once for each connection, so a
+//! delivery only matches topic filters.
+
+use super::{AccessRules, Action, Permission, Principal, TopicPattern};
+use crate::plugin::contract::placeholder::{self, Placed};
+use raftmq_mqtt::topic;
+
+/// The first matching filter decides.
+#[derive(Debug)]
+pub(crate) struct ReadFilter {
+    mount_point: Box<str>,
+    filters: Vec<(Permission, Box<str>)>,
+    unmatched: Permission,
+}
+
+impl ReadFilter {
+    /// Returns `None` if the client may receive everything.
+    pub fn of(
+        rules: Option<&AccessRules>,
+        who: &Principal<'_>,
+        mount_point: &str,
+    ) -> Option<ReadFilter> {
+        let mut filter = ReadFilter {
+            mount_point: mount_point.into(),
+            filters: Vec::new(),
+            unmatched: Permission::Allow,
+        };
+        if let Some(rules) = rules {
+            filter.add(rules, who);
+        }
+        while filter
+            .filters
+            .last()
+            .is_some_and(|last| last.0 == filter.unmatched)
+        {
+            filter.filters.pop();
+        }
+        let allows_all = filter.filters.is_empty() && filter.unmatched == Permission::Allow;
+        (!allows_all || !mount_point.is_empty()).then_some(filter)
+    }
+
+    fn add(&mut self, rules: &AccessRules, who: &Principal<'_>) {
+        for (_, rule) in rules.candidates(who.user_name) {
+            let is_receiving = matches!(rule.action, Action::Receive | Action::PublishAndReceive);
+            if !is_receiving || !rule.subject.is(who) {
+                continue;
+            }
+            if rule.topics.is_empty() {
+                self.unmatched = rule.permission;
+                return;
+            }
+            for pattern in &rule.topics {
+                // No topic name equals a text with wildcards.
+                if matches!(pattern, TopicPattern::Equal(text) if text.contains(['+', '#'])) {
+                    continue;
+                }
+                let filter = match pattern.placed(who) {
+                    Placed::Known(filter) => filter.into_owned(),
+                    Placed::Unknown(_) if rule.permission == Permission::Allow => continue,
+                    // An unknown name can have any number of levels.
+                    Placed::Unknown(unknown) => match placeholder::known_prefix(&unknown) {
+                        "" => {
+                            self.unmatched = Permission::Deny;
+                            return;
+                        }
+                        prefix => format!("{prefix}+/#"),
+                    },
+                };
+                self.filters.push((rule.permission, filter.into()));
+            }
+        }
+    }
+
+    /// Whether the client may receive a message with this topic name.
+    pub fn allows(&self, name: &str) -> bool {
+        let below_mount = name.strip_prefix(&*self.mount_point);
+        let deciding = self
+            .filters
+            .iter()
+            .find(|(_, filter)| topic::matches(filter, name));
+        below_mount.is_some_and(|rest| !rest.is_empty())
+            && deciding.map_or(self.unmatched, |found| found.0) == Permission::Allow
+    }
+}
