@@ -21,8 +21,8 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-pub use trust::tls_config;
 use trust::{Distrust, Trust};
+pub use trust::{accept_any_name, tls_config};
 
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

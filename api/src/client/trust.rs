@@ -1,6 +1,6 @@
 //! Verification of the server's certificate. It must be issued by a trusted CA and match the requested host. A client
 //! on the server's own machine can instead pin the certificate in the server's file, whatever names it has.
-//! Verification cannot be turned off.
+//! Clients of the HTTP API cannot turn verification off.
 
 use std::fmt;
 use std::io;
@@ -131,6 +131,18 @@ pub fn tls_config(authorities: Option<&Path>) -> Result<ClientConfig, String> {
     let mut config = builder.with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
+}
+
+/// Accepts every server with a certificate from the CAs of this PEM file, whatever host it names. For bridges to
+/// brokers with a private CA.
+///
+/// # Errors
+/// As [`tls_config`].
+pub fn accept_any_name(config: &mut ClientConfig, authorities: &Path) -> Result<(), String> {
+    let roots = only(certificates(authorities).map_err(|error| error.to_string())?)?;
+    let verifier = Arc::new(ServerVerifier::for_any_name(roots));
+    config.dangerous().set_certificate_verifier(verifier);
+    Ok(())
 }
 
 fn only(certificates: Vec<CertificateDer<'static>>) -> Result<RootCertStore, String> {

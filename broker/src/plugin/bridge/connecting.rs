@@ -8,6 +8,7 @@ use super::{
     relay::Target,
     remote::Remote,
     settings::{Direction, Entry},
+    two_way::StateTopic,
 };
 use crate::{
     connect_request::BRIDGE_PROPERTY,
@@ -63,7 +64,11 @@ pub(super) async fn local(engine: &Arc<Engine>, entry: &Entry) -> Result<Accepte
         clean_start: !is_source,
         keep_alive: 0,
         client_id: &client_id,
-        will: None,
+        will: entry
+            .two_way
+            .as_ref()
+            .and_then(|two_way| two_way.local_state.as_ref())
+            .map(StateTopic::will),
         user_name: Some(USER_NAME),
         password: None,
         properties: ConnectProperties {
@@ -113,20 +118,36 @@ fn listen_socket(
 /// # Errors
 /// The connection failed, was refused or timed out.
 pub(super) async fn remote(entry: Arc<Entry>, cluster_id: String) -> Result<Accepted, Broken> {
-    let limit = entry.remote.connect_timeout;
+    let mut outcome = remote_at(&entry, &entry.remote, &cluster_id).await;
+    for fallback in &entry.remote.fallbacks {
+        if outcome.is_err() {
+            outcome = remote_at(&entry, fallback, &cluster_id).await;
+        }
+    }
+    outcome
+}
+
+/// Connects to one address of the remote broker.
+async fn remote_at(entry: &Entry, remote: &Remote, cluster_id: &str) -> Result<Accepted, Broken> {
+    let limit = remote.connect_timeout;
+    let two_way = entry.two_way.as_ref();
+    let state = two_way.and_then(|two_way| two_way.remote_state.as_ref());
     let connecting = async {
-        let remote = &entry.remote;
         let stream = reach(&remote.host, remote.port, remote.tls.as_ref()).await?;
-        let is_source = entry.direction == Direction::Ingress;
-        let client_id = entry.remote_client_id(&cluster_id);
-        let own = [(BRIDGE_PROPERTY, &*cluster_id)];
-        let connect = Connect {
+        let is_source = entry.direction == Direction::Ingress || two_way.is_some();
+        let client_id = entry.remote_client_id(cluster_id);
+        let own = [(BRIDGE_PROPERTY, cluster_id)];
+        let mut connect = Connect {
             version: remote.version,
-            is_bridge: false,
+            is_bridge: two_way.is_some_and(|two_way| two_way.announces_bridge),
             clean_start: remote.clean_start || !is_source,
             keep_alive: remote.keep_alive_seconds,
             client_id: &client_id,
-            will: remote.will.as_ref().map(CheckedWill::will),
+            will: remote
+                .will
+                .as_ref()
+                .map(CheckedWill::will)
+                .or_else(|| state.map(StateTopic::will)),
             user_name: remote.user_name.as_deref(),
             password: remote.password.as_deref().map(str::as_bytes),
             properties: match remote.version {
@@ -135,13 +156,26 @@ pub(super) async fn remote(entry: Arc<Entry>, cluster_id: String) -> Result<Acce
             },
         };
         let wire = Wire::new(stream, remote.version, remote.packet_bytes_max);
-        let mut accepted = shake_hands(wire, &connect).await?;
+        let mut answer = shake_hands(wire, &connect).await;
+        // A broker that does not know the bridge flag takes it for an unknown version.
+        if connect.is_bridge
+            && answer.as_ref().err() == Some(&refusal(ReasonCode::UnsupportedProtocolVersion, ""))
+        {
+            connect.is_bridge = false;
+            let wire = Wire::new(
+                reach(&remote.host, remote.port, remote.tls.as_ref()).await?,
+                remote.version,
+                remote.packet_bytes_max,
+            );
+            answer = shake_hands(wire, &connect).await;
+        }
+        let mut accepted = answer?;
         // MQTT 3.1.1 has no Receive Maximum, so apply the entry's own limit.
         let target = &mut accepted.target;
         target.receive_maximum = target.receive_maximum.min(remote.receive_maximum);
         Ok(accepted)
     };
-    tokio::time::timeout(limit, connecting)
+    tokio::time::timeout(limit, Box::pin(connecting))
         .await
         .unwrap_or_else(|_| Err(Broken("not connected within connect_timeout".into())))
 }
@@ -209,8 +243,7 @@ fn read_answer(
     if connack.reason_code != ReasonCode::Success {
         let why = connack.diagnostics.reason_string;
         let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-        let code = connack.reason_code;
-        return Err(Broken(format!("CONNECT is refused, {code:?}{why}")));
+        return Err(refusal(connack.reason_code, &why));
     }
     let granted = Granted {
         session_present: connack.session_present,
@@ -219,6 +252,10 @@ fn read_answer(
     };
     let keep_alive = connack.properties.server_keep_alive.unwrap_or(keep_alive);
     Ok((granted, keep_alive))
+}
+
+fn refusal(code: ReasonCode, why: &str) -> Broken {
+    Broken(format!("CONNECT is refused, {code:?}{why}"))
 }
 
 fn target_of(version: Version, connack: &ConnAck<'_>) -> Target {

@@ -11,6 +11,8 @@ use super::{
     runner::Order,
     settings::{Direction, Entry},
     tally::Tally,
+    two_way::{CONNECTED, DISCONNECTED},
+    two_way_flow::{self, Relays, Sides},
 };
 use crate::engine::Engine;
 use crate::mqtt_client::{Broken, Incoming, Outgoing, Wire};
@@ -58,6 +60,8 @@ pub(super) struct Serving {
     tally: Arc<Tally>,
     orders: watch::Receiver<Order>,
     relay: Relay,
+    /// The incoming direction of a two-way entry.
+    back: Option<Relay>,
     near: Wire,
     far: RemoteConnection,
     /// The next reconnect delay.
@@ -85,6 +89,11 @@ impl Serving {
             remote_place: entry.remote.place(),
             remote_cluster: None,
         };
+        let back = entry.two_way.as_ref().map(|two_way| {
+            let mut back = Relay::new(two_way.back.clone(), ends.clone(), tally.clone());
+            back.target_is_up(near.target, Instant::now());
+            back
+        });
         let mut relay = Relay::new(entry.clone(), ends, tally.clone());
         match entry.direction {
             Direction::Egress => relay.source_is_up(near.wire.version(), near.session_present),
@@ -97,6 +106,7 @@ impl Serving {
             tally,
             orders,
             relay,
+            back,
             near: near.wire,
             far: RemoteConnection::Waiting {
                 until: Instant::now(),
@@ -109,6 +119,7 @@ impl Serving {
     pub async fn serve(mut self) -> Ended {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.publish_state(DISCONNECTED);
         loop {
             let event = match self.progress() {
                 Ok(()) => self.next(&mut tick).await,
@@ -122,6 +133,37 @@ impl Serving {
 
     /// Passes received packets to the relay, and the relay's output to the connections.
     fn progress(&mut self) -> Result<(), Broken> {
+        match self.back {
+            Some(_) => self.read_two_ways()?,
+            None => self.read_one_way()?,
+        }
+        self.hand_over();
+        let back = self.back.as_ref().map_or(0, Relay::pending);
+        self.tally.set_pending(self.relay.pending() + back);
+        Ok(())
+    }
+
+    fn read_two_ways(&mut self) -> Result<(), Broken> {
+        let (now, space) = (Instant::now(), self.space());
+        let Some(incoming) = &mut self.back else {
+            return Ok(());
+        };
+        let mut relays = Relays {
+            outgoing: &mut self.relay,
+            incoming,
+        };
+        relays.read_near(&mut self.near, space, now)?;
+        let far = match &mut self.far {
+            RemoteConnection::Up { wire, .. } => relays.read_far(wire, space, now),
+            _ => Ok(()),
+        };
+        if let Err(broken) = far {
+            self.far_is_down(&broken);
+        }
+        Ok(())
+    }
+
+    fn read_one_way(&mut self) -> Result<(), Broken> {
         let now = Instant::now();
         let is_egress = self.entry.direction == Direction::Egress;
         let unsent = |wire: &Wire| wire.outgoing.len();
@@ -158,12 +200,16 @@ impl Serving {
         if is_egress {
             near.packets(relay, more, |relay, packet| relay.source_says(packet, now))?;
         }
-        self.hand_over();
-        self.tally.set_pending(self.relay.pending());
         Ok(())
     }
 
     fn hand_over(&mut self) {
+        if let Some(back) = &mut self.back {
+            self.near.outgoing.put(&mut back.to_target);
+            if let RemoteConnection::Up { wire, .. } = &mut self.far {
+                wire.outgoing.put(&mut back.to_source);
+            }
+        }
         let relay = &mut self.relay;
         let (for_near, for_far) = match self.entry.direction {
             Direction::Egress => (&mut relay.to_source, &mut relay.to_target),
@@ -176,18 +222,17 @@ impl Serving {
     }
 
     async fn next(&mut self, tick: &mut Interval) -> Event {
-        let takes = self.takes_from_source();
-        let is_egress = self.entry.direction == Direction::Egress;
+        let reads = self.readable();
         let (mut incoming, mut outgoing, mut connecting) = (None, None, None);
         match &mut self.far {
             RemoteConnection::Up { wire, .. } => {
-                incoming = Some(&mut wire.incoming).filter(|_| is_egress || takes);
+                incoming = Some(&mut wire.incoming).filter(|_| reads.far);
                 outgoing = Some(&mut wire.outgoing).filter(|outgoing| outgoing.has_more());
             }
             RemoteConnection::Connecting(future) => connecting = Some(future),
             RemoteConnection::Waiting { .. } => {}
         }
-        let near_in = Some(&mut self.near.incoming).filter(|_| !is_egress || takes);
+        let near_in = Some(&mut self.near.incoming).filter(|_| reads.near);
         let near_out = Some(&mut self.near.outgoing).filter(|outgoing| outgoing.has_more());
         tokio::select! {
             received = receive(near_in) => Event::Near(received),
@@ -200,13 +245,47 @@ impl Serving {
         }
     }
 
-    fn takes_from_source(&self) -> bool {
+    /// The connections to read now.
+    fn readable(&self) -> Sides {
+        let space = self.space();
+        if let Some(back) = &self.back {
+            return two_way_flow::readable(&self.relay, back, space);
+        }
+        let takes = space.near && space.far && self.relay.wants_more();
+        let is_egress = self.entry.direction == Direction::Egress;
+        Sides {
+            near: !is_egress || takes,
+            far: is_egress || takes,
+        }
+    }
+
+    /// The connections that have space for more output.
+    fn space(&self) -> Sides {
         let far = match &self.far {
             RemoteConnection::Up { wire, .. } => wire.outgoing.len(),
             _ => 0,
         };
-        let is_full = far.max(self.near.outgoing.len()) >= UNSENT_BYTES_MAX;
-        !is_full && self.relay.wants_more()
+        Sides {
+            near: self.near.outgoing.len() < UNSENT_BYTES_MAX,
+            far: far < UNSENT_BYTES_MAX,
+        }
+    }
+
+    /// Publishes to the state topics of a two-way entry.
+    fn publish_state(&mut self, payload: &[u8]) {
+        let Some(two_way) = &self.entry.two_way else {
+            return;
+        };
+        if let Some(state) = &two_way.local_state {
+            let mut packet = state.packet(self.near.version(), payload);
+            self.near.outgoing.put(&mut packet);
+        }
+        if let (Some(state), RemoteConnection::Up { wire, .. }) =
+            (&two_way.remote_state, &mut self.far)
+        {
+            let mut packet = state.packet(wire.version(), payload);
+            wire.outgoing.put(&mut packet);
+        }
     }
 
     fn handle(&mut self, event: Event) -> Result<(), Ended> {
@@ -236,17 +315,14 @@ impl Serving {
         if !election::serves(&self.engine) {
             return Err(Ended::NotServing);
         }
-        let takes = self.takes_from_source();
-        let is_egress = self.entry.direction == Direction::Egress;
-        self.near
-            .tick(now, !is_egress || takes)
-            .map_err(Ended::Lost)?;
+        let reads = self.readable();
+        self.near.tick(now, reads.near).map_err(Ended::Lost)?;
         let far = match &mut self.far {
             RemoteConnection::Up { wire, since } => {
                 if now.saturating_duration_since(*since) > self.entry.remote.reconnect_interval {
                     self.wait = self.entry.remote.reconnect_interval / FIRST_WAIT_PART;
                 }
-                wire.tick(now, is_egress || takes)
+                wire.tick(now, reads.far)
             }
             RemoteConnection::Waiting { until } if *until <= now => {
                 let connecting =
@@ -275,6 +351,10 @@ impl Serving {
         let now = Instant::now();
         self.relay.ends.remote_cluster = accepted.cluster_id;
         let version = accepted.wire.version();
+        if let Some(back) = &mut self.back {
+            back.ends = self.relay.ends.clone();
+            back.source_is_up(version, accepted.session_present);
+        }
         match self.entry.direction {
             Direction::Egress => self.relay.target_is_up(accepted.target, now),
             Direction::Ingress => self.relay.source_is_up(version, accepted.session_present),
@@ -283,6 +363,9 @@ impl Serving {
             wire: Box::new(accepted.wire),
             since: now,
         };
+        // The subscriptions go first, so that the state means that messages are forwarded.
+        self.hand_over();
+        self.publish_state(CONNECTED);
         self.tally.set_remote(true);
         tracing::info!(
             entry = self.entry.id,
@@ -291,6 +374,12 @@ impl Serving {
     }
 
     fn far_is_down(&mut self, broken: &Broken) {
+        if let Some(back) = &mut self.back {
+            back.source_is_down();
+        }
+        if matches!(self.far, RemoteConnection::Up { .. }) {
+            self.publish_state(DISCONNECTED);
+        }
         match self.entry.direction {
             Direction::Egress => self.relay.target_is_down(),
             Direction::Ingress => self.relay.source_is_down(),
@@ -305,7 +394,8 @@ impl Serving {
     }
 
     /// Sends DISCONNECT to the remote broker if it is connected, and to the local node after an order to stop.
-    async fn ended(self, ended: Ended) -> Ended {
+    async fn ended(mut self, ended: Ended) -> Ended {
+        self.publish_state(DISCONNECTED);
         let forgets = self.order() == Order::Retire;
         let far = async {
             if let RemoteConnection::Up { wire, .. } = self.far {

@@ -91,6 +91,7 @@ fn has_echo(one: &Entry, other: &Entry) -> bool {
     let both = [egress, ingress];
     let carries_marks = both.iter().all(|entry| entry.remote.version == Version::V5);
     !carries_marks
+        && egress.two_way.is_none()
         && egress.remote.place() == ingress.remote.place()
         && topic::overlaps(&egress.topics_there(), ingress.plain_filter())
         && topic::overlaps(&ingress.topics_there(), egress.plain_filter())

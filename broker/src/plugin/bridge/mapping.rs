@@ -116,7 +116,10 @@ impl Entry {
             topic,
             payload: publish.payload.to_vec(),
             properties,
-            qos: self.qos.unwrap_or(publish.qos),
+            qos: match self.prefixed {
+                Some(_) => publish.qos.min(QoS::AtLeastOnce),
+                None => self.qos.unwrap_or(publish.qos),
+            },
             retain: match self.retain {
                 Retain::Never => false,
                 Retain::Always => true,
@@ -131,6 +134,10 @@ impl Entry {
 
     /// The topic at the target. `None`: the result is not a valid topic name.
     pub fn topic_of(&self, received: &str) -> Option<String> {
+        if let Some(prefixed) = &self.prefixed {
+            let mapped = prefixed.iter().find_map(|one| one.topic_of(received));
+            return mapped.filter(|topic| topic::validate_name(topic).is_ok());
+        }
         let rest = skipped(received, self.skip_levels)?;
         let values = [(self.placeholder(), Some(rest))];
         filled(&self.topic, &values).filter(|topic| topic::validate_name(topic).is_ok())

@@ -17,6 +17,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | [`settings`], [`entries`], [`checks`], [`remote`], [`last_will`] | parse and validate the files |
+//! | [`two_way`], [`two_way_flow`] | both directions over one connection |
 //! | [`findings`] | warnings about valid files |
 //! | [`loop_check`] | detects configurations that loop |
 //! | [`mapping`] | maps topic, QoS and RETAIN, and adds marks against loops |
@@ -44,6 +45,8 @@ mod settings;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod two_way;
+mod two_way_flow;
 
 use super::{Extensions, Plugin, Prepared, host::engine_handle::EngineHandle};
 use crate::config::Compatibility;

@@ -30,8 +30,8 @@ use std::{collections::VecDeque, sync::Arc, time::Instant};
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 /// Reading from the source pauses when the pending messages reach this size.
 const PENDING_BYTES_MAX: usize = 8 << 20;
-/// Packet identifier of the only SUBSCRIBE on a connection to the source.
-const SUBSCRIBE_ID: PacketId = PacketId::MIN;
+/// Higher packet identifiers are for SUBSCRIBE, which shares its connection with PUBLISH in a two-way entry.
+const PUBLISH_ID_MAX: u16 = 60_000;
 
 /// The target's limits, from its CONNACK.
 #[derive(Clone, Copy, Debug)]
@@ -106,6 +106,11 @@ impl Relay {
             && self.to_target.len() < UNSENT_BYTES_MAX
     }
 
+    /// Counts a QoS 0 message for which there is no space.
+    pub fn count_refused(&self) {
+        self.tally.dropped(Unforwarded::Refused);
+    }
+
     /// Messages that are not acknowledged to the source yet.
     pub fn pending(&self) -> usize {
         self.pending.len()
@@ -113,30 +118,30 @@ impl Relay {
 
     /// Handles the source's CONNACK. With `session_present`, the earlier subscription still exists.
     pub fn source_is_up(&mut self, version: Version, session_present: bool) {
-        let is_shared = self.entry.filter.starts_with("$share/");
-        let filters = [SubscribeFilter {
-            filter: &self.entry.filter,
-            options: SubscriptionOptions {
-                qos: self.entry.source_qos,
-                no_local: !is_shared,
-                retain_as_published: true,
-                retain_handling: RetainHandling::SendIfNew,
-            },
-        }];
+        let filters: Vec<_> = match &self.entry.prefixed {
+            Some(prefixed) => prefixed
+                .iter()
+                .map(|one| subscription(&one.filter, one.qos))
+                .collect(),
+            None => vec![subscription(&self.entry.filter, self.entry.source_qos)],
+        };
         // Before MQTT 5, every SUBSCRIBE makes the server resend its retained messages. The first SUBSCRIBE is still
         // needed, because the file may have changed.
         if self.has_subscribed && session_present && version != Version::V5 {
             return;
         }
         self.has_subscribed = true;
-        let subscribe = Subscribe {
-            packet_id: SUBSCRIBE_ID,
-            subscription_identifier: None,
-            user_properties: Default::default(),
-            filters: SubscribeFilters::new(&filters),
-        };
-        // Encoding cannot fail: the filter has been validated.
-        let _ = subscribe.encode(version, u32::MAX, &mut self.to_source);
+        // Some brokers take only a few filters in one packet.
+        for (filter, packet_id) in filters.chunks(1).zip(subscribe_ids()) {
+            let subscribe = Subscribe {
+                packet_id,
+                subscription_identifier: None,
+                user_properties: Default::default(),
+                filters: SubscribeFilters::new(filter),
+            };
+            // Encoding cannot fail: the filter has been validated.
+            let _ = subscribe.encode(version, u32::MAX, &mut self.to_source);
+        }
     }
 
     /// Handles the loss of the source's connection. The source will resend all unacknowledged messages.
@@ -186,7 +191,12 @@ impl Relay {
             Packet::SubAck(ack) => {
                 let refused = ack.reason_codes.iter().find(|code| is_failure(*code));
                 if let Some(code) = refused {
-                    return Err(Broken(format!("the subscription is refused: {code:?}")));
+                    let problem = format!("the subscription is refused: {code:?}");
+                    // The other topics of a two-way entry still work.
+                    if self.entry.prefixed.is_none() {
+                        return Err(Broken(problem));
+                    }
+                    self.tally.failed(&self.entry, &problem);
                 }
             }
             Packet::PingResp => {}
@@ -358,7 +368,23 @@ impl Relay {
 
     /// The identifier is free: identifiers are assigned in sequence, and outnumber the pending messages.
     fn next_packet_id(&self) -> PacketId {
-        PacketId::new(self.last_packet_id.wrapping_add(1)).unwrap_or(PacketId::MIN)
+        PacketId::new(self.last_packet_id % PUBLISH_ID_MAX + 1).unwrap_or(PacketId::MIN)
+    }
+}
+
+fn subscribe_ids() -> impl Iterator<Item = PacketId> {
+    (PUBLISH_ID_MAX + 1..=u16::MAX).filter_map(PacketId::new)
+}
+
+fn subscription(filter: &str, qos: QoS) -> SubscribeFilter<'_> {
+    SubscribeFilter {
+        filter,
+        options: SubscriptionOptions {
+            qos,
+            no_local: !filter.starts_with("$share/"),
+            retain_as_published: true,
+            retain_handling: RetainHandling::SendIfNew,
+        },
     }
 }
 

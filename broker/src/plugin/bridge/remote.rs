@@ -27,6 +27,9 @@ const SESSION_EXPIRY: &str = "2h";
 pub(super) struct Link<'a> {
     pub client_id_prefix: &'a Option<String>,
     pub server: &'a str,
+    pub fallback_servers: &'a [String],
+    pub alpn: &'a Option<String>,
+    pub verify_server_name: bool,
     pub root_cert: &'a Option<PathBuf>,
     pub client_cert: &'a Option<PathBuf>,
     pub client_key: &'a Option<PathBuf>,
@@ -98,6 +101,8 @@ pub(super) struct Remote {
     pub keep_alive_seconds: u16,
     pub reconnect_interval: Duration,
     pub will: Option<CheckedWill>,
+    /// Further addresses of the broker, tried in order.
+    pub fallbacks: Vec<Remote>,
     pub fingerprint: u64,
 }
 
@@ -127,6 +132,16 @@ impl Link<'_> {
         let mut hasher = DefaultHasher::new();
         (self.client_id_prefix, &address.host, address.port).hash(&mut hasher);
         (&user_name, &password, &seen).hash(&mut hasher);
+        (self.fallback_servers, self.alpn, self.verify_server_name).hash(&mut hasher);
+        let mut fallbacks = Vec::new();
+        for server in self.fallback_servers {
+            let link = Link {
+                server,
+                fallback_servers: &[],
+                ..*self
+            };
+            fallbacks.push(link.read()?);
+        }
         (
             self.connect_timeout,
             self.keepalive,
@@ -159,6 +174,7 @@ impl Link<'_> {
                 "1h",
             )?,
             will: will.as_ref().map(LastWill::read).transpose()?,
+            fallbacks,
             fingerprint: hasher.finish(),
         })
     }
@@ -187,8 +203,21 @@ impl Link<'_> {
             return Ok((None, Vec::new()));
         }
         let mut config = tls_config(root_cert.as_deref()).map_err(|p| format!("root_cert: {p}"))?;
-        // Offer no ALPN protocol: a server that checks ALPN would refuse the names meant for HTTP.
+        // A server that checks ALPN would refuse the names meant for HTTP.
         config.alpn_protocols.clear();
+        if let Some(alpn) = self.alpn {
+            if !(1..=255).contains(&alpn.len()) {
+                return Err("alpn has 1 to 255 bytes".into());
+            }
+            config.alpn_protocols.push(alpn.clone().into_bytes());
+        }
+        if !self.verify_server_name {
+            // Anybody can get a certificate for some name from a public CA.
+            let own = root_cert
+                .as_deref()
+                .ok_or("verify_server_name = false needs root_cert")?;
+            raftmq_api::client::accept_any_name(&mut config, own)?;
+        }
         match (client_cert, client_key) {
             (Some(certificate), Some(key)) => {
                 let identity = TlsFiles {
@@ -259,6 +288,9 @@ impl Link<'_> {
         json!({
             "client_id_prefix": self.client_id_prefix,
             "server": self.server,
+            "fallback_servers": self.fallback_servers,
+            "alpn": self.alpn,
+            "verify_server_name": self.verify_server_name,
             "root_cert": self.root_cert,
             "client_cert": self.client_cert,
             "client_key": self.client_key,

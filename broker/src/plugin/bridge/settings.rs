@@ -5,6 +5,7 @@ use super::{
     findings::Findings,
     mapping::Retain,
     remote::{Link, ProtocolVersion, Remote, V4, V5},
+    two_way::{Prefixed, TwoWay, TwoWayTable},
 };
 use crate::{
     config::Compatibility,
@@ -78,6 +79,9 @@ pub(super) struct Entry {
     /// Template for the topic at the target; see `mapping`.
     pub topic: String,
     pub skip_levels: usize,
+    /// Replaces `filter` and `topic` in both directions of a two-way entry.
+    pub prefixed: Option<Vec<Prefixed>>,
+    pub two_way: Option<TwoWay>,
     /// `None`: as received.
     pub qos: Option<QoS>,
     pub retain: Retain,
@@ -98,6 +102,13 @@ impl Entry {
 
     /// The client identifier at the remote broker.
     pub fn remote_client_id(&self, cluster_id: &str) -> String {
+        if let Some(own) = self
+            .two_way
+            .as_ref()
+            .and_then(|two_way| two_way.client_id.clone())
+        {
+            return own;
+        }
         let prefix = self.remote.client_id_prefix.as_deref();
         format!("{}:{}", prefix.unwrap_or(cluster_id), self.id)
     }
@@ -135,6 +146,11 @@ struct Bridge<E> {
     entries: Vec<toml::Spanned<E>>,
     client_id_prefix: Option<String>,
     server: String,
+    #[serde(default)]
+    fallback_servers: Vec<String>,
+    alpn: Option<String>,
+    verify_server_name: Option<bool>,
+    two_way: Option<TwoWayTable>,
     root_cert: Option<PathBuf>,
     client_cert: Option<PathBuf>,
     client_key: Option<PathBuf>,
@@ -281,6 +297,17 @@ impl<E: Written> Bridge<E> {
             }
             entries.push(Arc::new(entry));
         }
+        if let Some(two_way) = &self.two_way {
+            if E::DIRECTION == Direction::Ingress {
+                return Err("two_way belongs into rmqtt-bridge-egress-mqtt.toml".into());
+            }
+            let capacity = self
+                .message_channel_capacity
+                .unwrap_or(BRIDGE_QUEUE_MESSAGES);
+            entries.push(Arc::new(
+                two_way.entry(&self.name, line, capacity, &remote)?,
+            ));
+        }
         Ok(entries)
     }
 
@@ -353,6 +380,9 @@ impl<E: Written> Bridge<E> {
         Link {
             client_id_prefix: &self.client_id_prefix,
             server: &self.server,
+            fallback_servers: &self.fallback_servers,
+            alpn: &self.alpn,
+            verify_server_name: self.verify_server_name.unwrap_or(true),
             root_cert: &self.root_cert,
             client_cert: &self.client_cert,
             client_key: &self.client_key,
@@ -425,6 +455,8 @@ impl<E: Written> Bridge<E> {
             source_qos: flow.source_qos,
             topic: flow.topic,
             skip_levels: flow.skip_levels,
+            prefixed: None,
+            two_way: None,
             qos: flow.qos,
             retain: flow.retain,
             expiry_seconds,
@@ -448,6 +480,9 @@ impl<E: Written> Bridge<E> {
         }
         let entries = self.entries.iter().map(|entry| entry.get_ref().shown());
         shown["entries"] = entries.collect();
+        if let Some(two_way) = &self.two_way {
+            shown["two_way"] = json!(two_way);
+        }
         shown
     }
 }

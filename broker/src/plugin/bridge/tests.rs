@@ -766,3 +766,21 @@ fn before_mqtt_5_a_resumed_session_does_not_subscribe_again() {
     assert!(subscribes(Version::V4, false));
     assert!(subscribes(Version::V5, true));
 }
+
+#[test]
+fn a_two_way_entry_exchanges_prefixes_in_the_directions_of_its_topics() {
+    let table = "[bridges.two_way]\nclient_id = 'barn'\ntopics = [\
+        { filter = '#', direction = 'both', local_prefix = 'l/', remote_prefix = 'r/s/' },\
+        { filter = '', direction = 'In', local_prefix = 'time', remote_prefix = 'clock' }]";
+    let text = format!("{INGRESS}{table}");
+    let read = |direction, text: &str| BridgeSettings::read(direction, Compatibility::Off, text);
+    let entry = entry_of(read(Direction::Egress, &text));
+    let back = &entry.two_way.as_ref().expect("two ways").back;
+    assert_eq!(entry.remote_client_id("cluster"), "barn");
+    assert_eq!(entry.topic_of("l/a/b").as_deref(), Some("r/s/a/b"));
+    assert_eq!(entry.topic_of("time"), None);
+    assert_eq!(back.topic_of("r/s/a").as_deref(), Some("l/a"));
+    assert_eq!(back.topic_of("clock").as_deref(), Some("time"));
+    assert!(read(Direction::Ingress, &text).is_err());
+    assert!(read(Direction::Egress, &text.replace("l/", "+/")).is_err());
+}

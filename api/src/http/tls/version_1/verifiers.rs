@@ -103,13 +103,22 @@ impl ClientCertVerifier for ClientVerifier {
 /// Verifies the certificates of servers, of X.509 version 1 and 3.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
+    checks_name: bool,
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerVerifier {
+    pub(crate) fn for_any_name(roots: RootCertStore) -> Self {
+        Self {
+            checks_name: false,
+            ..Self::new(roots)
+        }
+    }
+
     pub(crate) fn new(roots: RootCertStore) -> Self {
         Self {
+            checks_name: true,
             roots,
             algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
         }
@@ -127,7 +136,9 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         if let Some(leaf) = Version1::read(end_entity) {
             leaf.verify(&self.roots, now, &self.algorithms)?;
-            leaf.verify_name(server)?;
+            if self.checks_name {
+                leaf.verify_name(server)?;
+            }
         } else {
             let leaf = ParsedCertificate::try_from(end_entity)?;
             verify_server_cert_signed_by_trust_anchor(
@@ -137,7 +148,9 @@ impl ServerCertVerifier for ServerVerifier {
                 now,
                 self.algorithms.all,
             )?;
-            verify_server_name(&leaf, server)?;
+            if self.checks_name {
+                verify_server_name(&leaf, server)?;
+            }
         }
         Ok(ServerCertVerified::assertion())
     }
