@@ -11,6 +11,7 @@ mod cluster_port;
 pub mod config;
 mod connect_request;
 mod connection_limit;
+pub mod convert;
 pub mod ctl;
 mod delayed;
 pub mod dev;

@@ -3,7 +3,7 @@
 
 use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
-    config, ctl, dev, health, logging,
+    config, convert, ctl, dev, health, logging,
     node::{self, Node},
     passwords, startup, verify,
 };
@@ -24,6 +24,7 @@ fn main() -> ExitCode {
         Ok(Job::Health(question)) => report(health::run(&question)),
         Ok(Job::Control(plan)) => report(ctl::run(*plan)),
         Ok(Job::Verify(plan)) => report(verify::run(*plan)),
+        Ok(Job::Convert(request)) => convert::run(&request),
         Ok(Job::Passwd(change)) => report(passwords::change(&change)),
         Ok(Job::ClusterCa(request)) => match raftmq::cluster_ca::run(&request) {
             Ok(text) => cli::show(&text),

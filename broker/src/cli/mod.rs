@@ -45,6 +45,8 @@ pub enum Job {
     Control(Box<crate::ctl::Plan>),
     /// Check the guarantees against a running cluster.
     Verify(Box<crate::verify::Plan>),
+    /// Convert another broker's configuration.
+    Convert(crate::convert::Request),
     /// Change a file of passwords.
     Passwd(passwords::Change),
     /// Make certificates for TLS between nodes.
@@ -107,6 +109,8 @@ enum Command {
     Check(ConfigArgs),
     /// Print the configuration in effect, and the origin of each value
     Config(PrintArgs),
+    /// Convert the configuration of mosquitto or RMQTT
+    Convert(crate::convert::Request),
     /// Ask the local node whether it is ready
     #[command(
         after_help = "The exit status is 0 if the node is ready, and 1 if not. Takes the same settings as 'run', and needs no token."
@@ -239,6 +243,7 @@ pub fn parse(
         Command::Dev(args) => develop(args, environment),
         Command::Check(args) => check(args, environment),
         Command::Config(args) => print(args, environment),
+        Command::Convert(request) => Ok(Job::Convert(request)),
         Command::Health(args) => health(args, environment),
         Command::Ctl(args) => Ok(Job::Control(Box::new(args.plan(&environment)?))),
         Command::Verify(args) => args.job(&environment).map_err(Refusal::Usage),

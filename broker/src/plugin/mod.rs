@@ -36,6 +36,7 @@ pub(crate) use contract::placeholder::filled;
 pub(crate) use host::commands::FILE as COMMANDS_FILE;
 pub(crate) use host::engine_handle::EngineHandle;
 pub(crate) use host::extensions::{Extensions, ExtensionsCell, ExtensionsView, RetainLimits};
+pub(crate) use host::file::{bytes as rmqtt_size, duration as rmqtt_duration, line_of};
 pub use host::note::Note;
 pub(crate) use host::registry::PluginHost;
 pub(crate) use host::startup::Deployment;

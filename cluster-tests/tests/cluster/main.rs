@@ -43,6 +43,7 @@ mod t71_slow_clients;
 mod t72_full_disk;
 mod t73_transports;
 mod t74_listener_limits;
+mod t75_convert;
 mod t80_graceful_stop;
 mod t81_released;
 mod t82_bans;

@@ -100,7 +100,7 @@ pub(in crate::plugin) fn without_value(message: &str) -> String {
 }
 
 /// The line number of a byte offset, from 1.
-pub(in crate::plugin) fn line_of(text: &str, offset: usize) -> usize {
+pub(crate) fn line_of(text: &str, offset: usize) -> usize {
     text.get(..offset).unwrap_or(text).matches('\n').count() + 1
 }
 
@@ -136,7 +136,7 @@ const SIZES: [(&str, u64); 11] = [
 ///
 /// # Errors
 /// The text is not a duration.
-pub(in crate::plugin) fn duration(text: &str) -> Result<std::time::Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<std::time::Duration, String> {
     let milliseconds = measure(text, &TIMES);
     milliseconds
         .map(std::time::Duration::from_millis)
@@ -149,7 +149,7 @@ pub(in crate::plugin) fn duration(text: &str) -> Result<std::time::Duration, Str
 ///
 /// # Errors
 /// The text is not a size.
-pub(in crate::plugin) fn bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     measure(text, &SIZES)
         .ok_or_else(|| "this is not a size; write for example \"64KB\" or \"1M512K\"".to_owned())
 }

@@ -35,6 +35,14 @@ impl Note {
         Note { weight, text }
     }
 
+    pub(crate) fn is_warning(&self) -> bool {
+        self.weight == Weight::Warning
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.text
+    }
+
     pub(crate) fn log(&self) {
         match self.weight {
             Weight::Info => tracing::info!("{}", self.text),

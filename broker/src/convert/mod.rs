@@ -1,0 +1,120 @@
+//! `raftmq convert`: turns the configuration of another broker into RaftMQ's files.
+//!
+//! A converter never fails. It builds the strictest plan that it can, and reports a stop for everything that the plan
+//! does not express. `--force` writes that plan anyway.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `mosquitto`, `rmqtt` | the converters |
+//! | `source` | finds and reads their files |
+//! | `report` | findings with file and line, and the summary |
+//! | `plan`, `document` | the new files, independent of their node and folder |
+//! | `layout` | the folder and the ports of each node |
+//! | `output` | checks the result as `raftmq check` does, and writes it |
+
+mod document;
+mod layout;
+mod mosquitto;
+mod output;
+mod plan;
+mod report;
+mod rmqtt;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use crate::{cli, ctl::output::printable};
+use layout::{Members, Site};
+use report::{Place, Report};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// The folder that `--check` assumes.
+const USUAL_FOLDER: &str = "/etc/raftmq";
+
+/// The options of the command.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Exit status: 0 converted, 1 stopped and nothing written, 2 wrong usage.")]
+pub struct Request {
+    /// mosquitto.conf, or RMQTT's main file (its name ends in .toml)
+    file: PathBuf,
+    /// Directory for the new files. No existing file is overwritten
+    #[arg(long, value_name = "DIR", required_unless_present = "check")]
+    out: Option<PathBuf>,
+    /// Only report, and write nothing
+    #[arg(long)]
+    check: bool,
+    /// Write the files although something cannot be converted. Access may then be wider or narrower than before
+    #[arg(long)]
+    force: bool,
+    /// Write a folder for each node of a cluster, such as 1@a:5363,2@b:5363,3@c:5363
+    #[arg(long, value_name = "LIST", value_parser = Members::parse)]
+    nodes: Option<Members>,
+}
+
+/// Converts, prints the report, and returns the exit status.
+pub fn run(request: &Request) -> ExitCode {
+    let mut report = Report::default();
+    match convert(request, &mut report) {
+        Ok(closing) => cli::show(&format!("{report}{closing}")),
+        Err(why) => {
+            let _ = cli::show(&report.to_string());
+            eprintln!("raftmq: {}", printable(&why));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns the last lines of the output.
+fn convert(request: &Request, report: &mut Report) -> Result<String, String> {
+    let file = &request.file;
+    let text = source::text(file)?;
+    let is_toml = file
+        .extension()
+        .is_some_and(|end| end.eq_ignore_ascii_case("toml"));
+    let plan = match is_toml {
+        true => rmqtt::convert(file, &text, report),
+        false => mosquitto::convert(file, &text, report),
+    };
+    let out = request.out.as_deref().unwrap_or(Path::new(USUAL_FOLDER));
+    let sites = layout::sites(out, request.nodes.as_ref(), &plan)?;
+    layout::remark(&sites, &plan, &Place::file(file), report);
+    // The check would repeat the consequences of an earlier stop.
+    if !report.has_stops() || request.force {
+        output::check(&plan, &sites[0], report)?;
+    }
+    if report.has_stops() && !request.force {
+        return Err(
+            "nothing was written. Correct the lines marked STOP, or accept their \
+                    consequences with --force"
+                .into(),
+        );
+    }
+    if request.check {
+        return Ok("Nothing was written (--check).\n".to_owned());
+    }
+    let written = output::write(&plan, &sites)?;
+    Ok(closing(&written, &sites))
+}
+
+fn closing(written: &[PathBuf], sites: &[Site]) -> String {
+    let mut lines = vec!["Written, readable only by their owner:".to_owned()];
+    lines.extend(written.iter().map(|path| format!("  {}", path.display())));
+    lines.push(match sites.len() {
+        1 => "Start the node:".to_owned(),
+        _ => "Copy each folder to the same path on its machine, and start the nodes:".to_owned(),
+    });
+    for site in sites {
+        let path = site.folder.join(plan::MAIN_FILE).display().to_string();
+        let is_plain = path
+            .chars()
+            .all(|c| c.is_alphanumeric() || "/._-".contains(c));
+        lines.push(match is_plain {
+            true => format!("  raftmq run -f {path}"),
+            false => format!("  raftmq run -f '{}'", path.replace('\'', "'\\''")),
+        });
+    }
+    lines.iter().map(|line| printable(line) + "\n").collect()
+}

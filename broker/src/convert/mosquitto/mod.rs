@@ -1,0 +1,42 @@
+//! Converts `mosquitto.conf` and the files that it names, with the meaning that they have in mosquitto 2.0.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `directives` | every directive, with its scope and its kind of value |
+//! | `syntax`, `scopes` | reads one line; assigns the lines to listeners and bridges |
+//! | `general` | limits, sessions and the log |
+//! | `listeners`, `tls` | listeners and their certificates |
+//! | `security` | the users and rules of each listener |
+//! | `acl_file`, `dynamic_security`, `rules` | the two kinds of access rules, and the list that they become |
+//! | `bridges` | bridges |
+
+mod acl_file;
+mod bridges;
+mod directives;
+mod dynamic_security;
+mod general;
+mod listeners;
+mod rules;
+mod scopes;
+mod security;
+mod syntax;
+mod tls;
+
+use super::{plan::Plan, report::Report};
+use std::path::Path;
+
+pub(super) fn convert(file: &Path, text: &str, report: &mut Report) -> Plan {
+    let scopes = scopes::Scopes::read(file, text, report);
+    let mut plan = Plan::new(file);
+    plan.startups = ["rmqtt-retainer", "rmqtt-shared-subscription"]
+        .map(str::to_owned)
+        .into();
+    plan.main.section("[node]").set("compatibility", "off");
+    plan.protect_http_api();
+    let mut listeners = listeners::convert(&scopes, &mut plan, report);
+    security::convert(&scopes, &mut listeners, &mut plan, report);
+    listeners::add_to_plan(listeners, &mut plan, report);
+    general::convert(&scopes.general, &mut plan, report);
+    bridges::convert(&scopes, &mut plan, report);
+    plan
+}

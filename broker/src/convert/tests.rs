@@ -1,0 +1,352 @@
+//! Converts files in a temporary folder, and loads the result as a node does.
+
+use super::*;
+use crate::{
+    config::{self, Config, Sources},
+    passwords::hash::tests::SALTED,
+};
+use std::{fs, os::unix::fs::PermissionsExt};
+
+/// A folder with files, of which the first is converted.
+struct Case {
+    folder: tempfile::TempDir,
+    request: Request,
+}
+
+impl Case {
+    fn new(files: &[(&str, &str)]) -> Case {
+        let folder = tempfile::tempdir().expect("a folder");
+        for (name, text) in files {
+            let path = folder.path().join(name);
+            fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+            fs::write(path, text).expect("a file");
+        }
+        let request = Request {
+            file: folder.path().join(files[0].0),
+            out: Some(folder.path().join("out")),
+            check: false,
+            force: false,
+            nodes: None,
+        };
+        Case { folder, request }
+    }
+
+    fn of(text: &str) -> Case {
+        Case::new(&[
+            ("m.conf", text),
+            ("pw", &format!("ann:{SALTED}\n")),
+            ("plain", "ann:s3cret\n"),
+        ])
+    }
+
+    /// The output, without the folder's path.
+    fn run(&self) -> Result<String, String> {
+        let mut report = Report::default();
+        let result = convert(&self.request, &mut report);
+        let prefix = format!("{}/", self.folder.path().display());
+        let told = |last: String| format!("{report}{last}").replace(prefix.as_str(), "");
+        result.map(told).map_err(told)
+    }
+
+    fn out(&self, name: &str) -> PathBuf {
+        self.folder.path().join("out").join(name)
+    }
+
+    fn text(&self, name: &str) -> String {
+        fs::read_to_string(self.out(name)).expect(name)
+    }
+
+    fn load(&self, name: &str) -> Config {
+        let sources = Sources {
+            file: Some(self.out(name)),
+            ..Sources::default()
+        };
+        config::load(&sources).expect("a good configuration").config
+    }
+
+    fn config(&self) -> Config {
+        self.run().expect("converted");
+        self.load("raftmq.toml")
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no {part:?} in:\n{text}");
+}
+
+#[test]
+fn without_a_listener_only_this_machine_is_served() {
+    let config = Case::of("").config();
+    assert_eq!(config.mqtt.addr.to_string(), "127.0.0.1:1883");
+    assert!(config.mqtt.allow_anonymous);
+    assert!(config.http.addr.ip().is_loopback() && config.http.bearer_token.is_some());
+    assert_eq!(
+        config.mqtt.session_expiry_default.as_secs(),
+        u64::from(u32::MAX)
+    );
+}
+
+#[test]
+fn a_listener_without_users_admits_nobody() {
+    let case = Case::of("listener 1999");
+    let config = case.config();
+    assert!(!config.mqtt.allow_anonymous);
+    assert_has(&config.plugins.default_startups.concat(), "rmqtt-auth-file");
+    assert_eq!(case.text("passwords"), "");
+}
+
+#[test]
+fn files_are_read_as_people_save_them() {
+    let case = Case::of(
+        "\u{feff}port\t1999 # old\r\n  # indented\r\nallow_anonymous True\r\n\
+         password_file \"C:\\Program Files\\pw\" # users\r\nstore_clean_interval 5\r\n\
+         persistent_client_expiration 2m\r\nmax_queued_messages 0\r\nmessage_size_limit 9\r\npid_file /x\r\n",
+    );
+    let output = case.run().expect("converted");
+    for part in [
+        "LOOK m.conf:3:",
+        "so pw is used",
+        "m.conf:5: store_clean_interval: outdated",
+        "note m.conf:9: pid_file",
+        "users (1)",
+    ] {
+        assert_has(&output, part);
+    }
+    let mqtt = case.load("raftmq.toml").mqtt;
+    assert_eq!((mqtt.addr.port(), mqtt.allow_anonymous), (1999, true));
+    assert_eq!(mqtt.max_session_expiry.as_secs(), 60 * 86_400);
+    assert_eq!(
+        (mqtt.max_queued_messages, mqtt.max_payload_size.get()),
+        (10_000_000, 9)
+    );
+}
+
+#[test]
+fn included_files_come_in_alphabetical_order_and_begin_without_a_listener() {
+    let config = Case::new(&[
+        ("m.conf", "listener 1999\ninclude_dir d"),
+        ("d/a.conf", "max_queued_messages 1\nmax_connections 7"),
+        ("d/B.conf", "max_queued_messages 2"),
+        ("d/c.conf.off", "max_queued_messages 3"),
+    ])
+    .config();
+    assert_eq!(
+        (config.mqtt.max_queued_messages, config.mqtt.addr.port()),
+        (2, 1999)
+    );
+    assert_eq!(config.listeners["tcp-1883"].max_connections, 7);
+}
+
+#[test]
+fn a_stop_names_its_line_and_writes_nothing() {
+    for (line, part) in [
+        ("pasword_file pw", "did you mean \"password_file\""),
+        ("password=s3cret", "a space"),
+        ("allow_anonymous = false", "remove it"),
+        ("protocol websocket", "mqtt websockets"),
+        ("acl_file missing", "does not exist"),
+        ("password_file plain", "line 1"),
+        ("auth_plugin other.so", "cannot load"),
+        ("psk_hint false", "pre-shared"),
+        ("bind_interface eth0", "needs an address"),
+        ("password s3cret", "belongs to a bridge"),
+        ("per_listener_settings true", "before all"),
+        ("listener 2000 ::", "also accepts IPv4"),
+        ("listener 70000", "not a port"),
+        ("connection b", "needs an address"),
+        ("x\u{1b}[2J 1", "x\\u{1b}"),
+    ] {
+        let case = Case::of(&format!("listener 1999\nallow_anonymous true\n{line}"));
+        let output = case.run().expect_err(line);
+        assert_has(&output, "STOP m.conf:3: ");
+        assert_has(&output, part);
+        assert!(
+            !output.contains("s3cret") && !case.out("").exists(),
+            "{output}"
+        );
+    }
+}
+
+#[test]
+fn a_result_that_would_not_start_is_a_stop() {
+    let output = Case::of("listener 1999\ncertfile pw\nkeyfile pw").run();
+    assert_has(&output.expect_err("no certificate"), "would not start");
+}
+
+#[test]
+fn force_puts_a_denial_in_the_place_of_missing_rules() {
+    for line in [
+        "acl_file missing",
+        "plugin other.so",
+        "plugin mosquitto_dynamic_security.so",
+    ] {
+        let mut case = Case::of(&format!("listener 1999\nallow_anonymous true\n{line}"));
+        case.request.force = true;
+        assert_has(&case.run().expect(line), "STOP");
+        assert_has(
+            &case.text("plugins/rmqtt-acl.toml"),
+            r#"["deny", "all", "pubrecv"]"#,
+        );
+    }
+}
+
+#[test]
+fn check_writes_nothing_and_no_file_is_overwritten() {
+    let mut case = Case::of("listener 1999\npassword_file pw");
+    case.request.check = true;
+    assert_has(&case.run().expect("checked"), "Taken over");
+    assert!(!case.out("").exists());
+    (case.request.check, case.request.force) = (false, true);
+    case.run().expect("converted");
+    let before = case.text("raftmq.toml");
+    let mode = fs::metadata(case.out("passwords"))
+        .expect("a file")
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o077, 0);
+    fs::remove_file(case.out("passwords")).expect("removed");
+    assert_has(&case.run().expect_err("it exists"), "out/raftmq.toml");
+    assert!(case.text("raftmq.toml") == before && !case.out("passwords").exists());
+}
+
+#[test]
+fn names_stay_text_and_no_rule_opens_the_system_topics() {
+    let name = r#"a" }], ["allow", "all"], \"#;
+    let case = Case::new(&[
+        ("m.conf", "acl_file acl"),
+        ("acl", &format!("user {name}\ntopic write $SYS/#")),
+    ]);
+    case.config();
+    let file: toml::Table = case.text("plugins/rmqtt-acl.toml").parse().expect("TOML");
+    assert_eq!(file["rules"][0][1]["user"].as_str(), Some(name));
+    assert_eq!(
+        file["rules"][0][3][0].as_str(),
+        Some("$SYS/broker/connection/+/state")
+    );
+}
+
+#[test]
+fn only_nodes_on_one_machine_get_other_ports() {
+    let mut case = Case::of("listener 1999\nlistener 2000");
+    case.request.nodes = Members::parse("1@a:5363,2@b:5363,7@a:5364").ok();
+    case.run().expect("converted");
+    for (id, port) in [(1, 1999), (2, 1999), (7, 2009)] {
+        let config = case.load(&format!("node-{id}/raftmq.toml"));
+        assert_eq!(
+            (
+                config.node.id,
+                config.mqtt.addr.port(),
+                config.cluster.peers.len()
+            ),
+            (id, port, 3)
+        );
+        assert_eq!(config.plugins.dir, case.out(&format!("node-{id}/plugins")));
+    }
+    assert!(Members::parse("1@a:5363,2@b:5363").is_err());
+}
+
+#[test]
+fn the_servers_chain_is_completed_from_cafile() {
+    let named = |name: &str| {
+        let mut params = rcgen::CertificateParams::default();
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, name);
+        (params, rcgen::KeyPair::generate().expect("a key"))
+    };
+    let (root, middle, own) = (named("root"), named("middle"), named("own"));
+    let ca = middle
+        .0
+        .signed_by(&middle.1, &rcgen::Issuer::new(root.0, root.1))
+        .expect("signed");
+    let leaf = own
+        .0
+        .signed_by(&own.1, &rcgen::Issuer::new(middle.0, middle.1))
+        .expect("signed");
+    let case = Case::new(&[
+        (
+            "m.conf",
+            "listener 1999\ncafile ca\ncertfile crt\nkeyfile key",
+        ),
+        ("ca", &ca.pem()),
+        ("crt", &leaf.pem()),
+        ("key", &own.1.serialize_pem()),
+    ]);
+    let file = case.config().listeners["tls-1999"].tls_certificate.clone();
+    let chain = raftmq_api::certificates(&file.expect("a certificate")).expect("a chain");
+    assert_eq!(chain, [leaf.der().clone(), ca.der().clone()]);
+}
+
+const RMQTT: &str = "node.id = 2
+task.exec_workers = 4
+plugins.dir = './etc/plugins'
+plugins.default_startups = ['rmqtt-cluster-raft', 'rmqtt-http-api']
+listener.ws.off = { enable = false, addr = '0.0.0.0:1' }
+[listener.tcp.out_side]
+addr = '0.0.0.0:1999'
+max_packet_size = '2MB'
+session_expiry_interval = '1h30m'
+";
+
+fn of_rmqtt(main: &str) -> Case {
+    Case::new(&[
+        ("rmqtt.toml", main),
+        (
+            "plugins/rmqtt-cluster-raft.toml",
+            "node_grpc_addrs = ['1@a:5363', '2@b:5363', '3@c:5363']",
+        ),
+        (
+            "plugins/rmqtt-http-api.toml",
+            "http_laddr = '127.0.0.1:7000'",
+        ),
+        (
+            "plugins/rmqtt-acl.toml",
+            "# ours\nrules = [['deny', 'all']]\n",
+        ),
+        (
+            "plugins/rmqtt-auth-http.toml",
+            "\nhttp_acl_req.url = 'http://127.0.0.1:1'",
+        ),
+    ])
+}
+
+#[test]
+fn a_node_of_rmqtt_keeps_its_cluster_its_units_and_its_active_plugins() {
+    let case = of_rmqtt(RMQTT);
+    assert_has(
+        &case.run().expect("converted"),
+        "note rmqtt.toml:2: task.exec_workers",
+    );
+    let config = case.load("raftmq.toml");
+    assert_eq!(
+        (
+            config.node.id,
+            config.cluster.peers.len(),
+            config.http.addr.port()
+        ),
+        (2, 3, 7000)
+    );
+    assert_eq!((config.mqtt.listen, config.listeners.len()), (false, 1));
+    let listener = &config.listeners["tcp-out-side"];
+    assert_eq!(listener.allow_anonymous, Some(false));
+    assert_eq!(listener.max_packet_size, Some(config::ByteCount(2 << 20)));
+    assert_eq!(config.mqtt.session_expiry_default.as_secs(), 5_400);
+    assert_has(&case.text("plugins/rmqtt-acl.toml"), "# ours");
+    assert!(!case.out("plugins/rmqtt-auth-http.toml").exists());
+}
+
+#[test]
+fn a_plugin_of_rmqtt_without_a_counterpart_is_a_stop() {
+    for (plugin, part) in [
+        ("auth-http", "STOP plugins/rmqtt-auth-http.toml:2"),
+        ("p2p-messaging", "STOP rmqtt.toml:4"),
+    ] {
+        assert_has(
+            &of_rmqtt(&RMQTT.replace("http-api", plugin))
+                .run()
+                .expect_err(plugin),
+            part,
+        );
+    }
+}
