@@ -5,6 +5,7 @@ use super::{
     deliver::{cursor::Cursor, retained::Replay},
     report::gauges::{self, Held, Load},
 };
+use crate::plugin::ReadFilter;
 use raftmq_mqtt::session::Session;
 use raftmq_store::table::SessionId;
 use rustc_hash::FxHashMap;
@@ -37,6 +38,8 @@ pub(crate) struct SessionEntry {
     pub connection: Option<Box<Connection>>,
     /// Retained messages still to be sent for new subscriptions.
     pub replay: Option<Box<Replay>>,
+    /// The topics that the client may receive, as of its latest connection. `None` allows all.
+    pub read_filter: Option<Box<ReadFilter>>,
 }
 
 impl SessionEntry {
@@ -53,7 +56,16 @@ impl SessionEntry {
             session,
             connection: None,
             replay: None,
+            read_filter: None,
         }
+    }
+
+    /// Whether the access rules and the mount point let the client receive a message with this topic name.
+    #[inline]
+    pub fn may_read(&self, topic: &str) -> bool {
+        self.read_filter
+            .as_deref()
+            .is_none_or(|filter| filter.allows(topic))
     }
 
     /// The session's id. An ordinary session has only one claim.

@@ -99,6 +99,12 @@ impl Cursor {
         }
     }
 
+    /// Records a QoS 2 delivery that PUBREL ends without its PUBLISH. The caller holds PUBREL. Applies rule 2.
+    pub(super) fn forgo(&mut self, key: SessionKey, number: u64, records: &mut RecordBuffer) {
+        self.received(number, records);
+        self.stall(key, records);
+    }
+
     fn stall(&mut self, key: SessionKey, records: &mut RecordBuffer) {
         if self.stalled_until < records.position() {
             self.stalled_until = records.position();
@@ -119,10 +125,7 @@ impl Cursor {
             Pumped::Dropped(_, delivery) => {
                 self.skip(key, delivery.number(), delivery.qos(), records)
             }
-            Pumped::Forgone(_, delivery) => {
-                self.received(delivery.number(), records);
-                self.stall(key, records);
-            }
+            Pumped::Forgone(_, delivery) => self.forgo(key, delivery.number(), records),
         }
     }
 }

@@ -121,6 +121,9 @@ impl Shard {
             else {
                 continue;
             };
+            if !entry.may_read(publication.topic) {
+                continue;
+            }
             if publication.retain {
                 remember_live(entry, || message.stored());
                 if publication.target.is_some() {
@@ -265,6 +268,9 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
+        if !entry.may_read(publication.topic) {
+            return;
+        }
         let delivery = Delivery {
             qos: qos.min(publication.qos),
             retain: true,

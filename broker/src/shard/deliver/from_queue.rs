@@ -8,6 +8,7 @@ use super::{
     send_queued::Dequeued,
     subscriber::unpacked,
 };
+use crate::plugin::ReadFilter;
 use crate::shard::{
     Shard, connection::state::Connection, records::RecordBuffer, sessions::SessionKey,
 };
@@ -26,6 +27,7 @@ struct Reading<'s> {
     session: &'s mut Session,
     connection: &'s mut Connection,
     replay: &'s mut Option<Box<Replay>>,
+    read_filter: Option<&'s ReadFilter>,
     records: &'s mut RecordBuffer,
     scratch: &'s mut Scratch,
     dequeued: &'s mut Dequeued,
@@ -95,6 +97,7 @@ impl Shard {
             session: &mut entry.session,
             connection,
             replay: &mut entry.replay,
+            read_filter: entry.read_filter.as_deref(),
             records: &mut self.records,
             scratch: &mut self.fanout,
             dequeued: &mut dequeued,
@@ -147,6 +150,9 @@ impl Reading<'_> {
     /// sent [MQTT-4.3.3-7], [MQTT-3.3.2-5]. Otherwise PUBREL frees a QoS 2 identifier that the client may hold.
     fn unacknowledged(&mut self, delivery: &queues::Delivery) -> Option<InflightState> {
         let waiting = self.load(delivery)?;
+        if !self.may_read(&waiting) {
+            return self.withhold(&waiting);
+        }
         let expiry = waiting.message().publication().expiry;
         let has_expired =
             expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none());
@@ -163,6 +169,17 @@ impl Reading<'_> {
         self.cursor.record(self.key, pumped, self.records);
         self.dequeued.add(pumped);
         state
+    }
+
+    /// Ends a begun delivery that this connection may not read. That is no loss, so it is not counted.
+    fn withhold(&mut self, waiting: &Waiting) -> Option<InflightState> {
+        if waiting.qos() != QoS::ExactlyOnce {
+            self.cursor.done(waiting.number(), self.records);
+            return None;
+        }
+        self.cursor.forgo(self.key, waiting.number(), self.records);
+        self.dequeued.has_forgone = true;
+        Some(InflightState::Released)
     }
 
     fn send(&mut self) {
@@ -220,7 +237,13 @@ impl Reading<'_> {
 
     fn is_wanted(&mut self, waiting: &Waiting, delivery: &queues::Delivery) -> bool {
         let is_replaying = self.replay.is_some() || self.connection.requests > 0;
-        !is_replaying || passes_replay(self.replay, waiting, delivery.options().group)
+        self.may_read(waiting)
+            && (!is_replaying || passes_replay(self.replay, waiting, delivery.options().group))
+    }
+
+    fn may_read(&self, waiting: &Waiting) -> bool {
+        self.read_filter
+            .is_none_or(|filter| filter.allows(waiting.message().publication().topic))
     }
 
     /// Shares the message with the queue. Skips a damaged one.
