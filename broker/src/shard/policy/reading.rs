@@ -1,7 +1,8 @@
 //! Keeps each session's read filter in step with its connection and the access rules.
 //!
-//! The filter outlives the connection, so that unreadable messages do not fill the queue of an offline client. After a
-//! restart or a change of the rules, an offline session has no filter. Its queue is filtered when its client connects.
+//! The filter decides when a message is sent. Before that, the publisher's node keeps unreadable messages out of the
+//! replicated queues (`publish/route.rs`). The filter outlives the connection for the sake of `mqtt.queue_qos0`. After
+//! a restart or a change of the rules, an offline session has none.
 
 use crate::{
     plugin::ReadFilter,
@@ -28,9 +29,10 @@ impl Shard {
         outbound.take_queued(|waiting| !filter.allows(waiting.message().publication().topic));
     }
 
-    /// Applies changed plugins to all sessions.
+    /// Applies changed plugins to all sessions and to the cached routes.
     #[cold]
     pub(in crate::shard) fn renew_read_filters(&mut self) {
+        self.cache.forget_all();
         for key in self.sessions.keys() {
             self.renew_read_filter(key);
         }

@@ -73,7 +73,9 @@ impl Shard {
         route: &Route,
         reply_to: &ReplyTo,
     ) -> bool {
-        route.queued(&self.engine, topic).is_some()
+        route
+            .queued(&self.engine, self.extensions.get(), topic)
+            .is_some()
             || (qos == QoS::ExactlyOnce && self.persistent_publisher(reply_to).is_some())
     }
 
@@ -87,7 +89,7 @@ impl Shard {
         pledge: Option<Rc<Pledge>>,
         reason: ReasonCode,
     ) {
-        let queued = route.queued(&self.engine, publication.topic);
+        let queued = route.queued(&self.engine, self.extensions.get(), publication.topic);
         let is_delayed = matches!(reply_to, ReplyTo::Delayed(_));
         if queued.is_some() && !is_delayed && self.engine.are_queues_full() {
             self.log_refusal();
@@ -123,7 +125,7 @@ impl Shard {
         waiting: usize,
     ) {
         let mut is_awaited = publisher.durability == Durability::Disk;
-        for subscriber in route.everybody(&self.engine, publication.topic) {
+        for subscriber in route.everybody(&self.engine, self.extensions.get(), publication.topic) {
             is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
             subscriber.append_target(publication, &mut self.records.targets);
         }

@@ -3,6 +3,7 @@
 use crate::{
     engine::Engine,
     ids::{ShardId, shard_of},
+    plugin::Extensions,
     router::{Addressee, Destinations, GroupMember, ShareGroup},
     shard::{
         Shard,
@@ -74,18 +75,34 @@ impl Route {
             .map(move |(at, group)| (group, turn.wrapping_add(at)))
     }
 
-    pub(super) fn everybody(&self, engine: &Engine, topic: &str) -> &[Addressee] {
-        self.everybody.get_or_init(|| addressees(engine, topic))
+    pub(super) fn everybody(
+        &self,
+        engine: &Engine,
+        extensions: &Extensions,
+        topic: &str,
+    ) -> &[Addressee] {
+        self.everybody
+            .get_or_init(|| readers(engine, extensions, topic, addressees(engine, topic)))
     }
 
     #[inline]
-    pub(super) fn queued(&self, engine: &Engine, topic: &str) -> Option<&Queued> {
+    pub(super) fn queued(
+        &self,
+        engine: &Engine,
+        extensions: &Extensions,
+        topic: &str,
+    ) -> Option<&Queued> {
         self.queued
-            .get_or_init(|| self.find_queued(engine, topic))
+            .get_or_init(|| self.find_queued(engine, extensions, topic))
             .as_deref()
     }
 
-    fn find_queued(&self, engine: &Engine, topic: &str) -> Option<Box<Queued>> {
+    fn find_queued(
+        &self,
+        engine: &Engine,
+        extensions: &Extensions,
+        topic: &str,
+    ) -> Option<Box<Queued>> {
         let (subscribers, others): (Vec<_>, Vec<_>) = addressees(engine, topic)
             .into_iter()
             .partition(Addressee::is_queued);
@@ -93,6 +110,7 @@ impl Route {
         if subscribers.is_empty() && !members.any(GroupMember::is_queued) {
             return None;
         }
+        let subscribers = readers(engine, extensions, topic, subscribers);
         let local = others
             .iter()
             .filter(|other| u64::from(other.node) == engine.node_id);
@@ -122,6 +140,34 @@ fn addressees(engine: &Engine, topic: &str) -> Vec<Addressee> {
     engine
         .resolver()
         .addressees(&table, topic, engine.pending.matching(topic))
+}
+
+/// Leaves out the persistent sessions that certainly may not read the topic, so that it takes no room in their queues.
+/// A new claim or a change of the plugins evicts the cached result.
+fn readers(
+    engine: &Engine,
+    extensions: &Extensions,
+    topic: &str,
+    mut subscribers: Vec<Addressee>,
+) -> Vec<Addressee> {
+    let rules = extensions.access.as_ref();
+    let Some(rules) = rules.filter(|rules| rules.restricts_reading()) else {
+        return subscribers;
+    };
+    let table = engine.store.table().read();
+    subscribers.retain(|subscriber| {
+        let session = table.session(&subscriber.client_id);
+        session
+            .filter(|_| subscriber.is_queued())
+            .is_none_or(|session| {
+                let client = session.attributes();
+                // A re-authentication can make a superuser, which the table does not learn.
+                let may_be_promoted =
+                    client.protocol_version == 5 && !extensions.methods.is_empty();
+                may_be_promoted || !rules.withholds(&session.client_id, &client, topic)
+            })
+    });
+    subscribers
 }
 
 impl Shard {

@@ -105,7 +105,7 @@ async fn retained_and_queued_messages_and_wills_obey_the_present_rules() {
     assert_eq!(next_topic(&mut ann).await, "shop/a");
     subscribed(as_ann.clone(), "+/b").await.disconnect().await;
 
-    // After a restart, the node does not know the rights of the offline client.
+    // After a restart, the rights of the offline client still hold.
     set.cluster.node_mut(1).kill9();
     set.start().await;
     let mut root = subscribed(as_root, "+/will").await;
@@ -142,6 +142,43 @@ async fn retained_and_queued_messages_and_wills_obey_the_present_rules() {
     .await;
     publish(&root, &["shop/b", "news/b"]).await;
     assert_eq!(next_topic(&mut ann).await, "news/b");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unreadable_messages_take_no_room_in_the_queue_of_an_offline_client() {
+    let mut set = Converted::new(3);
+    let lines = access_files(&set);
+    set.run(
+        "m.conf",
+        &format!("max_queued_messages 2\nmax_inflight_messages 1\nlistener 25000 @IP@\n{lines}"),
+    )
+    .await;
+    let root = set.connect(25_000, "root").username("root").open().await;
+    let as_ann = set.connect(25_001, "ann").username("ann").persistent();
+    subscribed(as_ann.clone(), "#").await.disconnect().await;
+    // More than the queue would take in a burst, if it still counted as connected.
+    publish(&root, &["shop/a"]).await;
+    publish(&root, &["shop/till"; 30]).await;
+    publish(&root, &["shop/b"]).await;
+    let mut ann = as_ann.open().await;
+    assert_eq!(next_topic(&mut ann).await, "shop/a");
+    assert_eq!(next_topic(&mut ann).await, "shop/b");
+
+    // The publisher's node has cached that nobody reads this topic.
+    publish(&root, &["shop/till"]).await;
+    for node in [1, 2] {
+        set.write(
+            &format!("out/node-{node}/plugins/rmqtt-acl.toml"),
+            "rules = [['deny', 'all', 'receive', ['news/#']]]",
+        );
+        set.cluster.node(node).sighup();
+    }
+    eventually("the new rules hold", SOON, async || {
+        publish(&root, &["shop/till", "end"]).await;
+        let topic = next_topic(&mut ann).await;
+        (topic == "shop/till").then_some(()).ok_or(topic)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

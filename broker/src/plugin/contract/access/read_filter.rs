@@ -1,9 +1,11 @@
 //! The topics that one client may receive. The rules for `"receive"` are resolved once for each connection, so a
 //! delivery only matches topic filters.
 
-use super::{AccessRules, Action, Permission, Principal, TopicPattern};
+use super::{AccessRules, Action, Permission, Principal, Rule, TopicPattern};
 use crate::plugin::contract::placeholder::{self, Placed};
 use raftmq_mqtt::topic;
+use raftmq_proto::v1::ClientAttributes;
+use std::net::SocketAddr;
 
 /// The first matching filter decides.
 #[derive(Debug)]
@@ -11,6 +13,50 @@ pub(crate) struct ReadFilter {
     mount_point: Box<str>,
     filters: Vec<(Permission, Box<str>)>,
     unmatched: Permission,
+}
+
+impl Rule {
+    fn is_for_receiving(&self) -> bool {
+        matches!(self.action, Action::Receive | Action::PublishAndReceive)
+    }
+}
+
+impl AccessRules {
+    /// Whether any rule denies deliveries.
+    pub fn restricts_reading(&self) -> bool {
+        self.rules
+            .iter()
+            .any(|rule| rule.permission == Permission::Deny && rule.is_for_receiving())
+    }
+
+    /// Whether the table's attributes of a client prove that it may not receive this topic name.
+    pub fn withholds(&self, client_id: &str, client: &ClientAttributes, name: &str) -> bool {
+        let Ok(peer) = client.peer_address.parse::<SocketAddr>() else {
+            return false;
+        };
+        let user_name = Some(client.username.as_str());
+        // The table has no passwords.
+        let needs_password = self
+            .candidates(user_name)
+            .any(|(_, rule)| rule.is_for_receiving() && rule.subject.password.is_some());
+        if client.superuser || client.listener.is_empty() || needs_password {
+            return false;
+        }
+        let denies = |user_name: Option<&str>| {
+            let who = Principal {
+                client_id,
+                user_name,
+                password: None,
+                ip: peer.ip(),
+                listener: &client.listener,
+                protocol_version: u8::try_from(client.protocol_version).ok(),
+            };
+            // Subscriptions include the mount point already.
+            ReadFilter::of(Some(self), &who, "").is_some_and(|filter| !filter.allows(name))
+        };
+        // The table stores a missing user name as an empty one.
+        denies(user_name) && (!client.username.is_empty() || denies(None))
+    }
 }
 
 impl ReadFilter {
@@ -41,8 +87,7 @@ impl ReadFilter {
 
     fn add(&mut self, rules: &AccessRules, who: &Principal<'_>) {
         for (_, rule) in rules.candidates(who.user_name) {
-            let is_receiving = matches!(rule.action, Action::Receive | Action::PublishAndReceive);
-            if !is_receiving || !rule.subject.is(who) {
+            if !rule.is_for_receiving() || !rule.subject.is(who) {
                 continue;
             }
             if rule.topics.is_empty() {
