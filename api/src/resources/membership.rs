@@ -37,7 +37,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             admit,
             Operation::json::<Changed>("put_cluster_node", ADMIT_SUMMARY)
                 .detail(
-                    "Waits some seconds for the node to catch up and become a voter, then answers anyway.",
+                    "Waits some seconds for the node to catch up and become a voter for the table and the queues, then answers anyway.",
                 )
                 .query([dry_run()])
                 .body::<AdmitBody>()

@@ -196,7 +196,8 @@ settings! {
         /// acknowledgement, even if this setting is larger.
         max_inflight: u16 = 1_000, 1 => 65_535;
         /// Messages that can wait for one session, in addition to those in flight. When the queue is full, the node
-        /// drops and counts messages: QoS 0 first, then as `queue_drop` says.
+        /// drops and counts messages: QoS 0 first, then as `queue_drop` says. During a burst, a persistent session
+        /// whose client keeps up can hold 8 times the sum of this limit and its messages in flight.
         max_queued_messages: usize = 1_000, 0 => 10_000_000;
         /// Memory for the messages of all persistent sessions of the cluster. Every node holds all of them. At the limit,
         /// QoS 1 and 2 messages with a persistent subscriber are rejected with 0x97 (Quota exceeded). `auto` is a quarter

@@ -2,8 +2,8 @@
 //!
 //! The drain order is stored in the replicated table, so every node knows it and it survives a restart. While it is
 //! active, the node accepts no new clients, transfers leadership if it can, and disconnects its clients at the ordered
-//! rate. The node stays a full member: it votes, holds its lease, serves the remaining clients, and keeps the queues of
-//! sessions until they are taken over.
+//! rate. The node stays a full member: it votes, holds its lease, serves the remaining clients, and keeps its replica of
+//! the queues.
 //!
 //! - This file: the order, its progress, and the nodes to which clients are redirected.
 //! - [`run`]: the task that executes the order.

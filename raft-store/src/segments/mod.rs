@@ -1,4 +1,5 @@
-//! Append-only logs on disk, in files of a bounded size: the Raft log and the journal of sessions.
+//! Append-only logs on disk, in files of a bounded size: the log of the Raft groups. The journal of version 0.1.0
+//! has the same format, and is only read.
 //!
 //! Pending records are written as one batch, with one checksum and one flush. Batches are numbered consecutively, also
 //! across files, so a missing batch is detected. A process can die during a write: an incomplete batch at the very end

@@ -150,11 +150,6 @@ impl Session {
         self.will.as_ref().map(|will| &will.will)
     }
 
-    /// Whether a message for it is acknowledged only when its queue has stored the message.
-    pub fn is_durable(&self) -> bool {
-        self.is_persistent && !self.in_memory
-    }
-
     /// When an offline session expires, Unix milliseconds.
     pub fn expires_at_ms(&self) -> Option<u64> {
         let expires = !self.connected && self.expiry_seconds != NEVER;

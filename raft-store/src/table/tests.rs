@@ -266,8 +266,8 @@ fn the_latest_claim_says_whether_a_session_is_in_memory() {
         world.run(1, Kind::ClaimSession(claim));
         let session = world.table.session("c").expect("a session");
         assert_eq!(
-            (session.in_memory, session.is_durable()),
-            (in_memory, !in_memory)
+            (session.in_memory, session.is_persistent),
+            (in_memory, true)
         );
     }
 }

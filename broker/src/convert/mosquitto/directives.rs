@@ -111,7 +111,7 @@ const TABLE: &[(&str, Owner, Kind, Effect)] = &[
     ("sys_interval", General, Number(u64::MAX),
         Look("$SYS/broker is not published. The HTTP API and the plugin rmqtt-sys-topic have such numbers")),
     ("max_inflight_bytes max_queued_bytes", General, Number(u64::MAX),
-        Look("only the number of messages is limited, by mqtt.max_inflight and mqtt.max_queued_messages")),
+        Look("one client is limited only in messages. mqtt.max_queued_bytes limits all queues together")),
     ("memory_limit", General, Number(u64::MAX),
         Look("the node has no such limit. Use MemoryMax of systemd, or the limit of the container")),
     ("check_retain_source", General, Flag,

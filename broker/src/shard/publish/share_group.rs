@@ -1,7 +1,7 @@
 //! Chooses the member of a share group that gets a message. `router/share_strategy` has the strategies.
 //!
-//! The publisher's shard chooses. It knows the members from the table, but not their queues, which only their own
-//! shards know. The table chooses the member for a will, whatever the strategy (`raft-store/src/table/wills.rs`).
+//! The publisher's shard chooses. It knows the members from the table, and does not look at the length of their
+//! queues. The table chooses the member for a will, whatever the strategy (`raft-store/src/table/wills.rs`).
 
 use crate::{
     router::{Choice, GroupMember, ShareGroup},
