@@ -41,6 +41,7 @@ struct Submission {
 pub(crate) struct Merger {
     queue: mpsc::Sender<Submission>,
     closed: Arc<AtomicBool>,
+    under_way: Arc<Semaphore>,
 }
 
 impl Merger {
@@ -55,8 +56,10 @@ impl Merger {
             entry_ops: limits.entry_ops,
             entry_bytes: limits.entry_bytes,
         };
+        let under_way = Arc::clone(&worker.under_way);
         tokio::spawn(worker.run());
         Self {
+            under_way,
             queue,
             closed: Arc::default(),
         }
@@ -75,6 +78,13 @@ impl Merger {
     /// Whether the leader is stepping down.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
+    }
+
+    /// Whether the leader is stepping down, and has committed every batch that it accepted.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.is_closed()
+            && self.queue.capacity() == WAITING_MAX
+            && self.under_way.available_permits() == ENTRIES_UNDER_WAY
     }
 
     /// Returns the index at which the batch is committed and applied by the leader.

@@ -27,7 +27,11 @@ pub(super) async fn ask(
 
 /// This node's answer to a probe.
 pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {
+    let has_begun = |term| link.log_end().is_some_and(|end| end.leader_id.term == term);
     ProbeReply {
+        may_append: link
+            .leadership()
+            .is_some_and(|own| !link.merger.is_drained() || !has_begun(own.term)),
         vote: Some(link.vote().to_wire()),
         last_log_id: link.log_end().map(ToWire::to_wire),
         is_voter: link.is_voter(link.local.raft_id),
@@ -51,6 +55,11 @@ impl Candidates {
         voters
             .iter()
             .all(|set| set.iter().filter(grants).count() > set.len() / 2)
+    }
+
+    /// Whether a leader could outgrow the log of a candidate before the votes are cast.
+    pub(super) fn may_change(&self) -> bool {
+        self.leader().is_some_and(|id| self.0[&id].may_append)
     }
 
     /// The answering node that has won the latest election.
@@ -93,6 +102,7 @@ mod tests {
             vote: Some(Vote::new_committed(4, 3).to_wire()),
             last_log_id: Some(LogId::new(CommittedLeaderId::new(4, 3), index).to_wire()),
             is_voter: true,
+            may_append: false,
         };
         Candidates(
             logs.iter()

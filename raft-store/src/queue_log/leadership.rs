@@ -56,6 +56,29 @@ struct Takeover {
     since: Moment,
     /// The wait for the result of the next election. It doubles, because the voters' disks may be slow.
     patience: Duration,
+    patience_max: Duration,
+    /// Until then the votes for this node's last candidacy may still arrive.
+    stands_until: Moment,
+}
+
+impl Takeover {
+    /// Stands for election, unless the last one is still open. The probes go on meanwhile: an election that is lost to a
+    /// later log has deposed the interim leader, and the group needs a new one at once.
+    async fn stand(&mut self, link: &LeaderLink) -> Duration {
+        let is_open = link.raft.server_metrics().borrow().state == ServerState::Candidate;
+        if is_open && Moment::now() < self.stands_until {
+            return LOOK;
+        }
+        stand(link).await;
+        self.stands_until = Moment::now() + self.patience;
+        self.attempted();
+        Duration::ZERO
+    }
+
+    fn attempted(&mut self) {
+        self.since = Moment::now();
+        self.patience = (self.patience * 2).min(self.patience_max);
+    }
 }
 
 impl Leadership {
@@ -71,6 +94,8 @@ impl Leadership {
                 let begin = || Takeover {
                     since: Moment::now(),
                     patience: LOOK,
+                    patience_max: self.timing.answer(),
+                    stands_until: Moment::now(),
                 };
                 self.take_over(takeover.get_or_insert_with(begin)).await
             } else {
@@ -136,9 +161,13 @@ impl Leadership {
         let members = self.table.leader.membership();
         let (own, mut metrics) = (link.local.raft_id, link.raft.server_metrics());
         let candidates = self.probe(members.membership()).await;
+        if candidates.may_change() && self.has_live_leader() {
+            return LOOK;
+        }
         if candidates.can_win(own, link.membership().membership().get_joint_config()) {
-            stand(link).await;
-        } else if candidates.leader().is_some() && self.hears_leader(takeover.since) {
+            return takeover.stand(link).await;
+        }
+        if candidates.leader().is_some() && self.hears_leader(takeover.since) {
             return LOOK;
         } else if let Some(id) = candidates.best_other(own)
             && let Some(member) = members.membership().get_node(&id)
@@ -157,8 +186,7 @@ impl Leadership {
                 || (now.vote.committed && Some(now.vote.to_wire()) != before)
         });
         let _ = timeout(takeover.patience, elected).await;
-        takeover.since = Moment::now();
-        takeover.patience = (takeover.patience * 2).min(self.timing.answer());
+        takeover.attempted();
         Duration::ZERO
     }
 
@@ -233,7 +261,7 @@ impl Leadership {
         let _ = link.raft.append_entries(request).await;
     }
 
-    /// Asks the members for their logs, and stops once this node can win.
+    /// Asks the members for their logs, and stops once this node can win and a live leader has answered.
     async fn probe(&self, members: &Membership) -> Candidates {
         let link = &self.queues.leader;
         let (own, stored) = (link.local.raft_id, link.membership());
@@ -249,13 +277,22 @@ impl Leadership {
             }
         }
         let mut candidates = Candidates(BTreeMap::from([(own, describe(link))]));
-        while !candidates.can_win(own, stored.membership().get_joint_config())
+        let needs_leader = self.has_live_leader();
+        while (!candidates.can_win(own, stored.membership().get_joint_config())
+            || (needs_leader && candidates.leader().is_none()))
             && let Some(answer) = asked.next().await
         {
             candidates.0.extend(answer);
             candidates.0.insert(own, describe(link));
         }
         candidates
+    }
+
+    fn has_live_leader(&self) -> bool {
+        self.queues
+            .leader_seen
+            .at()
+            .is_some_and(|at| Moment::now().since(at) < self.timing.heartbeat * 2)
     }
 
     /// Whether the interim leader reaches this node, or has had too little time for that after `since`.
