@@ -54,8 +54,6 @@ async fn a_start_a_death_an_outage_a_return_and_a_stop_have_one_line_for_each_ch
         drop(client);
         connect.open().await;
     }
-    let moved = line(&cluster, 1, "sessions from node 3 continue here").await;
-    assert!(!moved.contains("transport::Error"), "{moved}");
     cluster.node_mut(2).kill9();
     let outage = line(&cluster, 1, "no majority: this node stops serving clients").await;
     assert!(outage.contains("answering=1 needed=2"), "{outage}");

@@ -52,7 +52,7 @@ async fn publish_all(publisher: &Client, topic: &str, qos: u8, numbers: Range<u6
 /// Resumes a session, and expects the numbers below `count`, each once and in order.
 async fn resumes_with(connect: Connect, count: u64) -> Client {
     let mut client = connect.persistent().open().await;
-    assert!(client.session_present(), "[MQTT-3.2.2-3]");
+    assert!(client.session_present());
     NumberedStream::receive(&mut client, count - 1, SOON)
         .await
         .assert_exactly(count);
