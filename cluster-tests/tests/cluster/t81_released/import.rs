@@ -88,9 +88,10 @@ fn numbers(count: u32) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_die_in_the_middle_of_the_import_lose_and_repeat_nothing() {
     let mut cluster = unpacked(3, "in-turn");
-    // The kernel kills a node inside the write that takes its Raft log beyond 3 MiB. The journals have 9 MiB.
-    let limited = ["sh", "-c", r#"ulimit -c 0; ulimit -f 6144; exec "$0" "$@""#];
-    for _ in 0..2 {
+    // The kernel kills a node inside the write that takes its Raft log beyond 3 MiB, then 6 MiB. The journals have 9 MiB.
+    for blocks in [6_144, 12_288] {
+        let script = format!(r#"ulimit -c 0; ulimit -f {blocks}; exec "$0" "$@""#);
+        let limited = ["sh", "-c", &script];
         (1..=3).for_each(|id| cluster.node_mut(id).set_launcher(&limited));
         cluster.start_all();
         until("a node dies", || {
