@@ -6,6 +6,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 pub(crate) struct CoarseClock {
     started: Instant,
     pub now: Instant,
+    /// Computed once per turn, because every message needs it.
+    since_start_ms: u64,
     /// Unix milliseconds at `started`, refreshed by the shard's timers.
     wall_base_ms: u64,
 }
@@ -16,12 +18,14 @@ impl CoarseClock {
         CoarseClock {
             started: now,
             now,
+            since_start_ms: 0,
             wall_base_ms: wall_clock_ms(),
         }
     }
 
     pub fn tick(&mut self) {
         self.now = Instant::now();
+        self.since_start_ms = self.now.duration_since(self.started).as_millis() as u64;
     }
 
     pub fn refresh_wall(&mut self) {
@@ -30,7 +34,7 @@ impl CoarseClock {
     }
 
     pub fn since_start_ms(&self) -> u64 {
-        self.now.duration_since(self.started).as_millis() as u64
+        self.since_start_ms
     }
 
     pub fn unix_ms(&self) -> u64 {

@@ -214,7 +214,7 @@ impl TableObserver {
         }
         for mailbox in &self.mailboxes {
             mailbox.put(Mail::Run(Box::new(|shard| {
-                shard.borrow_mut().is_reported_by_others = true;
+                shard.borrow_mut().reporter().suspend_disconnections();
             })));
         }
     }
@@ -328,8 +328,8 @@ impl TableObserver {
         let client_id = session.client_id.clone();
         mailbox.put(Mail::Run(Box::new(move |shard| {
             let mut shard = shard.borrow_mut();
-            shard.report_if_lost(&client_id);
-            shard.push_notice(notice);
+            shard.reporter().report_if_lost(&client_id);
+            shard.reporter().push_notice(notice);
         })));
     }
 

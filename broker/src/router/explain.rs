@@ -5,7 +5,7 @@
 //! receiving node decides the same way from its copy of the table, so one table shows the whole route.
 
 use super::{
-    Choice, GroupMember, Recipient, ShareStrategy,
+    Chooser, GroupMember, Recipient, ShareStrategy,
     destinations::{LocalSubscriber, Resolver, local_subscriber},
     merging::merge_overlapping,
 };
@@ -136,23 +136,20 @@ pub fn explain(table: &Table, run: &DryRun<'_>) -> Explanation {
         publisher_is_persistent: Recipient::of(table, run.publisher).is_persistent,
         ..Explanation::default()
     };
-    // The router advances the round-robin counter from group to group, in the order in which it finds them.
+    let chooser = Chooser {
+        strategy: run.strategy,
+        node,
+        publisher: run.publisher,
+        topic,
+    };
     let chosen = trace
         .groups
         .into_iter()
-        .zip(&destinations.groups)
-        .enumerate();
+        .zip(chooser.members(&destinations.groups, turn));
     let chosen: BTreeMap<GroupKey, _> = chosen
-        .map(|(at, (key, group))| {
-            let choice = Choice {
-                turn: turn.wrapping_add(at),
-                node,
-                share: &group.share,
-                publisher: run.publisher,
-                topic,
-            };
+        .map(|(key, (group, picked))| {
             let is_certain = run.strategy != ShareStrategy::Random || group.members.len() == 1;
-            let picked = run.strategy.choose(&group.members, &choice);
+
             let picked = picked.filter(|_| is_certain);
             (
                 key,

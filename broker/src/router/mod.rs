@@ -20,4 +20,5 @@ pub use destinations::{
 };
 pub use explain::{DryRun, Explained, ExplainedGroup, Explanation, explain};
 pub use pending::{PendingRequest, PendingSubscription, PendingSubscriptions};
-pub use share_strategy::{Choice, ShareStrategy};
+pub(crate) use share_strategy::Chooser;
+pub use share_strategy::ShareStrategy;

@@ -4,7 +4,7 @@
 //! key (the group, the publisher or the topic) and take the highest value. So they need no state, all nodes agree, and
 //! when a member leaves, only its own keys move.
 
-use super::GroupMember;
+use super::{GroupMember, ShareGroup};
 use raftmq_store::table::NodeId;
 use serde::{Deserialize, Serialize};
 use std::hash::{Hash, Hasher};
@@ -74,6 +74,53 @@ impl ShareStrategy {
             ShareStrategy::HashClientid => heaviest(members, choice.publisher),
             ShareStrategy::HashTopic => heaviest(members, choice.topic),
         }
+    }
+}
+
+/// Chooses the members for one message. Publishing, reassigning and the dry run share it, so they agree.
+#[derive(Clone, Copy)]
+pub(crate) struct Chooser<'a> {
+    pub strategy: ShareStrategy,
+    /// The publisher's node.
+    pub node: NodeId,
+    pub publisher: &'a str,
+    pub topic: &'a str,
+}
+
+impl Chooser<'_> {
+    /// Each group with its member. The round-robin counter advances from group to group.
+    pub fn members(
+        self,
+        groups: &[ShareGroup],
+        turn: usize,
+    ) -> impl Iterator<Item = (&ShareGroup, Option<&GroupMember>)> {
+        let groups = groups.iter().enumerate();
+        groups.map(move |(at, group)| (group, self.member(group, turn.wrapping_add(at))))
+    }
+
+    /// A member other than `leaver`. Tries at most one turn for each member.
+    pub fn successor<'g>(
+        self,
+        group: &'g ShareGroup,
+        leaver: &str,
+        mut next_turn: impl FnMut() -> usize,
+    ) -> Option<&'g GroupMember> {
+        let mut tried = group
+            .members
+            .iter()
+            .filter_map(|_| self.member(group, next_turn()));
+        tried.find(|member| *member.client_id != *leaver)
+    }
+
+    fn member(self, group: &ShareGroup, turn: usize) -> Option<&GroupMember> {
+        let choice = Choice {
+            turn,
+            node: self.node,
+            share: &group.share,
+            publisher: self.publisher,
+            topic: self.topic,
+        };
+        self.strategy.choose(&group.members, &choice)
     }
 }
 
@@ -189,5 +236,41 @@ mod tests {
         let first = ShareStrategy::Sticky.choose(&members, &choice(0, "p", "t"));
         let other = ShareStrategy::Sticky.choose(&members, &choice(7, "q", "u"));
         assert_eq!(first.map(|m| &m.client_id), other.map(|m| &m.client_id));
+    }
+
+    const CHOOSER: Chooser<'static> = Chooser {
+        strategy: ShareStrategy::RoundRobin,
+        node: NodeId(1),
+        publisher: "p",
+        topic: "t",
+    };
+
+    fn group(count: u64) -> ShareGroup {
+        ShareGroup {
+            members: members(count),
+            ..ShareGroup::default()
+        }
+    }
+
+    #[test]
+    fn groups_on_one_topic_each_rotate_through_their_members() {
+        let groups = [group(2), group(2)];
+        let chosen = |turn| {
+            let members = CHOOSER
+                .members(&groups, turn)
+                .filter_map(|(_, member)| member);
+            Vec::from_iter(members.map(|member| &*member.client_id))
+        };
+        assert_eq!(chosen(0), ["member-0", "member-1"]);
+        assert_eq!(chosen(1), ["member-1", "member-0"]);
+    }
+
+    #[test]
+    fn a_member_that_left_is_not_its_own_successor() {
+        for (count, expected) in [(1, None), (2, Some("member-1"))] {
+            let (group, mut turns) = (group(count), 0..);
+            let successor = CHOOSER.successor(&group, "member-0", || turns.next().unwrap_or(0));
+            assert_eq!(successor.map(|member| &*member.client_id), expected);
+        }
     }
 }

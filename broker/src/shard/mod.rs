@@ -9,6 +9,9 @@
 //! The first of these tasks wakes the flusher, which runs after all ready tasks and writes each buffer once. So all
 //! messages of a turn share the cost of a system call, a lock or a wake-up.
 //!
+//! Each part keeps its state in types of its own. Their methods return the work that others must do, and the methods of
+//! `Shard` beside them pass it on.
+//!
 //! A part calls only the parts below it in this table. The test `tidy` checks this, and lists the exceptions.
 //!
 //! | part | concern |
@@ -16,16 +19,18 @@
 //! | [`event_loop`] | thread, mailbox, timers, events of the table |
 //! | [`admin`] | requests of the HTTP API |
 //! | [`connect`] | from a socket to CONNACK: handshakes, authentication, bans, claim |
-//! | [`connection`] | packets in, back-pressure, the end of a connection |
+//! | [`connection`] | packets in, bytes out, back-pressure |
 //! | [`subscribe`] | SUBSCRIBE and UNSUBSCRIBE |
 //! | [`publish`] | from PUBLISH to its destinations; acknowledgements; share groups; retained and delayed messages; wills |
 //! | [`proposals`] | the commands of a turn for the replicated table |
+//! | [`disconnect`] | the end of a connection, and the release of its session |
 //! | [`deliver`] | into the sessions of this shard: send, queue, replicated queues, retained messages |
 //! | [`policy`] | access rules, topic rewriting, full disk |
 //! | [`report`] | events for `/tail`, plugins and metrics |
 //! | [`output`] | buffers that are written once per turn |
 //! | [`records`] | the records of a turn for the replicated queues |
-//! | [`sessions`] | the sessions by client identifier |
+//! | [`sessions`] | the sessions by client identifier, and their ownership |
+//! | [`handle`] | the way back into the shard for tasks |
 //!
 //! No shard expires sessions. The table does, in `raft-store/src/table/apply`, and the shard gets an event.
 
@@ -33,7 +38,9 @@ mod admin;
 pub(crate) mod connect;
 mod connection;
 mod deliver;
+mod disconnect;
 pub(crate) mod event_loop;
+mod handle;
 mod output;
 mod policy;
 mod proposals;
@@ -42,42 +49,36 @@ mod records;
 mod report;
 mod sessions;
 mod subscribe;
+#[cfg(test)]
+mod testing;
 
 use crate::{
-    clock::CoarseClock,
-    engine::Engine,
-    engine_settings::EngineSettings,
-    events::{DropTally, LossTally, Notice},
-    ids::ShardId,
-    link::LinkList,
-    metrics::counters::ShardCounters,
-    plugin::ExtensionsView,
-    router::TopicCache,
+    clock::CoarseClock, engine::Engine, engine_settings::EngineSettings, ids::ShardId,
+    metrics::counters::ShardCounters, plugin::ExtensionsView,
 };
 use connection::state::{Connection, ConnectionId};
 use raftmq_mqtt::fanout::Scratch;
 use sessions::{SessionKey, Sessions};
 use std::{
-    cell::RefCell,
-    rc::{Rc, Weak},
+    cell::{RefCell, RefMut},
+    rc::Rc,
     sync::Arc,
-    task::Waker,
-    time::Instant,
 };
 
-pub use admin::explain::ReceiverState;
-pub use admin::live_sessions::{LiveSession, SubscribeRefusal};
 pub(crate) use admin::live_sessions::{
     subscribe as subscribe_in_session, unsubscribe as unsubscribe_in_session,
 };
-pub(crate) use connect::handshake::AcceptedSocket;
-pub(crate) use connect::old_connection::finish_old_connection;
+pub use admin::{
+    explain::ReceiverState,
+    live_sessions::{LiveSession, SubscribeRefusal},
+};
+pub(crate) use connect::{handshake::AcceptedSocket, old_connection::finish_old_connection};
 pub use connection::drain::DrainLoad;
 pub(crate) use deliver::retained::publication_of;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
+pub use policy::retain_limits::NotRetained;
+pub(crate) use policy::retain_limits::{Candidate, fits_table, may_retain};
 pub use publish::pending_acks::PublishOutcome;
-pub use publish::retain::NotRetained;
-pub(crate) use publish::retain::{Candidate, fits_table, may_retain};
 pub(crate) use report::dead_node_clients::LostClient;
 
 /// The handle that all tasks of a shard share. Never borrow it across an await.
@@ -85,49 +86,33 @@ pub(crate) type ShardRef = Rc<RefCell<Shard>>;
 
 /// One shard's state; lives on its thread.
 pub struct Shard {
+    // The state of the parts, from the top to the bottom.
+    timers: event_loop::timers::Timers,
+    arrivals: connect::old_connection::Arrivals,
+    paused: connection::back_pressure::PausedConnections,
+    read_barrier: publish::read_barrier::ReadBarrier,
+    routes: publish::route::Routes,
+    pending_acks: publish::pending_acks::PendingAcks,
+    parked: publish::parked::Parked,
+    proposals: proposals::Proposals,
+    releases: disconnect::releases::Releases,
+    left_members: deliver::share_group_leavers::LeftMembers,
+    reports: report::Reports,
+    output: output::Output,
+    records: records::RecordBuffer,
+    record_sender: records::RecordSender,
+    sessions: Sessions,
+
+    // The surroundings that all parts share.
     id: ShardId,
     engine: Arc<Engine>,
-    /// The shard itself, for tasks that outlive a call.
-    me: Weak<RefCell<Shard>>,
+    me: handle::Handle,
     counters: Arc<ShardCounters>,
-    sessions: Sessions,
-    /// This shard's current contribution to the node's gauges.
-    reported_load: report::gauges::Load,
-    cache: TopicCache<publish::route::Route>,
-    /// The initial round-robin counter for the share groups of the next new route.
-    first_round_robin: usize,
     extensions: ExtensionsView,
-    pending_releases: connect::old_connection::PendingReleases,
-    left_members: deliver::share_group_leavers::LeftMembers,
-    records: records::RecordBuffer,
-    parked: publish::parked::Parked,
-    pending_acks: publish::pending_acks::PendingAcks,
-    /// The links as of this turn, by link index.
-    links: LinkList,
-    output: output::Output,
-    proposals: proposals::Proposals,
-    /// Dropped messages that the next sweep reports to event listeners.
-    drops: DropTally,
-    /// Messages that clients have lost since the last sweep.
-    losses: LossTally,
-    /// Clients of dead nodes that are not yet reported to plugins and event listeners.
-    lost_clients: report::dead_node_clients::LostClients,
-    /// The cluster has declared this node down, so another node reports the disconnection of its clients.
-    pub(crate) is_reported_by_others: bool,
-    /// Notices that plugins get at the end of the turn.
-    notices: Vec<Arc<Notice>>,
-    /// Connections whose input waits for a lease, a link or a shard.
-    paused: Vec<connection::back_pressure::Paused>,
-    read_barrier: publish::read_barrier::ReadBarrier,
-    resumer_waker: Option<Waker>,
+    clock: CoarseClock,
     /// Buffer that sockets are read into, one for all connections.
     read_buffer: Vec<u8>,
     fanout: Scratch,
-    clock: CoarseClock,
-    last_connection_id: u64,
-    lease_lost_at: Option<Instant>,
-    /// Sessions whose keep alive may expire before the next sweep.
-    near_keep_alive_timeout: Vec<SessionKey>,
     stopping: bool,
     /// Whether any listener limits the number of topic levels.
     limits_levels: bool,
@@ -139,38 +124,30 @@ pub struct Shard {
 const READ_BUFFER_BYTES: usize = 256 * 1024;
 
 impl Shard {
-    fn new(id: ShardId, engine: Arc<Engine>) -> Shard {
+    fn new(id: ShardId, engine: Arc<Engine>, me: handle::Handle) -> Shard {
         Shard {
-            id,
-            counters: engine.counters.shard(id),
-            cache: TopicCache::new(engine.store.table().clone()),
-            first_round_robin: 0,
-            extensions: ExtensionsView::new(engine.extensions.clone()),
-            me: Weak::new(),
-            output: output::Output::new(&engine),
-            proposals: proposals::Proposals::default(),
-            records: records::RecordBuffer::new(engine.clone()),
-            parked: publish::parked::Parked::default(),
-            pending_acks: publish::pending_acks::PendingAcks::default(),
-            links: LinkList::default(),
-            sessions: Sessions::default(),
-            reported_load: report::gauges::Load::default(),
-            drops: DropTally::default(),
-            losses: LossTally::default(),
-            lost_clients: report::dead_node_clients::LostClients::new(),
-            is_reported_by_others: false,
-            notices: Vec::new(),
-            pending_releases: connect::old_connection::PendingReleases::default(),
-            left_members: deliver::share_group_leavers::LeftMembers::default(),
-            paused: Vec::new(),
+            timers: event_loop::timers::Timers::default(),
+            arrivals: connect::old_connection::Arrivals::default(),
+            paused: connection::back_pressure::PausedConnections::default(),
             read_barrier: publish::read_barrier::ReadBarrier::default(),
-            resumer_waker: None,
+            routes: publish::route::Routes::new(id, &engine),
+            pending_acks: publish::pending_acks::PendingAcks::default(),
+            parked: publish::parked::Parked::default(),
+            proposals: proposals::Proposals::default(),
+            releases: disconnect::releases::Releases::default(),
+            left_members: deliver::share_group_leavers::LeftMembers::default(),
+            reports: report::Reports::new(engine.node_id, engine.events.clone()),
+            output: output::Output::new(id, &engine.mailboxes),
+            records: records::RecordBuffer::default(),
+            record_sender: records::RecordSender::new(&engine),
+            sessions: Sessions::default(),
+            id,
+            me,
+            counters: engine.counters.shard(id),
+            extensions: ExtensionsView::new(engine.extensions.clone()),
+            clock: CoarseClock::new(),
             read_buffer: vec![0; READ_BUFFER_BYTES],
             fanout: Scratch::default(),
-            clock: CoarseClock::new(),
-            last_connection_id: 0,
-            lease_lost_at: None,
-            near_keep_alive_timeout: Vec::new(),
             stopping: false,
             limits_levels: engine.limits_levels(),
             listeners_differ: engine.listeners_differ(),
@@ -191,13 +168,20 @@ impl Shard {
         (connection.id == id).then_some(connection)
     }
 
+    /// Borrows the shard for a task, and begins a turn.
+    fn enter(shard: &ShardRef) -> RefMut<'_, Shard> {
+        let mut shard = shard.borrow_mut();
+        shard.begin_turn();
+        shard
+    }
+
     /// Refreshes the clock, the plugins and the links, and schedules the flusher. Call this when a task enters the
     /// shard.
     fn begin_turn(&mut self) {
         self.clock.tick();
         if self.extensions.is_stale() {
             // Collected notices go to the old set of plugins, which asked for them.
-            self.hand_over_notices();
+            self.reporter().hand_over_notices();
             self.extensions.refresh();
             self.renew_read_filters();
         }
@@ -208,16 +192,19 @@ impl Shard {
 
     /// Picks up links that were created since the last call.
     fn refresh_links(&mut self) {
-        if self.links.len() < self.engine.links.count() {
-            self.links = self.engine.links.list();
-            self.output.grow(self.links.len());
-            self.pending_acks.grow(self.links.len());
+        if self.output.links().len() < self.engine.links.count() {
+            self.output.set_links(self.engine.links.list());
+            self.pending_acks.grow(self.output.links().len());
         }
     }
 
     /// The index of the link to a node. Creates the link if there is none.
     fn link_index(&mut self, node: u64) -> usize {
-        let known = self.links.iter().position(|link| link.peer() == node);
+        let known = self
+            .output
+            .links()
+            .iter()
+            .position(|link| link.peer() == node);
         known.unwrap_or_else(|| {
             let place = self.engine.links.place_of(node);
             self.refresh_links();

@@ -2,15 +2,23 @@
 //! once.
 
 use super::{
-    Shard, ShardRef, connection::state::Written, event_loop::mailbox::Mail, sessions::SessionKey,
+    Shard,
+    event_loop::mailbox::{Mail, Mailbox},
+    sessions::{SessionKey, Sessions},
 };
-use crate::{engine::Engine, ids::ShardId, link::Chunk};
-use raftmq_api::counters::Metric;
+use crate::{
+    ids::ShardId,
+    link::{Chunk, Link, LinkList},
+};
 use raftmq_mqtt::{codec::QoS, publication::Publication};
-use std::task::{Poll, Waker};
+use std::{sync::Arc, task::Waker};
 
 /// The staged output of a turn.
 pub(super) struct Output {
+    id: ShardId,
+    mailboxes: Vec<Arc<Mailbox>>,
+    /// The links as of this turn, by link index.
+    peers: LinkList,
     /// Connections with bytes to be written.
     dirty: Vec<SessionKey>,
     /// Publications for the other shards, by shard.
@@ -23,6 +31,10 @@ pub(super) struct Output {
     flusher: Option<Waker>,
 }
 
+/// A QoS 0 message was not staged, for this reason. The caller reports the loss.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Full(pub &'static str);
+
 #[derive(Default)]
 struct Staged {
     frames: Vec<u8>,
@@ -31,10 +43,13 @@ struct Staged {
 }
 
 impl Output {
-    pub fn new(engine: &Engine) -> Output {
+    pub fn new(id: ShardId, mailboxes: &[Arc<Mailbox>]) -> Output {
         Output {
             dirty: Vec::new(),
-            shards: vec![Vec::new(); engine.mailboxes.len()],
+            shards: vec![Vec::new(); mailboxes.len()],
+            id,
+            mailboxes: mailboxes.to_vec(),
+            peers: LinkList::default(),
             links: Vec::new(),
             has_staged: false,
             routed_at: 0,
@@ -48,11 +63,6 @@ impl Output {
         self.wake();
     }
 
-    /// Adds buffers for new links. `links` is the new total.
-    pub fn grow(&mut self, links: usize) {
-        self.links.resize_with(links, Staged::default);
-    }
-
     /// Schedules the flusher.
     pub(super) fn wake(&mut self) {
         if let Some(flusher) = self.flusher.take() {
@@ -60,121 +70,93 @@ impl Output {
         }
     }
 
-    fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.dirty.is_empty() && !self.has_staged
     }
-}
 
-/// The task that writes the output of each turn. The first output of a turn wakes it, so it runs after the tasks that
-/// are already ready. It never returns.
-pub(super) async fn flusher(shard: ShardRef) {
-    std::future::poll_fn::<(), _>(|cx| {
-        let mut shard = shard.borrow_mut();
-        shard.propose_staged();
-        if !shard.output.is_empty() || shard.records.staged_bytes() > 0 {
-            shard.flush();
-        }
-        shard.hand_over_notices();
-        // A fully written out-buffer is refilled from its session's queue. The next turn writes those bytes.
-        if !shard.output.is_empty() || shard.records.staged_bytes() > 0 {
-            cx.waker().wake_by_ref();
-        }
-        shard.output.flusher = Some(cx.waker().clone());
-        Poll::Pending
-    })
-    .await;
-}
+    /// Registers the flusher for the next call of [`Output::wake`].
+    pub fn set_flusher(&mut self, flusher: &Waker) {
+        self.flusher = Some(flusher.clone());
+    }
 
-impl Shard {
-    /// Schedules a write at the end of this turn, if the connection's out-buffer is not empty.
-    pub(super) fn mark_dirty(&mut self, key: SessionKey) {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return;
-        };
-        let Some(connection) = entry.connection.as_deref_mut() else {
-            return;
-        };
-        if !connection.out.is_empty() && !std::mem::replace(&mut connection.dirty, true) {
-            self.output.add(key);
+    #[inline(always)]
+    pub fn links(&self) -> &[Arc<Link>] {
+        &self.peers
+    }
+
+    /// Replaces the list of links, which only ever grows.
+    pub fn set_links(&mut self, links: LinkList) {
+        self.links.resize_with(links.len(), Staged::default);
+        self.peers = links;
+    }
+
+    /// The connections that the caller must write.
+    #[must_use]
+    pub fn take_dirty(&mut self) -> Vec<SessionKey> {
+        std::mem::take(&mut self.dirty)
+    }
+
+    /// Reuses the allocation of a written list, unless the writes have made connections dirty again.
+    pub fn recycle(&mut self, mut written: Vec<SessionKey>) {
+        if self.dirty.is_empty() {
+            written.clear();
+            self.dirty = written;
         }
     }
 
     /// Stages a publication for another shard.
-    pub(super) fn stage_for_shard(&mut self, shard: ShardId, publication: &Publication<'_>) {
-        let full = self.engine.mailboxes[shard.index()].is_full();
-        if full && publication.qos == QoS::AtMostOnce {
-            self.counters.add(Metric::MessagesDropped, 1);
-            self.report_drop_of(publication.publisher, publication, "shard_full");
-            self.notify_lost(None, publication, "shard_full");
-            return;
+    #[inline]
+    pub fn stage_for_shard(
+        &mut self,
+        shard: ShardId,
+        publication: &Publication<'_>,
+        routed_at: u64,
+    ) -> Result<(), Full> {
+        if publication.qos == QoS::AtMostOnce && self.mailboxes[shard.index()].is_full() {
+            return Err(Full("shard_full"));
         }
-        self.begin_staging();
-        publication.append_to(&mut self.output.shards[shard.index()]);
-        self.output.has_staged = true;
-        self.output.wake();
+        self.begin_staging(routed_at);
+        publication.append_to(&mut self.shards[shard.index()]);
+        Ok(())
     }
 
-    /// Stages a publication for another node. The node's confirmation becomes a condition of the pending
-    /// acknowledgement `waiting`.
-    pub(super) fn stage_for_link(
+    /// Stages a publication for another node. Returns the position that the link will confirm.
+    #[inline]
+    pub fn stage_for_link(
         &mut self,
         link: usize,
         publication: &Publication<'_>,
-        waiting: Option<usize>,
-    ) {
-        if publication.qos == QoS::AtMostOnce && self.links[link].is_full() {
-            self.links[link].count_dropped();
-            self.counters.add(Metric::MessagesDropped, 1);
-            self.report_drop_of(publication.publisher, publication, "link_full");
-            self.notify_lost(None, publication, "link_full");
-            return;
+        routed_at: u64,
+    ) -> Result<u64, Full> {
+        if publication.qos == QoS::AtMostOnce && self.peers[link].is_full() {
+            self.peers[link].count_dropped();
+            return Err(Full("link_full"));
         }
-        self.begin_staging();
-        let staged = &mut self.output.links[link];
+        self.begin_staging(routed_at);
+        let staged = &mut self.links[link];
         publication.append_to(&mut staged.frames);
         staged.position += 1;
-        if let Some(waiting) = waiting {
-            self.pending_acks.add_link(waiting, link, staged.position);
-        }
-        self.output.has_staged = true;
-        self.output.wake();
+        Ok(staged.position)
     }
 
     /// Hands over the staged frames if the routes have changed, because a batch has only one `routed_at`.
-    fn begin_staging(&mut self) {
-        let routed_at = self.cache.routed_at();
-        if self.output.routed_at != routed_at {
+    #[inline]
+    fn begin_staging(&mut self, routed_at: u64) {
+        if self.routed_at != routed_at {
             self.hand_over();
-            self.output.routed_at = routed_at;
+            self.routed_at = routed_at;
         }
+        self.has_staged = true;
+        self.wake();
     }
 
-    /// Resolves when all records so far are applied, and fails if one is lost.
-    pub(crate) fn records_applied(&mut self) -> tokio::sync::oneshot::Receiver<()> {
-        self.output.wake();
-        self.records.barrier()
-    }
-
-    pub(super) fn flush(&mut self) {
-        self.records.hand_over();
-        self.hand_over();
-        let mut dirty = std::mem::take(&mut self.output.dirty);
-        for key in dirty.drain(..) {
-            self.write(key);
-        }
-        // Usually the writes made no connection dirty again, so the list's allocation can be reused.
-        if self.output.dirty.is_empty() {
-            self.output.dirty = dirty;
-        }
-        self.hand_over_notices();
-    }
-
-    fn hand_over(&mut self) {
-        if !std::mem::take(&mut self.output.has_staged) {
+    /// Passes the staged publications to the mailboxes and the links.
+    pub fn hand_over(&mut self) {
+        if !std::mem::take(&mut self.has_staged) {
             return;
         }
-        let routed_at = self.output.routed_at;
-        for (mailbox, staged) in self.engine.mailboxes.iter().zip(&mut self.output.shards) {
+        let routed_at = self.routed_at;
+        for (mailbox, staged) in self.mailboxes.iter().zip(&mut self.shards) {
             if !staged.is_empty() {
                 mailbox.put(Mail::Publications {
                     frames: std::mem::take(staged),
@@ -183,7 +165,7 @@ impl Shard {
                 });
             }
         }
-        for (link, staged) in self.links.iter().zip(&mut self.output.links) {
+        for (link, staged) in self.peers.iter().zip(&mut self.links) {
             if !staged.frames.is_empty() {
                 link.send(Chunk {
                     shard: self.id,
@@ -195,40 +177,89 @@ impl Shard {
         }
     }
 
-    /// Writes one connection's out-buffer. If the socket would block, the connection's task writes the rest later.
-    pub(super) fn write(&mut self, key: SessionKey) {
-        let Some(entry) = self.sessions.get_mut(key) else {
+    /// Schedules a write at the end of this turn, if the connection's out-buffer is not empty.
+    pub fn mark_dirty(&mut self, sessions: &mut Sessions, key: SessionKey) {
+        let Some(entry) = sessions.get_mut(key) else {
             return;
         };
         let Some(connection) = entry.connection.as_deref_mut() else {
             return;
         };
-        connection.dirty = false;
-        if connection.blocked {
-            return;
-        }
-        match connection.write(self.records.applied()) {
-            Ok(Written::Held) => self.records.held.push(key),
-            Ok(Written::All) => {
-                if connection.out.capacity() > OUT_KEPT_BYTES {
-                    connection.out = Vec::new();
-                }
-                // Continue with the messages that the full buffer held back.
-                if entry.has_pending() {
-                    self.send_pending(key);
-                }
-            }
-            Ok(Written::Blocked) => {
-                connection.blocked = true;
-                connection.wake();
-            }
-            Err(error) => {
-                let why = format!("write: {error}");
-                self.lost(key, &why);
-            }
+        if !connection.out.is_empty() && !std::mem::replace(&mut connection.dirty, true) {
+            self.add(key);
         }
     }
 }
 
-/// An empty out-buffer with a larger capacity is freed at once. The sweep frees smaller ones.
-const OUT_KEPT_BYTES: usize = 16 * 1024;
+impl Shard {
+    /// See [`Output::mark_dirty`].
+    #[inline(always)]
+    pub(super) fn mark_dirty(&mut self, key: SessionKey) {
+        self.output.mark_dirty(&mut self.sessions, key);
+    }
+
+    /// Resolves when all records so far are applied, and fails if one is lost.
+    pub(crate) fn records_applied(&mut self) -> tokio::sync::oneshot::Receiver<()> {
+        self.output.wake();
+        self.records.barrier()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::testing::{Wakes, keys, publication};
+
+    fn three_shards() -> (Output, [Arc<Mailbox>; 3]) {
+        let mailboxes: [Arc<Mailbox>; 3] = Default::default();
+        (Output::new(ShardId(0), &mailboxes), mailboxes)
+    }
+
+    #[test]
+    fn a_batch_holds_only_messages_of_one_table_state() {
+        let (mut output, mailboxes) = three_shards();
+        let (wakes, waker) = Wakes::with_waker();
+        output.set_flusher(&waker);
+        let message = publication(QoS::AtLeastOnce);
+        for (shard, routed_at) in [(1, 7), (2, 7), (1, 7), (1, 8)] {
+            output
+                .stage_for_shard(ShardId(shard), &message, routed_at)
+                .expect("room");
+        }
+        output.hand_over();
+        let routed_at = |mail| match mail {
+            Mail::Publications { routed_at, .. } => routed_at,
+            _ => panic!("other mail"),
+        };
+        let batches =
+            mailboxes.map(|mailbox| Vec::from_iter(mailbox.take().into_iter().map(routed_at)));
+        assert_eq!(batches, [vec![], vec![7, 8], vec![7]]);
+        assert_eq!(wakes.count(), 1);
+    }
+
+    #[test]
+    fn a_full_mailbox_costs_only_its_own_qos_0_messages() {
+        let (mut output, mailboxes) = three_shards();
+        mailboxes[1].put(Mail::Publications {
+            frames: vec![0; 65 << 20],
+            routed_at: 0,
+            gate: None,
+        });
+        let mut stage = |shard, qos| output.stage_for_shard(ShardId(shard), &publication(qos), 0);
+        assert_eq!(stage(1, QoS::AtMostOnce), Err(Full("shard_full")));
+        assert_eq!(stage(1, QoS::AtLeastOnce), Ok(()));
+        assert_eq!(stage(2, QoS::AtMostOnce), Ok(()));
+    }
+
+    #[test]
+    fn a_buffer_that_is_refilled_during_a_flush_is_written_in_the_next_turn() {
+        let ((mut output, _), [refilled, other]) = (three_shards(), keys());
+        output.add(refilled);
+        output.add(other);
+        let written = output.take_dirty();
+        output.add(refilled);
+        output.recycle(written);
+        assert!(!output.is_empty());
+        assert_eq!(output.take_dirty(), [refilled]);
+    }
+}

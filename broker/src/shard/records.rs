@@ -2,7 +2,7 @@
 //!
 //! The records of a turn are one proposal. Proposals have positions from 1, and are applied in that order.
 
-use super::sessions::SessionKey;
+use super::{publish::pending_acks::AckId, sessions::SessionKey};
 use crate::engine::Engine;
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
@@ -12,7 +12,6 @@ use raftmq_store::{
 use std::{
     collections::VecDeque,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, Waker},
 };
 use tokio::sync::oneshot;
@@ -23,48 +22,46 @@ const CAPACITY_KEPT_BYTES: usize = 64 * 1024;
 /// Work that waits for a proposal.
 pub(super) enum Wait {
     /// A condition of this pending acknowledgement.
-    Ack(usize),
+    Ack(AckId),
     /// The session continues to read its queue.
     Serve(SessionKey),
     /// A task. The sender is dropped if the proposal is lost.
     Task(oneshot::Sender<()>),
 }
 
+/// The staged records, and the positions of the proposals. [`RecordSender`] does the I/O.
 pub(super) struct RecordBuffer {
-    engine: Arc<Engine>,
-    proposer: Proposer,
     staged: Records,
     urgency: Urgency,
-    in_flight: VecDeque<RecordsProposal>,
+    /// The position of the last proposal.
+    proposed: u64,
     /// The position of the last proposal whose outcome the shard has handled.
     applied: u64,
     /// By ascending position.
     waits: VecDeque<(u64, Wait)>,
     /// Connections whose output waits for a proposal.
-    pub held: Vec<SessionKey>,
+    held: Vec<SessionKey>,
     /// The encoded targets for the next call of [`RecordBuffer::publish`].
     pub targets: Vec<u8>,
     frame: Vec<u8>,
-    poller: Option<Waker>,
 }
 
-impl RecordBuffer {
-    pub fn new(engine: Arc<Engine>) -> RecordBuffer {
+impl Default for RecordBuffer {
+    fn default() -> RecordBuffer {
         RecordBuffer {
-            proposer: engine.store.queues().proposer(),
-            engine,
             staged: Records::default(),
             urgency: Urgency::Lazy,
-            in_flight: VecDeque::new(),
+            proposed: 0,
             applied: 0,
             waits: VecDeque::new(),
             held: Vec::new(),
             targets: Vec::new(),
             frame: Vec::new(),
-            poller: None,
         }
     }
+}
 
+impl RecordBuffer {
     /// Stages a record. Nothing waits for `Done`, so that record alone is not worth a commit.
     pub fn push(&mut self, record: &Record<'_>) {
         if !matches!(record, Record::Done { .. }) {
@@ -106,11 +103,6 @@ impl RecordBuffer {
         self.targets.clear();
     }
 
-    /// Whether a message that nobody waits for must be dropped.
-    pub fn is_full(&self) -> bool {
-        self.engine.store.queues().is_congested() || self.engine.are_queues_full()
-    }
-
     pub fn staged_bytes(&self) -> usize {
         self.staged.as_bytes().len()
     }
@@ -121,7 +113,7 @@ impl RecordBuffer {
     }
 
     pub fn proposed(&self) -> u64 {
-        self.applied + self.in_flight.len() as u64
+        self.proposed
     }
 
     pub fn applied(&self) -> u64 {
@@ -145,38 +137,23 @@ impl RecordBuffer {
         receiver
     }
 
-    /// Proposes the staged records.
-    pub fn hand_over(&mut self) {
+    /// The staged records as the next proposal.
+    #[must_use]
+    pub fn take_staged(&mut self) -> Option<(Records, Urgency)> {
         if self.staged.is_empty() {
-            return;
+            return None;
         }
         let next = Records::with_capacity(self.staged_bytes().min(CAPACITY_KEPT_BYTES));
         let records = std::mem::replace(&mut self.staged, next);
         let urgency = std::mem::replace(&mut self.urgency, Urgency::Lazy);
-        self.in_flight
-            .push_back(self.proposer.propose(records, urgency));
+        self.proposed += 1;
         self.frame.shrink_to(CAPACITY_KEPT_BYTES);
         self.targets.shrink_to(CAPACITY_KEPT_BYTES);
-        if let Some(poller) = self.poller.take() {
-            poller.wake();
-        }
-    }
-
-    /// The stale claims of the oldest proposal. Close their connections, then call [`RecordBuffer::advance`]. After an
-    /// error, close all connections, then call [`RecordBuffer::abandon`].
-    pub fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Claim>, RecordsLost>> {
-        match self.in_flight.front_mut() {
-            Some(oldest) => Pin::new(oldest).poll(cx),
-            None => {
-                self.poller = Some(cx.waker().clone());
-                Poll::Pending
-            }
-        }
+        Some((records, urgency))
     }
 
     /// Counts the oldest proposal as applied, which releases the output that waited for it.
     pub fn advance(&mut self) {
-        self.in_flight.pop_front();
         self.applied += 1;
     }
 
@@ -192,11 +169,114 @@ impl RecordBuffer {
     pub fn abandon(&mut self) -> impl Iterator<Item = Wait> + use<> {
         let fresh = RecordBuffer {
             applied: self.position(),
-            ..RecordBuffer::new(self.engine.clone())
+            proposed: self.position(),
+            ..RecordBuffer::default()
         };
         std::mem::replace(self, fresh)
             .waits
             .into_iter()
             .map(|(_, wait)| wait)
+    }
+
+    /// Remembers a connection whose output waits for a proposal.
+    pub fn hold(&mut self, key: SessionKey) {
+        self.held.push(key);
+    }
+
+    /// The next connection to write again after a proposal was applied.
+    pub fn pop_held(&mut self) -> Option<SessionKey> {
+        self.held.pop()
+    }
+}
+
+/// One series of proposals. After a loss the shard needs a new one.
+pub(super) struct RecordSender {
+    proposer: Proposer,
+    in_flight: VecDeque<RecordsProposal>,
+    poller: Option<Waker>,
+}
+
+impl RecordSender {
+    pub fn new(engine: &Engine) -> RecordSender {
+        RecordSender {
+            proposer: engine.store.queues().proposer(),
+            in_flight: VecDeque::new(),
+            poller: None,
+        }
+    }
+
+    /// Proposes the staged records.
+    pub fn send(&mut self, buffer: &mut RecordBuffer) {
+        let Some((records, urgency)) = buffer.take_staged() else {
+            return;
+        };
+        self.in_flight
+            .push_back(self.proposer.propose(records, urgency));
+        if let Some(poller) = self.poller.take() {
+            poller.wake();
+        }
+    }
+
+    /// The stale claims of the oldest proposal. Close their connections, then call [`RecordBuffer::advance`]. After an
+    /// error, close all connections, then call [`RecordBuffer::abandon`].
+    pub fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Claim>, RecordsLost>> {
+        match self.in_flight.front_mut() {
+            Some(oldest) => {
+                let outcome = std::task::ready!(Pin::new(oldest).poll(cx));
+                self.in_flight.pop_front();
+                Poll::Ready(outcome)
+            }
+            None => {
+                self.poller = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::testing::CLAIM;
+
+    const DONE: Record<'static> = Record::Done {
+        claim: CLAIM,
+        first: 1,
+        last: 1,
+    };
+
+    fn propose(records: &mut RecordBuffer) -> Urgency {
+        records.take_staged().expect("staged records").1
+    }
+
+    #[test]
+    fn work_waits_for_its_own_proposal_and_makes_it_urgent() {
+        let mut records = RecordBuffer::default();
+        assert!(records.barrier().try_recv().is_ok());
+        records.push(&DONE);
+        assert_eq!(propose(&mut records), Urgency::Lazy);
+        records.push(&DONE);
+        let _applied = records.barrier();
+        assert_eq!(propose(&mut records), Urgency::Awaited);
+        records.advance();
+        assert!(records.pop_due().is_none());
+        records.advance();
+        assert!(matches!(records.pop_due(), Some(Wait::Task(_))));
+    }
+
+    #[test]
+    fn lost_records_fail_their_waiters_and_positions_go_on() {
+        let mut records = RecordBuffer::default();
+        records.push(&DONE);
+        propose(&mut records);
+        records.push(&DONE);
+        let mut applied = records.barrier();
+        assert_eq!(records.abandon().count(), 1);
+        assert_eq!(
+            applied.try_recv(),
+            Err(oneshot::error::TryRecvError::Closed)
+        );
+        records.push(&DONE);
+        assert_eq!((records.applied(), records.position()), (2, 3));
     }
 }

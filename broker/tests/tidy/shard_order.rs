@@ -1,6 +1,6 @@
 //! The order of the parts in `broker/src/shard`: a part calls only the parts below it.
 //!
-//! All parts are methods of one type, so the compiler cannot check this. The test finds the methods of `Shard` and the
+//! The compiler cannot check this for the methods of `Shard`, which join the parts. The test finds these and the
 //! free functions of each part, and searches the other parts for calls to them. Every part may name every type.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use crate::tree::{code_lines, is_test, read, report, sources_in};
 const SHARD: &str = "broker/src/shard";
 
 /// Folders and single files, from the top to the bottom.
-const ORDER: [&str; 13] = [
+const ORDER: [&str; 15] = [
     "event_loop",
     "admin",
     "connect",
@@ -19,20 +19,22 @@ const ORDER: [&str; 13] = [
     "subscribe",
     "publish",
     "proposals",
+    "disconnect",
     "deliver",
     "policy",
     "report",
     "output",
     "records",
     "sessions",
+    "handle",
 ];
 
-/// Calls against the order, one in each line. Remove a line when its call is gone, and never add one: return the work to
-/// the caller instead.
+/// Calls against the order, one in each line, with the reason after ` # `. Remove a line when its call is gone, and
+/// never add one: return the work to the caller instead.
 const EXCEPTIONS: &str = include_str!("upward_calls.txt");
 
 /// The number of exceptions. Only ever lower it.
-const EXCEPTIONS_COUNT: usize = 23;
+const EXCEPTIONS_COUNT: usize = 3;
 
 /// A source file, without comments and tests.
 struct Source {
@@ -126,7 +128,10 @@ fn shard_sources() -> Vec<Source> {
 #[test]
 fn parts_of_the_shard_call_only_parts_below_them() {
     let found = upward_calls(&shard_sources());
-    let allowed: BTreeSet<_> = EXCEPTIONS.lines().map(str::to_owned).collect();
+    let exceptions = EXCEPTIONS
+        .lines()
+        .map(|line| line.split_once(" # ").expect("a reason"));
+    let allowed: BTreeSet<_> = exceptions.map(|(call, _)| call.to_owned()).collect();
     let new: Vec<_> = found.difference(&allowed).cloned().collect();
     report("a call to a part above the caller", &new);
     let gone: Vec<_> = allowed.difference(&found).cloned().collect();

@@ -116,6 +116,7 @@ impl ExtensionsView {
     }
 
     /// The state as of the last refresh.
+    #[inline(always)]
     pub fn get(&self) -> &Arc<Extensions> {
         &self.current
     }

@@ -35,8 +35,7 @@ pub struct ReceiverState {
 impl Shard {
     /// The round-robin counter that share groups would use for the next publication on this topic.
     pub fn turn(&mut self, topic: &str) -> usize {
-        let route = self.cache.get(topic);
-        route.map_or(self.first_round_robin, |route| route.peek_round_robin())
+        self.routes.next_turn(topic)
     }
 
     /// The current state of these sessions. The counts omit the replicated queue of an offline session.
@@ -54,14 +53,14 @@ impl Shard {
         self.begin_turn();
         let key = self.sessions.find(client_id)?;
         self.sessions.get(key)?.connection.as_ref()?;
-        Some(self.rewritten_name(key, name).into_owned())
+        Some(self.policy(key).rewritten_name(name).into_owned())
     }
 
     /// The current access decision for a PUBLISH of this client. Returns `None` if the client is not connected here.
     pub(crate) fn publish_decision(&mut self, client_id: &str, topic: &str) -> Option<Judgement> {
         self.begin_turn();
         let key = self.sessions.find(client_id)?;
-        self.judgement(key, Access::Publish(topic))
+        self.policy(key).judgement(Access::Publish(topic))
     }
 
     fn subscribe_decision(
@@ -71,7 +70,7 @@ impl Shard {
     ) -> Option<(Arc<str>, Judgement)> {
         let key = self.sessions.find(client_id)?;
         let judged = filters.iter().filter_map(|filter| {
-            let judgement = self.judgement(key, Access::Subscribe(filter))?;
+            let judgement = self.policy(key).judgement(Access::Subscribe(filter))?;
             Some((filter.clone(), judgement))
         });
         let judged: Vec<_> = judged.collect();

@@ -3,11 +3,10 @@
 use crate::shard::{
     Shard, ShardRef,
     sessions::SessionKey,
-    subscribe::request::await_retained,
-    subscribe::{suback, unsubscribe},
+    subscribe::{flow::Source, unsubscribe},
 };
 use raftmq_api::counters::Metric;
-use raftmq_mqtt::codec::QoS;
+use raftmq_mqtt::codec::{QoS, SubscriptionOptions};
 use raftmq_store::table::Outcome;
 use std::sync::Arc;
 
@@ -96,35 +95,23 @@ pub(crate) async fn subscribe(
     filters: Vec<String>,
     qos: QoS,
 ) -> Result<Vec<bool>, SubscribeRefusal> {
-    let (key, mut entries, op, engine) = {
-        let mut shard = shard.borrow_mut();
-        let key = shard.online(&client_id)?;
-        let (entries, op) = shard
-            .subscribe_for_admin(key, &filters, qos)
-            .ok_or(SubscribeRefusal::UnknownClient)?;
-        (key, entries, op, shard.engine.clone())
+    let (key, engine) = (
+        shard.borrow().online(&client_id)?,
+        shard.borrow().engine.clone(),
+    );
+    let options = SubscriptionOptions {
+        qos,
+        ..SubscriptionOptions::default()
     };
-    let outcome = match op {
-        None => Ok(Outcome::Subscribed { each: Vec::new() }),
-        Some(op) => engine.propose(op).await,
-    };
-    await_retained(&engine.store, &entries).await;
-    let Ok(Outcome::Subscribed { each }) = outcome else {
-        shard.borrow().count_subscribed(0, entries.len());
+    let filters = filters.iter().map(|filter| (filter.as_str(), options));
+    let begun = Shard::enter(&shard).begin_subscribe(key, Source::Api, filters, None);
+    let (request, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
+    let Some(each) = request.propose(&engine, op).await else {
+        shard.borrow().count_unsettled(&request);
         return Err(SubscribeRefusal::NotReplicated);
     };
-    suback::settle(&mut entries, &each);
-    let granted: Vec<_> = entries.iter().map(|e| e.subscription.is_ok()).collect();
-    let subscribed = granted.iter().filter(|ok| **ok).count();
-    let mut shard = shard.borrow_mut();
-    shard.count_subscribed(subscribed, granted.len() - subscribed);
-    for entry in &entries {
-        if let Ok(subscription) = &entry.subscription {
-            shard.report_subscribed(key, subscription);
-            shard.retained_for_admin(key, subscription, entry.options.qos);
-        }
-    }
-    Ok(granted)
+    let codes = Shard::enter(&shard).finish_subscribe(request, &each);
+    Ok(codes.iter().map(|code| !code.is_failure()).collect())
 }
 
 /// Unsubscribes for a connected client. Returns whether the subscription existed.
@@ -136,11 +123,12 @@ pub(crate) async fn unsubscribe(
     let (key, replayed, told, op, engine) = {
         let mut shard = shard.borrow_mut();
         let key = shard.online(&client_id)?;
-        shard.notify_unsubscribe(key, &filter);
+        shard.reporter().notify_unsubscribe(key, &filter);
         let entry = shard
             .sessions
             .get(key)
             .ok_or(SubscribeRefusal::UnknownClient)?;
+        let epoch = entry.ownership.epoch();
         shard.counters.add(Metric::ClientUnsubscribe, 1);
         let filters = vec![shard.unsubscription(key, &filter)];
         (
@@ -149,16 +137,16 @@ pub(crate) async fn unsubscribe(
                 .share
                 .is_empty()
                 .then(|| filters[0].filter.clone()),
-            shard.to_report(&filters),
-            unsubscribe::unsubscribe_op(&entry.client_id, entry.epoch, filters),
+            shard.reporter().to_report(&filters),
+            unsubscribe::unsubscribe_op(&client_id, epoch, filters),
             shard.engine.clone(),
         )
     };
     match engine.propose(op).await {
         Ok(Outcome::Unsubscribed { existed }) => {
             let mut shard = shard.borrow_mut();
-            shard.stop_replaying(key, replayed.as_deref());
-            shard.report_unsubscribed(key, told, &existed);
+            shard.deliverer().stop_replaying(key, replayed.as_deref());
+            shard.reporter().report_unsubscribed(key, told, &existed);
             shard.count_unsubscribed(&existed);
             Ok(existed.first().copied().unwrap_or(false))
         }

@@ -2,7 +2,7 @@
 //! plugins, and validates the will.
 
 use super::{
-    auth_exchange::{self, Authentication, ConnectStream},
+    auth_exchange::{self, ConnectStream},
     bans,
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
         self, AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind,
         Logins,
     },
-    shard::{ShardRef, policy::access::ClientIdentity},
+    shard::{ShardRef, connection::reauthenticate::Authentication, policy::access::ClientIdentity},
 };
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{

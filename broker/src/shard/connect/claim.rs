@@ -88,12 +88,9 @@ pub(super) fn release_unanswered(shard: &ShardRef, client_id: &str) {
 impl Shard {
     /// Returns `true` if no further check is needed.
     fn release_if_unanswered(&mut self, client_id: &str) -> bool {
-        let entry = self
-            .sessions
-            .find(client_id)
-            .and_then(|key| self.sessions.get(key));
+        let entry = self.sessions.of_client(client_id);
         // A later CONNECT has taken over the session.
-        if entry.is_some_and(|entry| entry.claims > 0 || entry.connection.is_some()) {
+        if entry.is_some_and(|entry| entry.ownership.is_claiming() || entry.connection.is_some()) {
             return true;
         }
         let unanswered = {

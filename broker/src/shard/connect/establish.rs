@@ -29,7 +29,7 @@ use crate::{
         },
         policy::{access::ClientIdentity, disk_full::check_disk_space},
         proposals,
-        sessions::SessionKey,
+        sessions::ownership::ClaimInFlight,
     },
     transport::Transport,
 };
@@ -82,7 +82,9 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         shard.borrow().id
     );
     let engine = shard.borrow().engine.clone();
-    shard.borrow_mut().notify_connect(&request, peer);
+    Shard::enter(&shard)
+        .reporter()
+        .notify_connect(&request, peer);
     let won = {
         let _active = engine.gauges.counted(Stat::HandshakingsActive);
         let connect_stream = ConnectStream {
@@ -92,7 +94,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         };
         claim(&shard, connect_stream, &mut request, peer).await
     };
-    let (key, won, authorized) = match won {
+    let (in_flight, won, authorized) = match won {
         Ok(won) => won,
         Err(refusal) => {
             if !refusal.is_hung_up() && !listener.is_internal {
@@ -110,14 +112,15 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
                 refuse(&shard, &stream, &request, peer, &refusal).await;
             }
             drop(handshaking);
-            crate::shard::connection::disconnect::linger(&stream).await;
+            crate::shard::disconnect::end::linger(&stream).await;
             return;
         }
     };
     let stream = Rc::new(stream);
     let is_internal = listener.is_internal;
+    let key = in_flight.key();
     let established = shard.borrow_mut().establish(
-        key,
+        in_flight,
         &request,
         &won,
         (stream.clone(), listener),
@@ -130,7 +133,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
             if !is_internal {
                 let mut shard = shard.borrow_mut();
                 shard.end_denied_subscriptions(key);
-                shard.auto_subscribe(key, id);
+                shard.auto_subscribe(key);
             }
             tokio::task::spawn_local(read_loop::drive(shard, key, id, stream, tickets));
         }
@@ -138,6 +141,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
             let counters = shard.borrow().counters.clone();
             shard
                 .borrow_mut()
+                .reporter()
                 .notify_connack(&request, peer, ReasonCode::Success);
             send_taken_over(&stream, &request, &won, &counters).await;
         }
@@ -155,7 +159,9 @@ async fn refuse(
     let counters = shard.borrow().counters.clone();
     if handshake::has_refusal_code(request.version, refusal.reason) {
         let mut shard = shard.borrow_mut();
-        shard.notify_connack(request, peer, refusal.reason);
+        shard
+            .reporter()
+            .notify_connack(request, peer, refusal.reason);
     }
     let why = Some(&*refusal.why).filter(|_| request.wants_reason_strings);
     let connack = ConnAck {
@@ -208,14 +214,14 @@ async fn claim(
     connect_stream: ConnectStream<'_>,
     request: &mut ConnectRequest,
     peer: SocketAddr,
-) -> Result<(SessionKey, WonClaim, Authorized), Refusal> {
+) -> Result<(ClaimInFlight, WonClaim, Authorized), Refusal> {
     let engine = shard.borrow().engine.clone();
     let ConnectStream {
         stream,
         listener,
         rest,
     } = connect_stream;
-    let arrival = shard.borrow_mut().pending_releases.number();
+    let arrival = shard.borrow_mut().arrivals.number();
     let hold = ServingWait::new(&engine);
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
@@ -239,7 +245,12 @@ async fn claim(
     queue_claim::check(&engine, request, &listener.settings).await?;
     let mut op = claim::claim_op(request, listener, engine.node_id, stream, peer);
     claim::set_superuser(&mut op, authorized.identity.superuser);
-    let key = shard.borrow_mut().begin_claim(&request.client_id, arrival);
+    let limits = engine.settings.outbound_limits_of(&request.client_id);
+    let in_flight = shard
+        .borrow_mut()
+        .sessions
+        .begin_claim(&request.client_id, arrival, limits);
+    let key = in_flight.key();
     let outcome = proposals::ask(shard, op).await;
     let won = match outcome {
         Ok(Outcome::Claimed {
@@ -258,11 +269,11 @@ async fn claim(
             }),
         },
         Ok(other) => {
-            shard.borrow_mut().abandon_claim(key);
+            shard.borrow_mut().abandon_claim(in_flight);
             return Err(bans::refused_claim(&other));
         }
         Err(error) => {
-            shard.borrow_mut().abandon_claim(key);
+            shard.borrow_mut().abandon_claim(in_flight);
             if claim::may_be_applied(&error) {
                 claim::release_unanswered(shard, &request.client_id);
             }
@@ -274,16 +285,18 @@ async fn claim(
     };
     if let Err(refusal) = queue_claim::claim(shard, key, request, &won, &listener.settings).await {
         shard.borrow_mut().lost_before_established(key, &won);
-        shard.borrow_mut().abandon_claim(key);
+        shard.borrow_mut().abandon_claim(in_flight);
         claim::release_unanswered(shard, &request.client_id);
         return Err(refusal);
     }
     if let Some(refusal) = bans::withdrawn(shard, request, peer, won.epoch) {
         let settings = &listener.settings;
-        shard.borrow_mut().forgo(key, request, &won, settings);
+        shard
+            .borrow_mut()
+            .own_offline(in_flight, request, &won, settings);
         return Err(refusal);
     }
-    Ok((key, won, authorized))
+    Ok((in_flight, won, authorized))
 }
 
 /// Answers a CONNECT that was taken over before its CONNACK. The table had accepted it and publishes its will, so the
@@ -306,7 +319,7 @@ async fn send_taken_over(
     }
     let _ = stream.try_write(&out);
     counters.add(Metric::ClientConnack, 1);
-    crate::shard::connection::disconnect::linger(stream).await;
+    crate::shard::disconnect::end::linger(stream).await;
 }
 
 impl Shard {
@@ -316,7 +329,7 @@ impl Shard {
     /// [MQTT-3.1.4-5], [MQTT-3.2.0-1], [MQTT-3.2.0-2], [MQTT-3.2.2-2], [MQTT-3.2.2-3]
     fn establish(
         &mut self,
-        key: SessionKey,
+        in_flight: ClaimInFlight,
         request: &ConnectRequest,
         won: &WonClaim,
         endpoint: Endpoint,
@@ -326,13 +339,15 @@ impl Shard {
         self.begin_turn();
         let listener = endpoint.1.clone();
         let settings = &listener.settings;
-        self.own(key, request, won, settings)?;
+        let key = in_flight.key();
+        self.own(in_flight, request, won, settings)?;
         self.count_connected(request);
         let peer = authorized.identity.peer;
-        self.notify_connack(request, peer, ReasonCode::Success);
-        self.notify_connected(request, peer, won.session_present);
-        self.last_connection_id += 1;
-        let id = ConnectionId(self.last_connection_id);
+        self.reporter()
+            .notify_connack(request, peer, ReasonCode::Success);
+        self.reporter()
+            .notify_connected(request, peer, won.session_present);
+        let id = self.arrivals.connection_id();
         let (authentication, proof) = authorized.authentication.unzip();
         let cluster_id = request.is_bridge.then(|| self.engine.cluster_id());
         let acceptance = ConnAckInputs {
@@ -349,7 +364,8 @@ impl Shard {
         let written = acceptance.write(connection.max_packet_size, &mut connection.out);
         self.sessions.connect(key, connection);
         self.renew_read_filter(key);
-        self.report_connected(key, request.version, won.session_present);
+        self.reporter()
+            .report_connected(key, request.version, won.session_present);
         if written.is_err() {
             // Nothing may be sent before CONNACK [MQTT-3.2.0-1].
             self.lost(
@@ -358,7 +374,7 @@ impl Shard {
             );
             return Some(id);
         }
-        self.resume_deliveries(key);
+        self.deliverer().resume_deliveries(key);
         self.mark_dirty(key);
         Some(id)
     }

@@ -259,7 +259,7 @@ impl Ingress<'_> {
         if let Some(version) = version {
             send_refusal(stream, version, u32::MAX, &connack, self.counters).await;
         }
-        crate::shard::connection::disconnect::linger(stream).await;
+        crate::shard::disconnect::end::linger(stream).await;
     }
 
     async fn refuse_identity(&self, stream: &Transport, peer: SocketAddr, refused: &WrongIdentity) {
@@ -278,7 +278,7 @@ impl Ingress<'_> {
             ..ConnAck::default()
         };
         send_refusal(stream, refused.version, u32::MAX, &connack, self.counters).await;
-        crate::shard::connection::disconnect::linger(stream).await;
+        crate::shard::disconnect::end::linger(stream).await;
     }
 
     fn report_closed(&self, peer: SocketAddr, closed: &Closed) {

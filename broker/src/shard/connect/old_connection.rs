@@ -8,17 +8,10 @@
 
 use crate::{
     engine::Engine,
-    shard::{Shard, ShardRef, event_loop::mailbox::Mail},
+    shard::{ShardRef, connection::state::ConnectionId, event_loop::mailbox::Mail},
 };
 use raftmq_proto::v1;
-use std::{
-    cell::RefCell,
-    collections::HashMap,
-    rc::{Rc, Weak},
-    sync::Arc,
-    time::Duration,
-};
-use tokio::sync::Notify;
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// How long to wait for the old connection. After that the claim is proposed anyway. If the old node is dead, the fence
 /// still waits for its lease to expire.
@@ -30,17 +23,16 @@ const YIELDS: u32 = 3;
 /// The polling interval of the short waits before CONNACK.
 pub(super) const ARRIVAL_POLL: Duration = Duration::from_millis(5);
 
-/// Releases of sessions that are proposed and not yet decided.
+/// The order of the shard's CONNECTs and connections.
 #[derive(Default)]
-pub(in crate::shard) struct PendingReleases {
-    in_flight: HashMap<Arc<str>, u32>,
-    decided: Rc<Notify>,
+pub(in crate::shard) struct Arrivals {
+    last_connection_id: u64,
     /// For each client with waiting CONNECTs: the highest arrival number, and the count of those CONNECTs.
     waiting: HashMap<Arc<str>, (u64, u32)>,
     last_arrival: u64,
 }
 
-impl PendingReleases {
+impl Arrivals {
     /// Assigns an arrival number to a CONNECT. Later CONNECTs get higher numbers.
     pub fn number(&mut self) -> u64 {
         self.last_arrival += 1;
@@ -67,24 +59,9 @@ impl PendingReleases {
         is_latest
     }
 
-    pub fn begin(&mut self, client_id: &Arc<str>) {
-        *self.in_flight.entry(client_id.clone()).or_default() += 1;
-    }
-
-    pub fn end(&mut self, client_id: &str) {
-        if let Some(count) = self.in_flight.get_mut(client_id) {
-            *count -= 1;
-            if *count == 0 {
-                self.in_flight.remove(client_id);
-                self.decided.notify_waiters();
-            }
-        }
-    }
-
-    /// Returns a notifier if this client has a release in flight. The releases of other clients trigger it, too.
-    fn awaited(&self, client_id: &str) -> Option<Rc<Notify>> {
-        let is_awaited = self.in_flight.contains_key(client_id);
-        is_awaited.then(|| self.decided.clone())
+    pub fn connection_id(&mut self) -> ConnectionId {
+        self.last_connection_id += 1;
+        ConnectionId(self.last_connection_id)
     }
 }
 
@@ -92,14 +69,14 @@ impl PendingReleases {
 /// CONNECT of the client has reached this node meanwhile. The caller must not claim then, or the older CONNECT could
 /// take over from the newer one.
 pub(super) async fn await_earlier(shard: &ShardRef, client_id: &str, arrival: u64) -> bool {
-    shard
-        .borrow_mut()
-        .pending_releases
-        .waits(client_id, arrival);
+    shard.borrow_mut().arrivals.waits(client_id, arrival);
     wait_for_old_connection(shard, client_id).await;
     let mut shard = shard.borrow_mut();
-    shard.pending_releases.goes_on(client_id, arrival)
-        && !shard.has_claimed_since(client_id, arrival)
+    shard.arrivals.goes_on(client_id, arrival)
+        && shard
+            .sessions
+            .of_client(client_id)
+            .is_none_or(|entry| !entry.ownership.has_claimed_since(arrival))
 }
 
 async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
@@ -144,7 +121,7 @@ async fn until_claimed(shard: &ShardRef, client_id: &str) {
         let shard = shard.borrow();
         let entry = shard.sessions.find(client_id);
         let entry = entry.and_then(|key| shard.sessions.get(key));
-        entry.is_some_and(|entry| entry.claims > 0)
+        entry.is_some_and(|entry| entry.ownership.is_claiming())
     };
     while is_claiming() {
         tokio::time::sleep(ARRIVAL_POLL).await;
@@ -195,7 +172,7 @@ async fn hear_out(shard: &ShardRef, client_id: &str) {
             let _ = applied.await;
         }
         loop {
-            let Some(decided) = shard.borrow().pending_releases.awaited(client_id) else {
+            let Some(decided) = shard.borrow().releases.awaited(client_id) else {
                 return;
             };
             decided.notified().await;
@@ -204,79 +181,44 @@ async fn hear_out(shard: &ShardRef, client_id: &str) {
     let _ = tokio::time::timeout(OLD_CONNECTION_TIMEOUT, finishing).await;
 }
 
-/// A guard that counts a release as in flight until its proposal ends, with any outcome.
-pub(in crate::shard) struct ReleaseGuard {
-    shard: Weak<RefCell<Shard>>,
-    client_id: Arc<str>,
-}
-
-impl Shard {
-    /// Whether a later CONNECT of the client has already begun its claim.
-    fn has_claimed_since(&self, client_id: &str, arrival: u64) -> bool {
-        let entry = self
-            .sessions
-            .find(client_id)
-            .and_then(|key| self.sessions.get(key));
-        entry.is_some_and(|entry| entry.last_claim_arrival > arrival)
-    }
-
-    /// Counts a release of this client's session as in flight until the guard is dropped.
-    pub(in crate::shard) fn begin_release(&mut self, client_id: &Arc<str>) -> ReleaseGuard {
-        self.pending_releases.begin(client_id);
-        ReleaseGuard {
-            shard: self.me.clone(),
-            client_id: client_id.clone(),
-        }
-    }
-}
-
-impl Drop for ReleaseGuard {
-    fn drop(&mut self) {
-        let shard = self.shard.upgrade();
-        if let Some(Ok(mut shard)) = shard.as_deref().map(RefCell::try_borrow_mut) {
-            shard.pending_releases.end(&self.client_id);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::PendingReleases;
+    use super::Arrivals;
 
-    fn arrives(releasing: &mut PendingReleases, client_id: &str) -> u64 {
-        let arrival = releasing.number();
-        releasing.waits(client_id, arrival);
+    fn arrives(arrivals: &mut Arrivals, client_id: &str) -> u64 {
+        let arrival = arrivals.number();
+        arrivals.waits(client_id, arrival);
         arrival
     }
 
     #[test]
     fn connects_are_ordered_by_arrival_not_by_the_start_of_their_wait() {
-        let mut releasing = PendingReleases::default();
-        let [first, second] = [(); 2].map(|()| releasing.number());
-        releasing.waits("a", second);
-        releasing.waits("a", first);
-        assert!(!releasing.goes_on("a", first));
-        assert!(releasing.goes_on("a", second));
+        let mut arrivals = Arrivals::default();
+        let [first, second] = [(); 2].map(|()| arrivals.number());
+        arrivals.waits("a", second);
+        arrivals.waits("a", first);
+        assert!(!arrivals.goes_on("a", first));
+        assert!(arrivals.goes_on("a", second));
     }
 
     #[test]
     fn only_the_latest_waiting_connect_of_a_client_proceeds() {
-        let mut releasing = PendingReleases::default();
-        let [first, second] = [(); 2].map(|()| arrives(&mut releasing, "a"));
-        assert!(!releasing.goes_on("a", first));
-        assert!(releasing.goes_on("a", second));
-        let other = arrives(&mut releasing, "b");
-        let third = arrives(&mut releasing, "a");
-        assert!(releasing.goes_on("a", third));
-        assert!(releasing.goes_on("b", other));
-        assert!(releasing.waiting.is_empty());
+        let mut arrivals = Arrivals::default();
+        let [first, second] = [(); 2].map(|()| arrives(&mut arrivals, "a"));
+        assert!(!arrivals.goes_on("a", first));
+        assert!(arrivals.goes_on("a", second));
+        let other = arrives(&mut arrivals, "b");
+        let third = arrives(&mut arrivals, "a");
+        assert!(arrivals.goes_on("a", third));
+        assert!(arrivals.goes_on("b", other));
+        assert!(arrivals.waiting.is_empty());
     }
 
     #[test]
     fn an_earlier_connect_is_refused_after_the_latest_has_proceeded() {
-        let mut releasing = PendingReleases::default();
-        let [first, second] = [(); 2].map(|()| arrives(&mut releasing, "a"));
-        assert!(releasing.goes_on("a", second));
-        assert!(!releasing.goes_on("a", first));
+        let mut arrivals = Arrivals::default();
+        let [first, second] = [(); 2].map(|()| arrives(&mut arrivals, "a"));
+        assert!(arrivals.goes_on("a", second));
+        assert!(!arrivals.goes_on("a", first));
     }
 }

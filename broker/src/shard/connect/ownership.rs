@@ -11,39 +11,23 @@ use crate::{
         Shard,
         deliver::cursor::Cursor,
         report::plugins::client_of,
-        sessions::{SessionEntry, SessionKey},
+        sessions::{SessionEntry, SessionKey, ownership::ClaimInFlight},
     },
 };
 use raftmq_api::event::ClaimName;
-use raftmq_mqtt::{codec::ReasonCode, session::Session};
+use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::queues::Record;
 
 impl Shard {
-    /// Counts a claim as in flight. Creates the session entry if needed, so that it can queue messages from now on.
-    pub(super) fn begin_claim(&mut self, client_id: &str, arrival: u64) -> SessionKey {
-        if let Some(key) = self.sessions.find(client_id) {
-            if let Some(entry) = self.sessions.get_mut(key) {
-                entry.claims += 1;
-                entry.last_claim_arrival = arrival;
-            }
-            return key;
-        }
-        let session = Session::new(self.engine.settings.outbound_limits_of(client_id));
-        self.sessions.insert(SessionEntry {
-            claims: 1,
-            last_claim_arrival: arrival,
-            ..SessionEntry::new(client_id.into(), session)
-        })
-    }
-
     /// Ends a claim that was refused, or whose outcome is unknown.
-    pub(super) fn abandon_claim(&mut self, key: SessionKey) {
+    pub(super) fn abandon_claim(&mut self, claim: ClaimInFlight) {
+        let key = claim.key();
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        entry.claims -= 1;
-        if entry.claims == 0 && entry.connection.is_none() {
-            self.replicate_waiting(key);
+        entry.ownership.end_claim(claim);
+        if !entry.ownership.is_claiming() && entry.connection.is_none() {
+            self.deliverer().replicate_waiting(key);
         }
         self.remove_if_unused(key);
     }
@@ -53,7 +37,7 @@ impl Shard {
         let Some(entry) = self.sessions.get(key) else {
             return;
         };
-        if entry.claims == 0 && entry.epoch <= entry.lost_epoch && entry.connection.is_none() {
+        if entry.ownership.is_vacant() && entry.connection.is_none() {
             self.discard(key);
         }
     }
@@ -62,21 +46,22 @@ impl Shard {
     /// the node is stopping.
     pub(in crate::shard) fn own(
         &mut self,
-        key: SessionKey,
+        claim: ClaimInFlight,
         request: &ConnectRequest,
         won: &WonClaim,
         settings: &EngineSettings,
     ) -> Option<()> {
+        let key = claim.key();
         let entry = self.sessions.get_mut(key)?;
-        entry.claims -= 1;
-        if won.epoch <= entry.lost_epoch || won.epoch < entry.epoch || self.stopping {
+        entry.ownership.end_claim(claim);
+        let Some(latest) = entry.ownership.check(won.epoch).filter(|_| !self.stopping) else {
             self.lost_before_established(key, won);
             return None;
-        }
+        };
         self.replace_connection(key, won.epoch);
         self.reset_if_new_session(key, won);
         let entry = self.sessions.get_mut(key)?;
-        entry.epoch = won.epoch;
+        entry.ownership.win(latest);
         entry.expiry_seconds = settings.session_expiry_seconds(request);
         entry.session.outbound.set_limits(settings.outbound_limits);
         entry.cursor = won
@@ -88,25 +73,28 @@ impl Shard {
             .outbound
             .take_queued(|waiting| waiting.qos().number() > 0)
         {
-            self.deliver_directed(&chosen.message().publication());
+            self.deliverer()
+                .deliver_directed(&chosen.message().publication());
         }
         Some(())
     }
 
     /// Completes a won claim whose connection the table ended before CONNACK. A persistent session stays here, offline.
-    pub(super) fn forgo(
+    pub(super) fn own_offline(
         &mut self,
-        key: SessionKey,
+        claim: ClaimInFlight,
         request: &ConnectRequest,
         won: &WonClaim,
         settings: &EngineSettings,
     ) {
         self.begin_turn();
-        if self.own(key, request, won, settings).is_none() {
+        let key = claim.key();
+        if self.own(claim, request, won, settings).is_none() {
             return;
         }
-        self.end_exchanges(key);
-        let is_unused = |entry: &SessionEntry| entry.expiry_seconds == 0 && entry.claims == 0;
+        self.deliverer().end_exchanges(key);
+        let is_unused =
+            |entry: &SessionEntry| entry.expiry_seconds == 0 && !entry.ownership.is_claiming();
         if self.sessions.get(key).is_some_and(is_unused) {
             self.discard(key);
         }
@@ -115,7 +103,7 @@ impl Shard {
     /// Ends the connection that an earlier claim had on this node, if there is one.
     /// [MQTT-3.1.4-3]
     pub(super) fn replace_connection(&mut self, key: SessionKey, epoch: u64) {
-        let previous_epoch = self.sessions.get(key).map(|entry| entry.epoch);
+        let previous_epoch = self.sessions.get(key).map(|entry| entry.ownership.epoch());
         let Some(previous_epoch) = previous_epoch.filter(|previous| *previous < epoch) else {
             return;
         };
@@ -123,7 +111,7 @@ impl Shard {
             node_id: self.engine.node_id,
             epoch,
         };
-        self.report_taken_over(key, previous_epoch, new);
+        self.reporter().report_taken_over(key, previous_epoch, new);
         self.drop_connection(key, ReasonCode::SessionTakenOver);
     }
 
@@ -132,7 +120,7 @@ impl Shard {
         if self
             .sessions
             .get(key)
-            .is_some_and(|entry| entry.epoch < won.epoch)
+            .is_some_and(|entry| entry.ownership.epoch() < won.epoch)
         {
             self.reset_if_new_session(key, won);
         }
@@ -151,7 +139,7 @@ impl Shard {
         if won.session_present {
             return;
         }
-        self.reassign_undelivered(key);
+        self.deliverer().reassign_undelivered(key);
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
@@ -160,6 +148,6 @@ impl Shard {
         let limits = self.engine.settings.outbound_limits;
         let old = entry.session.begin_anew(limits);
         let client = client_of(entry);
-        self.count_discarded(client, &old);
+        self.deliverer().count_discarded(client, &old);
     }
 }

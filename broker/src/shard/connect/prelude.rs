@@ -181,7 +181,7 @@ async fn over_websocket(opened: Opened, listener: &Listener) -> Result<Opened, C
             }
             Answer::Refused { why, response } => {
                 let _ = transport.write_all(response.as_bytes()).await;
-                crate::shard::connection::disconnect::linger(&transport).await;
+                crate::shard::disconnect::end::linger(&transport).await;
                 return Err(Closed::Refused(format!("WebSocket: {why}")));
             }
         }

@@ -1,7 +1,7 @@
-//! Disconnects clients during a drain, and counts them for the forecast of a drain.
+//! Disconnects clients during a drain or a stop, and counts them for the forecast of a drain.
 
-use super::disconnect::End;
-use crate::shard::Shard;
+use crate::shard::{Shard, disconnect::end::End};
+use raftmq_mqtt::codec::ReasonCode;
 
 /// The clients of one shard that a drain affects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,13 +31,26 @@ impl Shard {
     /// Counts the connected clients.
     pub fn drain_load(&self) -> DrainLoad {
         let mut load = DrainLoad::default();
-        for (_, entry) in self.sessions.iter().filter(|(_, entry)| entry.epoch != 0) {
+        for (_, entry) in self
+            .sessions
+            .iter()
+            .filter(|(_, entry)| entry.ownership.epoch() != 0)
+        {
             if entry.connection.is_some() {
                 load.clients += 1;
                 load.persistent_clients += u64::from(entry.expiry_seconds > 0);
             }
         }
         load
+    }
+
+    /// Disconnects all clients because the node is stopping. The node's own `NodeDown` releases their sessions.
+    pub(in crate::shard) fn stop(&mut self) {
+        self.stopping = true;
+        self.flush();
+        for key in self.sessions.keys() {
+            self.drop_connection(key, ReasonCode::ServerShuttingDown);
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! An established connection: packets in, bytes out, and its end.
+//! An established connection: packets in, bytes out.
 //!
 //! | module | concern |
 //! | --- | --- |
@@ -6,14 +6,14 @@
 //! | `read_loop` | the task that reads from the socket |
 //! | `packets` | dispatches each packet by its type |
 //! | `back_pressure` | pauses publishers that need a full link, or the congested log of the queues |
-//! | `disconnect` | ends a connection, and releases its session in the table |
 //! | `drain` | disconnects clients when an operator drains the node |
-//! | `flapping` | reports broken connections to `rmqtt-flapping-detect` |
+//! | `reauthenticate` | AUTH packets after CONNACK |
+//! | `write` | writes the out-buffers at the end of a turn |
 
 pub(super) mod back_pressure;
-pub(super) mod disconnect;
 pub(super) mod drain;
-mod flapping;
 pub(super) mod packets;
 pub(super) mod read_loop;
+pub(super) mod reauthenticate;
 pub(super) mod state;
+mod write;

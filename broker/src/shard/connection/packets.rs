@@ -10,7 +10,6 @@ use raftmq_mqtt::{
     codec::{self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode},
     session::Waiting,
 };
-use raftmq_store::queues::Record;
 
 /// The read loop's next step after a packet.
 pub(in crate::shard) enum Next {
@@ -45,7 +44,7 @@ impl Shard {
         let (used, next) = self.each_packet(key, id, bytes);
         // All acknowledgements of a read open the window together, so the replicated queue is locked once.
         if !matches!(next, Next::Close(..) | Next::Disconnect { .. }) {
-            self.send_pending(key);
+            self.deliverer().send_pending(key);
         }
         (used, next)
     }
@@ -109,8 +108,6 @@ impl Shard {
 
     fn packet(&mut self, key: SessionKey, packet: &Packet<'_>) -> Next {
         match packet {
-            // Clients publish to a topic without waiting for its SUBACK, so the subscription must take effect first.
-            Packet::Publish(_) if self.has_requests_in_flight(key) => Next::Pause,
             Packet::Publish(publish) => {
                 if self.must_wait(key) || (self.changes_table(key, publish) && self.table_is_busy())
                 {
@@ -164,14 +161,9 @@ impl Shard {
         }
     }
 
-    /// Whether the client has a SUBSCRIBE or UNSUBSCRIBE in flight.
-    fn has_requests_in_flight(&self, key: SessionKey) -> bool {
-        self.requests_of(key) > 0
-    }
-
     /// Whether the client has reached its limit of SUBSCRIBE and UNSUBSCRIBE packets in flight.
     fn is_at_request_limit(&self, key: SessionKey) -> bool {
-        let max = match self.proposals.requests >= REQUESTS_OF_BUSY_SHARD {
+        let max = match self.proposals.requests() >= REQUESTS_OF_BUSY_SHARD {
             true => REQUESTS_PER_CLIENT_WHEN_BUSY,
             false => REQUESTS_PER_CLIENT_MAX,
         };
@@ -182,16 +174,6 @@ impl Shard {
         let entry = self.sessions.get(key);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         connection.map_or(0, |connection| connection.requests)
-    }
-
-    /// Whether a PUBLISH must wait regardless of its topic: the client has too many pending acknowledgements, or a
-    /// mailbox is full.
-    fn must_wait(&self, key: SessionKey) -> bool {
-        let pending_acks = self
-            .sessions
-            .get(key)
-            .map_or(0, |entry| entry.session.inbound.deferred());
-        pending_acks >= PENDING_ACKS_PER_CLIENT_MAX || self.destinations_are_full()
     }
 
     /// Whether the node has reached its limit of proposals in flight.
@@ -215,10 +197,7 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Next::More;
         };
-        let acked = entry.session.outbound.puback(packet_id);
-        if let (Some(cursor), Some(delivery)) = (&entry.cursor, &acked) {
-            cursor.done(delivery.number(), &mut self.records);
-        }
+        let acked = entry.puback(packet_id, &mut self.records);
         self.acked(key, packet_id, acked);
         self.window_opened(key);
         Next::More
@@ -228,24 +207,7 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Next::More;
         };
-        let Some(connection) = entry.connection.as_deref_mut() else {
-            return Next::More;
-        };
-        let before = connection.out.len();
-        let acked = entry
-            .session
-            .outbound
-            .pubrec(packet_id, reason, &mut connection.wire());
-        if let Some(cursor) = &mut entry.cursor {
-            match &acked {
-                Some(refused) if reason.is_failure() => {
-                    cursor.skip(key, refused.number(), refused.qos(), &mut self.records)
-                }
-                Some(delivery) => cursor.received(delivery.number(), &mut self.records),
-                None => {}
-            }
-            cursor.hold(connection, before, &self.records);
-        }
+        let acked = entry.pubrec(key, packet_id, reason, &mut self.records);
         self.acked(key, packet_id, acked);
         self.mark_dirty(key);
         self.window_opened(key);
@@ -256,7 +218,7 @@ impl Shard {
         if let Some(delivery) = delivery {
             let origin = delivery.message().origin();
             self.counters.add(counters::acked(origin), 1);
-            self.notify_acked(key, packet_id, &delivery);
+            self.reporter().notify_acked(key, packet_id, &delivery);
         }
     }
 
@@ -265,31 +227,14 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return Next::More;
         };
-        let Some(connection) = entry.connection.as_deref_mut() else {
-            return Next::More;
-        };
-        let (reason, before) = (
-            entry.session.inbound.release(packet_id),
-            connection.out.len(),
-        );
-        connection.wire().pubcomp(packet_id, reason);
-        if let (Some(cursor), ReasonCode::Success) = (&entry.cursor, reason) {
-            self.records.push(&Record::Released {
-                claim: cursor.claim,
-                packet_id,
-            });
-            cursor.hold(connection, before, &self.records);
-        }
+        entry.pubrel(packet_id, &mut self.records);
         self.mark_dirty(key);
         Next::More
     }
 
     fn pubcomp(&mut self, key: SessionKey, packet_id: u16) -> Next {
-        if let Some(entry) = self.sessions.get_mut(key)
-            && let Some(number) = entry.session.outbound.pubcomp(packet_id)
-            && let Some(cursor) = &entry.cursor
-        {
-            cursor.done(number, &mut self.records);
+        if let Some(entry) = self.sessions.get_mut(key) {
+            entry.pubcomp(packet_id, &mut self.records);
         }
         self.window_opened(key);
         Next::More
@@ -302,13 +247,13 @@ impl Shard {
             .get(key)
             .is_some_and(|entry| entry.session.outbound.queue_len() > 0)
         {
-            self.send_pending(key);
+            self.deliverer().send_pending(key);
         }
     }
 
     /// [MQTT-3.12.4-1]
     fn pingreq(&mut self, key: SessionKey) -> Next {
-        self.send_pending(key);
+        self.deliverer().send_pending(key);
         if let Some(connection) = self
             .sessions
             .get_mut(key)
@@ -337,6 +282,16 @@ impl Shard {
             expiry_seconds: expiry
                 .map(|seconds| self.engine.settings.limited_expiry_seconds(seconds)),
         }
+    }
+
+    /// Whether a PUBLISH must wait regardless of its topic.
+    fn must_wait(&self, key: SessionKey) -> bool {
+        let is_busy = self.sessions.get(key).is_some_and(|entry| {
+            // Clients publish to a topic without waiting for its SUBACK, so the subscription must take effect first.
+            let is_subscribing = entry.connection.as_ref().is_some_and(|c| c.requests > 0);
+            is_subscribing || entry.session.inbound.deferred() >= PENDING_ACKS_PER_CLIENT_MAX
+        });
+        is_busy || self.destinations_are_full()
     }
 }
 

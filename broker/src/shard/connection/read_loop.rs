@@ -11,7 +11,6 @@ use crate::{
     transport::Transport,
 };
 use raftmq_api::counters::Metric;
-use raftmq_mqtt::codec::ReasonCode;
 use std::{
     io::ErrorKind,
     rc::Rc,
@@ -117,7 +116,7 @@ impl Shard {
             connection.blocked = false;
         }
         self.write(key);
-        self.send_pending(key);
+        self.deliverer().send_pending(key);
     }
 
     /// Handles packets that arrived with CONNECT or before a pause. Returns `Break` if the connection is paused or
@@ -244,20 +243,6 @@ impl Shard {
         };
         if !std::mem::replace(&mut connection.paused, true) {
             self.paused.push(Paused { key, id, link });
-            if let Some(ticker) = self.resumer_waker.take() {
-                ticker.wake();
-            }
         }
-    }
-
-    /// Closes the connection from the broker's side, with a reason.
-    pub(in crate::shard) fn close(&mut self, key: SessionKey, reason: ReasonCode, why: &str) {
-        self.end_connection(
-            key,
-            super::disconnect::End::Broker {
-                reason,
-                why: why.to_owned(),
-            },
-        );
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     listener::{Listener, client_rate::ClientRate},
     metrics::gauges::Counted,
-    shard::{connect::auth_exchange::Authentication, policy::access::ClientIdentity},
+    shard::{connection::reauthenticate::Authentication, policy::access::ClientIdentity},
     transport::Transport,
 };
 use raftmq_mqtt::{
@@ -198,5 +198,16 @@ impl Connection {
             true => Written::Held,
             false => Written::Blocked,
         })
+    }
+
+    /// Resumes reading, unless the connection waits at the read barrier.
+    pub fn unpause(&mut self) {
+        if self.is_at_read_barrier {
+            return;
+        }
+        self.paused = false;
+        if let Some(waker) = &self.waker {
+            waker.wake_by_ref();
+        }
     }
 }

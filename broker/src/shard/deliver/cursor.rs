@@ -11,10 +11,13 @@ use crate::{
     shard::{
         connection::state::Connection,
         records::{RecordBuffer, Wait},
-        sessions::SessionKey,
+        sessions::{SessionEntry, SessionKey},
     },
 };
-use raftmq_mqtt::{codec::QoS, session::Pumped};
+use raftmq_mqtt::{
+    codec::{QoS, ReasonCode},
+    session::{Pumped, Waiting},
+};
 use raftmq_store::queues::{Claim, Record};
 
 /// The shard's state of a persistent session. Each claim gets a new one.
@@ -57,19 +60,14 @@ impl Cursor {
     }
 
     /// Rule 1: holds the output from offset `from` until all records so far are applied.
-    pub(in crate::shard) fn hold(
-        &self,
-        connection: &mut Connection,
-        from: usize,
-        records: &RecordBuffer,
-    ) {
+    pub(super) fn hold(&self, connection: &mut Connection, from: usize, records: &RecordBuffer) {
         if self.durability == Durability::Disk {
             connection.hold(from, records.position());
         }
     }
 
     /// Records PUBREC. The caller holds PUBREL.
-    pub(in crate::shard) fn received(&self, number: u64, records: &mut RecordBuffer) {
+    fn received(&self, number: u64, records: &mut RecordBuffer) {
         records.push(&Record::Received {
             claim: self.claim,
             number,
@@ -77,7 +75,7 @@ impl Cursor {
     }
 
     /// Records PUBACK or PUBCOMP.
-    pub(in crate::shard) fn done(&self, number: u64, records: &mut RecordBuffer) {
+    pub(super) fn done(&self, number: u64, records: &mut RecordBuffer) {
         records.push(&Record::Done {
             claim: self.claim,
             first: number,
@@ -86,7 +84,7 @@ impl Cursor {
     }
 
     /// Records a delivery that is not sent, or that the client refused. Applies rule 2.
-    pub(in crate::shard) fn skip(
+    pub(super) fn skip(
         &mut self,
         key: SessionKey,
         number: u64,
@@ -127,5 +125,98 @@ impl Cursor {
             }
             Pumped::Forgone(_, delivery) => self.forgo(key, delivery.number(), records),
         }
+    }
+}
+
+/// The client's acknowledgements. Each method writes the answer, stages the record and applies rule 1 in one step.
+impl SessionEntry {
+    #[inline(always)]
+    pub(in crate::shard) fn puback(
+        &mut self,
+        packet_id: u16,
+        records: &mut RecordBuffer,
+    ) -> Option<Waiting> {
+        let acked = self.session.outbound.puback(packet_id);
+        if let (Some(cursor), Some(delivery)) = (&self.cursor, &acked) {
+            cursor.done(delivery.number(), records);
+        }
+        acked
+    }
+
+    #[inline]
+    pub(in crate::shard) fn pubrec(
+        &mut self,
+        key: SessionKey,
+        packet_id: u16,
+        reason: ReasonCode,
+        records: &mut RecordBuffer,
+    ) -> Option<Waiting> {
+        let connection = self.connection.as_deref_mut()?;
+        let before = connection.out.len();
+        let acked = self
+            .session
+            .outbound
+            .pubrec(packet_id, reason, &mut connection.wire());
+        if let Some(cursor) = &mut self.cursor {
+            match &acked {
+                Some(refused) if reason.is_failure() => {
+                    cursor.skip(key, refused.number(), refused.qos(), records)
+                }
+                Some(delivery) => cursor.received(delivery.number(), records),
+                None => {}
+            }
+            cursor.hold(connection, before, records);
+        }
+        acked
+    }
+
+    #[inline]
+    pub(in crate::shard) fn pubrel(&mut self, packet_id: u16, records: &mut RecordBuffer) {
+        let Some(connection) = self.connection.as_deref_mut() else {
+            return;
+        };
+        let (reason, before) = (
+            self.session.inbound.release(packet_id),
+            connection.out.len(),
+        );
+        connection.wire().pubcomp(packet_id, reason);
+        if let (Some(cursor), ReasonCode::Success) = (&self.cursor, reason) {
+            records.push(&Record::Released {
+                claim: cursor.claim,
+                packet_id,
+            });
+            cursor.hold(connection, before, records);
+        }
+    }
+
+    #[inline]
+    pub(in crate::shard) fn pubcomp(&mut self, packet_id: u16, records: &mut RecordBuffer) {
+        if let Some(number) = self.session.outbound.pubcomp(packet_id)
+            && let Some(cursor) = &self.cursor
+        {
+            cursor.done(number, records);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::testing::{CLAIM, keys};
+
+    #[test]
+    fn a_skipped_qos_2_delivery_stops_the_reading_until_the_queue_knows() {
+        let (mut records, [key]) = (RecordBuffer::default(), keys());
+        let mut cursor = Cursor::new(CLAIM, Durability::Disk);
+        cursor.skip(key, 1, QoS::AtLeastOnce, &mut records);
+        assert!(!cursor.is_stalled(&records));
+        cursor.skip(key, 2, QoS::ExactlyOnce, &mut records);
+        cursor.skip(key, 3, QoS::ExactlyOnce, &mut records);
+        assert!(records.take_staged().is_some());
+        assert!(cursor.is_stalled(&records));
+        records.advance();
+        assert!(!cursor.is_stalled(&records));
+        assert!(matches!(records.pop_due(), Some(Wait::Serve(_))));
+        assert!(records.pop_due().is_none());
     }
 }

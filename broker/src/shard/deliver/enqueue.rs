@@ -1,9 +1,12 @@
 //! Offers one message to one session.
 
-use crate::shard::{
-    Shard,
-    records::RecordBuffer,
-    sessions::{SessionEntry, SessionKey},
+use super::Deliverer;
+use crate::{
+    engine::Engine,
+    shard::{
+        records::RecordBuffer,
+        sessions::{SessionEntry, SessionKey},
+    },
 };
 use raftmq_mqtt::{
     codec::QoS,
@@ -32,11 +35,12 @@ pub(in crate::shard) fn offer(
     message: &mut Fanout<'_, '_>,
     delivery: Delivery<'_>,
     records: &mut RecordBuffer,
+    engine: &Engine,
     delivered: &mut u64,
 ) -> Enqueued {
     let offered = match &entry.cursor {
         Some(_) if needs_replicated_queue(entry, delivery.qos) => {
-            if entry.connection.is_none() && records.is_full() {
+            if entry.connection.is_none() && are_queues_busy(engine) {
                 return Enqueued::Dropped(DropReason::QueueFull);
             }
             propose(entry.id(), &message.stored(), delivery, records);
@@ -72,9 +76,14 @@ pub(in crate::shard) fn offer(
     }
 }
 
+/// Whether a message that nobody waits for must be dropped.
+fn are_queues_busy(engine: &Engine) -> bool {
+    engine.store.queues().is_congested() || engine.are_queues_full()
+}
+
 /// A QoS 0 message for a client that is connecting waits in this shard, so that later ones cannot overtake it.
 fn needs_replicated_queue(entry: &SessionEntry, qos: QoS) -> bool {
-    let is_offline = entry.connection.is_none() && entry.claims == 0;
+    let is_offline = entry.connection.is_none() && !entry.ownership.is_claiming();
     qos != QoS::AtMostOnce
         || (is_offline && entry.session.outbound.queued_qos_0() == QueuedQos0::Kept)
 }
@@ -113,7 +122,7 @@ fn propose(
     );
 }
 
-impl Shard {
+impl Deliverer<'_> {
     /// Moves the QoS 0 messages of a persistent session without a connection from this shard to its replicated queue.
     /// Later messages go there, and would overtake them [MQTT-4.6.0-5].
     pub(in crate::shard) fn replicate_waiting(&mut self, key: SessionKey) {
@@ -123,7 +132,7 @@ impl Shard {
         };
         for waiting in entry.session.outbound.take_queued(|_| true) {
             let (message, delivery) = (waiting.message(), waiting.delivery());
-            propose(entry.id(), message, delivery, &mut self.records);
+            propose(entry.id(), message, delivery, self.records);
             self.output.wake();
         }
     }

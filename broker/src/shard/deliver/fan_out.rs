@@ -1,6 +1,7 @@
 //! Delivers a publication to all its subscribers on this shard.
 
 use super::{
+    Deliverer,
     enqueue::{Enqueued, offer},
     retained::{note_missed, remember_live},
     subscriber::{OwnSubscriber, known_session, targeted},
@@ -10,9 +11,7 @@ use crate::{
     ids::shard_of,
     metrics::counters::{self, ShardCounters},
     shard::{
-        Shard,
-        publish::route::Route,
-        report::{plugins::SentCopy, tail::count_lost},
+        report::plugins::SentCopy,
         sessions::{SessionEntry, SessionKey},
     },
 };
@@ -23,7 +22,6 @@ use raftmq_mqtt::{
     publication::{Origin, Publication},
     session::{Delivery, DropReason, Session, Waiting},
 };
-use raftmq_store::table::Epoch;
 
 /// The results of one publication's deliveries, collected so that they are counted and reported once.
 #[derive(Default)]
@@ -76,11 +74,20 @@ impl DeliveryCounts {
             self.missed.push((key, reason));
         }
     }
+
+    #[inline]
+    fn has_reports(&self) -> bool {
+        !(self.missed.is_empty()
+            && self.displaced.is_empty()
+            && self.sent.is_empty()
+            && self.offline.is_empty())
+    }
 }
 
-impl Shard {
+impl Deliverer<'_> {
     /// Delivers to this shard's subscribers; `from` is the publisher's session, for No Local.
     /// [MQTT-4.5.0-1], [MQTT-4.6.0-5], [MQTT-4.6.0-6], 3.1.1 [MQTT-3.1.2-5]
+    #[inline(always)]
     pub(in crate::shard) fn deliver_local(
         &mut self,
         publication: &Publication<'_>,
@@ -92,7 +99,7 @@ impl Shard {
 
     /// Like `deliver_local`, but skips sessions with a claim after `epoch_max`. The publication is older than their
     /// connection, and an earlier connection may have got it on another node.
-    fn deliver_upto(
+    pub(in crate::shard) fn deliver_upto(
         &mut self,
         publication: &Publication<'_>,
         own: &[OwnSubscriber],
@@ -104,7 +111,7 @@ impl Shard {
         }
         let mut counts = DeliveryCounts::default();
         let reporting = self.reporting(publication.topic);
-        let mut message = Fanout::new(*publication, self.clock.unix_ms(), &mut self.fanout);
+        let mut message = Fanout::new(*publication, self.clock.unix_ms(), self.fanout);
         for subscriber in own {
             let key = subscriber.key();
             let is_own = from == Some(key);
@@ -117,7 +124,7 @@ impl Shard {
             let Some(entry) = self
                 .sessions
                 .get_mut(key)
-                .filter(|entry| entry.epoch <= epoch_max)
+                .filter(|entry| entry.ownership.epoch() <= epoch_max)
             else {
                 continue;
             };
@@ -137,7 +144,8 @@ impl Shard {
                 entry,
                 &mut message,
                 delivery,
-                &mut self.records,
+                self.records,
+                self.engine,
                 &mut counts.delivered,
             );
             if publication.retain && matches!(offered, Enqueued::Dropped(_)) {
@@ -149,7 +157,7 @@ impl Shard {
             match offered {
                 Enqueued::Dirty => self.output.add(key),
                 Enqueued::Dropped(reason) => {
-                    count_lost(&mut self.losses, &entry.client_id, reason, 1);
+                    self.reports.count_lost(&entry.client_id, reason, 1);
                     counts.dropped(key, reason, reporting);
                 }
                 other => counts.offered(key, other, reporting),
@@ -159,59 +167,20 @@ impl Shard {
             }
         }
         self.count_delivered(publication.origin, &counts);
-        self.report_missed(publication, &counts);
-        self.notify_delivered(publication, &counts.sent);
-        self.notify_offline(publication, &counts.offline);
+        if counts.has_reports() {
+            self.report_missed(publication, &counts);
+            self.reporter().notify_delivered(publication, &counts.sent);
+            self.reporter().notify_offline(publication, &counts.offline);
+        }
     }
 
-    fn reporting(&self, topic: &str) -> Reporting {
-        let dropped = self.wants_about(NoticeKind::MessageDropped, topic);
+    fn reporting(&mut self, topic: &str) -> Reporting {
+        let reporter = self.reporter();
+        let dropped = reporter.wants_about(NoticeKind::MessageDropped, topic);
         Reporting {
-            delivered: self.wants_about(NoticeKind::MessageDelivered, topic),
-            dropped: dropped || self.engine.events.is_heard(),
-            offline: self.wants_about(NoticeKind::OfflineMessage, topic),
-        }
-    }
-
-    /// Delivers a batch of frames from another shard or node. The sender routed them with its table at log index
-    /// `routed_at`.
-    pub(in crate::shard) fn deliver_frames(&mut self, mut frames: &[u8], routed_at: u64) {
-        while !frames.is_empty() {
-            let (publication, rest) = match Publication::parse(frames) {
-                Ok(parsed) => parsed,
-                Err(error) => {
-                    // Frames are checked where they enter the node.
-                    tracing::error!(%error, "a batch of messages is damaged, and the rest of it is lost: a bug in raftmq");
-                    return;
-                }
-            };
-            frames = rest;
-            if publication.target.is_some() {
-                self.deliver_directed(&publication);
-                continue;
-            }
-            let route = self.route(publication.topic);
-            let from = self.publisher_session(&publication, &route);
-            self.deliver_upto(
-                &publication,
-                &route.own,
-                from,
-                Epoch::last_of(routed_at).into(),
-            );
-        }
-    }
-
-    /// The publisher's session key. The lookup is skipped unless a subscriber has No Local set.
-    pub(in crate::shard) fn publisher_session(
-        &self,
-        publication: &Publication<'_>,
-        route: &Route,
-    ) -> Option<SessionKey> {
-        let wanted = route.own.iter().any(OwnSubscriber::has_no_local);
-        if wanted {
-            self.sessions.find(publication.publisher)
-        } else {
-            None
+            delivered: reporter.wants_about(NoticeKind::MessageDelivered, topic),
+            dropped: dropped || reporter.is_heard(),
+            offline: reporter.wants_about(NoticeKind::OfflineMessage, topic),
         }
     }
 
@@ -237,7 +206,7 @@ impl Shard {
         if let Some(key) = self.sessions.find(client_id) {
             return Some(key);
         }
-        let engine = self.engine.clone();
+        let engine = self.engine;
         let table = engine.store.table().read();
         let session = table.session(client_id)?;
         if u64::from(session.node) != engine.node_id
@@ -245,7 +214,7 @@ impl Shard {
         {
             return None;
         }
-        known_session(&mut self.sessions, &table, &engine, client_id)
+        known_session(self.sessions, &table, engine, client_id)
     }
 
     /// Delivers a retained message to a new subscription, with RETAIN set: 3.1.1 [MQTT-3.3.1-8].
@@ -264,7 +233,7 @@ impl Shard {
         }
         let mut counts = DeliveryCounts::default();
         let reporting = self.reporting(publication.topic);
-        let mut message = Fanout::new(*publication, now_ms, &mut self.fanout);
+        let mut message = Fanout::new(*publication, now_ms, self.fanout);
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
@@ -280,18 +249,19 @@ impl Shard {
             entry,
             &mut message,
             delivery,
-            &mut self.records,
+            self.records,
+            self.engine,
             &mut counts.delivered,
         ) {
             Enqueued::Dirty => self.output.add(key),
             Enqueued::Proposed => {
                 if let Some(replay) = &mut entry.replay {
-                    replay.proposed(key, &mut self.records);
+                    replay.proposed(key, self.records);
                 }
                 self.output.wake();
             }
             Enqueued::Dropped(reason) => {
-                count_lost(&mut self.losses, &entry.client_id, reason, 1);
+                self.reports.count_lost(&entry.client_id, reason, 1);
                 counts.dropped(key, reason, reporting);
             }
             other => counts.offered(key, other, reporting),
@@ -302,45 +272,51 @@ impl Shard {
         self.counters.add(Metric::MessagesPublishRetain, 1);
         self.count_delivered(Origin::Retained, &counts);
         self.report_missed(publication, &counts);
-        self.notify_delivered(publication, &counts.sent);
+        self.reporter().notify_delivered(publication, &counts.sent);
     }
 
     /// Counts and reports queued messages that newer ones have displaced.
     fn report_displaced(&mut self, displaced: &[(SessionKey, Box<Waiting>)]) {
         for (key, waiting) in displaced {
             self.count_dropped(DropReason::QueueFull, 1);
-            self.count_lost(*key, DropReason::QueueFull, 1);
+            self.reporter().count_lost(*key, DropReason::QueueFull, 1);
             let publication = waiting.message().publication();
-            self.report_drops(*key, Some(publication.topic), DropReason::QueueFull, 1);
-            self.note_missed(&publication, &[(*key, DropReason::QueueFull)]);
+            self.reporter()
+                .report_drops(*key, Some(publication.topic), DropReason::QueueFull, 1);
+            self.reporter()
+                .note_missed(&publication, &[(*key, DropReason::QueueFull)]);
         }
     }
 
     fn report_missed(&mut self, publication: &Publication<'_>, counts: &DeliveryCounts) {
         for (key, reason) in &counts.missed {
-            self.report_drops(*key, Some(publication.topic), *reason, 1);
+            self.reporter()
+                .report_drops(*key, Some(publication.topic), *reason, 1);
         }
-        self.note_missed(publication, &counts.missed);
+        self.reporter().note_missed(publication, &counts.missed);
         self.report_displaced(&counts.displaced);
     }
 
     fn count_delivered(&self, origin: Origin, counts: &DeliveryCounts) {
         self.counters
             .add(counters::delivered(origin), counts.delivered);
+        if counts.dropped == [0; DropReason::ALL.len()] {
+            return;
+        }
         for (reason, count) in DropReason::ALL.into_iter().zip(counts.dropped) {
             self.count_dropped(reason, count);
         }
     }
 
     fn count_dropped(&self, reason: DropReason, count: u64) {
-        count_dropped(&self.counters, reason, count);
+        count_dropped(self.counters, reason, count);
     }
 
     /// Counts the queued messages of an ended session as dropped. Messages in flight count as delivered.
     pub(in crate::shard) fn count_discarded(&mut self, client: EventClient, session: &Session) {
         let waiting = session.outbound.queue_len() as u64;
         self.counters.add(Metric::MessagesDropped, waiting);
-        self.notify_discarded(client, session);
+        self.reporter().notify_discarded(client, session);
     }
 }
 

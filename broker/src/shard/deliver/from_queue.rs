@@ -3,14 +3,15 @@
 //! A connection reads only the deliveries that it sends at once. The rest stay in the queue, under its limit.
 
 use super::{
+    Deliverer,
     cursor::Cursor,
     retained::{Replay, passes_replay},
     send_queued::Dequeued,
     subscriber::unpacked,
 };
-use crate::plugin::ReadFilter;
-use crate::shard::{
-    Shard, connection::state::Connection, records::RecordBuffer, sessions::SessionKey,
+use crate::{
+    plugin::ReadFilter,
+    shard::{connection::state::Connection, records::RecordBuffer, sessions::SessionKey},
 };
 use raftmq_mqtt::{
     codec::QoS,
@@ -36,7 +37,7 @@ struct Reading<'s> {
     now_ms: u64,
 }
 
-impl Shard {
+impl Deliverer<'_> {
     /// Begins a connection: resends the deliveries in flight of a persistent session [MQTT-4.4.0-1], then sends the rest.
     pub(in crate::shard) fn resume_deliveries(&mut self, key: SessionKey) {
         self.read_queue(key, |reading| reading.resume());
@@ -98,8 +99,8 @@ impl Shard {
             connection,
             replay: &mut entry.replay,
             read_filter: entry.read_filter.as_deref(),
-            records: &mut self.records,
-            scratch: &mut self.fanout,
+            records: self.records,
+            scratch: self.fanout,
             dequeued: &mut dequeued,
             queues: &queues,
             queue,
@@ -111,7 +112,7 @@ impl Shard {
         };
         drop(queues);
         if dequeued.has_forgone {
-            cursor.hold(connection, before, &self.records);
+            cursor.hold(connection, before, self.records);
         }
         self.end_dequeuing(key, dequeued);
     }

@@ -1,15 +1,15 @@
 //! Delivers messages that came through the queues' log to sessions that store nothing there: ordinary sessions, and
 //! subscriptions with QoS 0. Every node gets all of them, and finds its own receivers.
 
-use super::subscriber::passed_to;
+use super::{Deliverer, subscriber::passed_to};
 use crate::{
     queues::{Passed, publication_in},
-    shard::{Shard, sessions::SessionKey},
+    shard::sessions::SessionKey,
 };
 use raftmq_mqtt::publication::{self, Publication};
 use raftmq_store::queues::{Path, Target};
 
-impl Shard {
+impl Deliverer<'_> {
     pub(in crate::shard) fn deliver_passed(&mut self, all: &[Passed]) {
         let mut own = Vec::new();
         for passed in all {
@@ -41,7 +41,7 @@ impl Shard {
                 };
                 match subscriber {
                     Some(subscriber) => self.deliver_local(&directed, &[subscriber], None),
-                    None if self.has_left_here(client_id, target.session) => {
+                    None if self.left_members.has_left(client_id, target.session) => {
                         self.deliver_directed(&directed);
                     }
                     None => {}

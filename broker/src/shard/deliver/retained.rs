@@ -6,8 +6,8 @@
 //! Live messages with RETAIN can reach the session before they reach the table. The replay remembers them, so that it
 //! does not send an older message after a newer one.
 
+use super::Deliverer;
 use crate::shard::{
-    Shard,
     records::{RecordBuffer, Wait},
     sessions::{SessionEntry, SessionKey},
 };
@@ -224,7 +224,7 @@ fn is_recent(newer: &Stored, now_ms: u64) -> bool {
     newer.kept_at_ms() + NEWER_FOR_MS > now_ms
 }
 
-impl Shard {
+impl Deliverer<'_> {
     /// The present position in the session's live messages. The caller must not hold the table's lock.
     pub(in crate::shard) fn live_mark(&self, key: SessionKey) -> LiveMark {
         let Some(entry) = self.sessions.get(key) else {
@@ -286,7 +286,7 @@ impl Shard {
             if is_busy
                 || has_unread
                 || replay.is_scheduled
-                || replay.awaits_piece(room, &self.records)
+                || replay.awaits_piece(room, self.records)
             {
                 return;
             }
@@ -345,16 +345,14 @@ impl Shard {
         let me = self.me.clone();
         tokio::task::spawn_local(async move {
             tokio::task::yield_now().await;
-            if let Some(shard) = me.upgrade() {
-                let mut shard = shard.borrow_mut();
-                shard.begin_turn();
+            me.enter(|shard| {
                 let entry = shard.sessions.get_mut(key);
                 if let Some(replay) = entry.and_then(|entry| entry.replay.as_mut()) {
                     replay.is_scheduled = false;
                 }
-                shard.continue_replay(key);
+                shard.deliverer().continue_replay(key);
                 shard.mark_dirty(key);
-            }
+            });
         });
     }
 

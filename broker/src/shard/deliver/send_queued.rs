@@ -1,11 +1,10 @@
 //! Sends a session's waiting messages when the client connects, the in-flight window opens, or the socket becomes
 //! writable.
 
-use super::fan_out::count_dropped;
+use super::{Deliverer, fan_out::count_dropped};
 use crate::{
     metrics::counters,
     shard::{
-        Shard,
         report::{plugins::DequeuedNotice, tail::drop_name},
         sessions::SessionKey,
     },
@@ -51,7 +50,7 @@ impl Dequeued {
     }
 }
 
-impl Shard {
+impl Deliverer<'_> {
     /// Sends queued messages, then retained messages, as far as the in-flight window and the out-buffer allow.
     pub(in crate::shard) fn send_pending(&mut self, key: SessionKey) {
         let Some(entry) = self.sessions.get(key).filter(|entry| entry.has_pending()) else {
@@ -62,7 +61,7 @@ impl Shard {
         }
         self.send_queued(key);
         self.continue_replay(key);
-        self.mark_dirty(key);
+        self.output.mark_dirty(self.sessions, key);
     }
 
     /// Sends from the queue in this shard's memory. That of a persistent session holds only QoS 0 messages.
@@ -86,15 +85,15 @@ impl Shard {
         outbound.pump(
             &mut connection.wire(),
             self.clock.unix_ms(),
-            &mut self.fanout,
+            self.fanout,
             |pumped| dequeued.add(pumped),
         );
         self.end_dequeuing(key, dequeued);
     }
 
-    pub(super) fn begin_dequeuing(&self) -> Dequeued {
+    pub(super) fn begin_dequeuing(&mut self) -> Dequeued {
         Dequeued {
-            notices: self.wants_dequeued().then(Vec::new),
+            notices: self.reporter().wants_dequeued().then(Vec::new),
             ..Dequeued::default()
         }
     }
@@ -107,13 +106,14 @@ impl Shard {
         }
         for (reason, count) in DropReason::ALL.into_iter().zip(dequeued.dropped) {
             if count > 0 {
-                count_dropped(&self.counters, reason, count.into());
-                self.count_lost(key, reason, count.into());
-                self.report_drops(key, None, reason, count.into());
+                count_dropped(self.counters, reason, count.into());
+                self.reporter().count_lost(key, reason, count.into());
+                self.reporter()
+                    .report_drops(key, None, reason, count.into());
             }
         }
         if let Some(notices) = dequeued.notices {
-            self.notify_dequeued(key, notices);
+            self.reporter().notify_dequeued(key, notices);
         }
         self.output.wake();
     }

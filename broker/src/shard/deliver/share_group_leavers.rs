@@ -8,20 +8,15 @@
 //! The publishers already have their acknowledgements, so a crash loses the waiting messages. A session that ends with
 //! its connection has no guarantee against crashes.
 
-use crate::{
-    router::ShareGroup,
-    shard::{Shard, sessions::SessionKey},
-};
+use super::Deliverer;
+use crate::shard::sessions::SessionKey;
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Publication, Stored},
     session::Session,
 };
-use raftmq_store::{
-    queues::{SessionId, Source},
-    table::Table,
-};
+use raftmq_store::{queues::SessionId, table::Table};
 use std::{
     collections::HashMap,
     sync::Arc,
@@ -32,10 +27,11 @@ use std::{
 const IN_TRANSIT_MAX: Duration = Duration::from_secs(2);
 
 /// Members of share groups whose sessions have ended here with their connections, by client identifier.
-pub(in crate::shard) type LeftMembers = HashMap<Arc<str>, LeftMember>;
+#[derive(Default)]
+pub(in crate::shard) struct LeftMembers(HashMap<Arc<str>, LeftMember>);
 
 #[derive(Default)]
-pub(in crate::shard) struct LeftMember {
+struct LeftMember {
     /// The epoch of the ended session.
     epoch: u64,
     /// When the table removed the session.
@@ -44,21 +40,88 @@ pub(in crate::shard) struct LeftMember {
     waiting: Vec<Stored>,
 }
 
-impl Shard {
+/// The next step for a message whose member has left.
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+enum Offered {
+    /// It waits until the table has removed the member.
+    Kept,
+    /// The caller chooses another member.
+    Reassign,
+    /// The caller reports the loss.
+    Full,
+}
+
+impl LeftMembers {
+    fn contains(&self, client_id: &str) -> bool {
+        self.0.contains_key(client_id)
+    }
+
+    /// Whether this ordinary session was a member that ended on this shard.
+    pub fn has_left(&self, client_id: &str, session: SessionId) -> bool {
+        self.0
+            .get(client_id)
+            .is_some_and(|left| left.epoch == session.0)
+    }
+
+    fn leave(&mut self, client_id: Arc<str>, epoch: u64, untaken: Vec<Stored>) {
+        let left = self.0.entry(client_id).or_default();
+        left.epoch = epoch;
+        left.forgotten_at = None;
+        left.waiting.extend(untaken);
+    }
+
+    fn offer(
+        &mut self,
+        client_id: &str,
+        queue_max: usize,
+        message: impl FnOnce() -> Stored,
+    ) -> Offered {
+        match self
+            .0
+            .get_mut(client_id)
+            .filter(|left| left.forgotten_at.is_none())
+        {
+            None => Offered::Reassign,
+            Some(left) if left.waiting.len() >= queue_max => Offered::Full,
+            Some(left) => {
+                left.waiting.push(message());
+                Offered::Kept
+            }
+        }
+    }
+
+    /// The table has ended the session with this `epoch`. Returns the messages that the caller must reassign.
+    #[must_use]
+    pub fn removed(&mut self, client_id: &str, epoch: u64, now: Instant) -> Vec<Stored> {
+        let Some(left) = self.0.get_mut(client_id).filter(|left| left.epoch == epoch) else {
+            return Vec::new();
+        };
+        left.forgotten_at = Some(now);
+        std::mem::take(&mut left.waiting)
+    }
+
+    /// Forgets members that the table removed at least `IN_TRANSIT_MAX` ago.
+    pub fn forget_old(&mut self, now: Instant) {
+        self.0.retain(|_, left| {
+            let age = left.forgotten_at.map(|at| now.duration_since(at));
+            age.is_none_or(|age| age < IN_TRANSIT_MAX)
+        });
+    }
+}
+
+impl Deliverer<'_> {
     /// Sets aside the undelivered share group messages of a session that ends with its connection.
     pub(in crate::shard) fn leave_groups(&mut self, key: SessionKey) {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        let (client_id, epoch) = (entry.client_id.clone(), entry.epoch);
+        let (client_id, epoch) = (entry.client_id.clone(), entry.ownership.epoch());
         if !is_member(&self.engine.store.table().read(), &client_id) {
             return;
         }
         let untaken = take_untaken(&mut entry.session);
-        let left = self.left_members.entry(client_id).or_default();
-        left.epoch = epoch;
-        left.forgotten_at = None;
-        left.waiting.extend(untaken);
+        self.left_members.leave(client_id, epoch, untaken);
     }
 
     /// Reassigns the undelivered share group messages of a session that the table has already ended.
@@ -74,26 +137,16 @@ impl Shard {
         }
     }
 
-    /// Whether this ordinary session was a member that ended on this shard.
-    pub(super) fn has_left_here(&self, client_id: &str, session: SessionId) -> bool {
-        self.left_members
-            .get(client_id)
-            .is_some_and(|left| left.epoch == session.0)
-    }
-
     /// Intercepts a publication for a member that has left. Returns `false` if the caller should deliver it as usual.
     pub(super) fn intercept_for_left_member(
         &mut self,
         client_id: &str,
         publication: &Publication<'_>,
     ) -> bool {
-        if !self.left_members.contains_key(client_id) {
+        if !self.left_members.contains(client_id) {
             return false;
         }
-        let entry = self
-            .sessions
-            .find(client_id)
-            .and_then(|key| self.sessions.get(key));
+        let entry = self.sessions.of_client(client_id);
         if entry.is_some_and(|entry| entry.connection.is_some() || entry.expiry_seconds > 0) {
             let table = self.engine.store.table().read();
             let has_come_back_without = !is_in_target_group(&table, client_id, publication);
@@ -102,33 +155,14 @@ impl Shard {
             }
             return has_come_back_without;
         }
-        let Some(left) = self.left_members.get_mut(client_id) else {
-            return false;
-        };
-        let queue_max = self.engine.settings.outbound_limits.queue_messages_max;
-        if left.forgotten_at.is_some() {
-            self.reassign_later(client_id, publication);
-        } else if left.waiting.len() < queue_max as usize {
-            let now_ms = self.clock.unix_ms();
-            left.waiting.push(Stored::new(publication, now_ms));
-        } else {
-            self.lose(client_id, publication);
+        let queue_max = self.engine.settings.outbound_limits.queue_messages_max as usize;
+        let message = || Stored::new(publication, self.clock.unix_ms());
+        match self.left_members.offer(client_id, queue_max, message) {
+            Offered::Kept => {}
+            Offered::Reassign => self.reassign_later(client_id, publication),
+            Offered::Full => self.lose(client_id, publication),
         }
         true
-    }
-
-    /// Reassigns the waiting messages once the table has ended the session with this `epoch`.
-    pub(in crate::shard) fn member_removed(&mut self, client_id: &str, epoch: u64) {
-        let left = self.left_members.get_mut(client_id);
-        let Some(left) = left.filter(|left| left.epoch == epoch) else {
-            return;
-        };
-        left.forgotten_at = Some(Instant::now());
-        let waiting = std::mem::take(&mut left.waiting);
-        self.begin_turn();
-        for message in waiting {
-            self.reassign(client_id, &message.publication());
-        }
     }
 
     /// Reassigns a message in a later turn, to avoid recursion: the next member may also have left while the table
@@ -137,59 +171,35 @@ impl Shard {
         let (me, client_id) = (self.me.clone(), client_id.to_owned());
         let message = Stored::new(publication, self.clock.unix_ms());
         tokio::task::spawn_local(async move {
-            if let Some(shard) = me.upgrade() {
-                let mut shard = shard.borrow_mut();
-                shard.begin_turn();
-                shard.reassign(&client_id, &message.publication());
-            }
+            me.enter(|shard| shard.reassign(&client_id, &message.publication()));
         });
-    }
-
-    fn reassign(&mut self, client_id: &str, publication: &Publication<'_>) {
-        let route = self.route(publication.topic);
-        let name = publication.target.map_or("", |target| target.group);
-        let group = route.others.groups.iter().find(|g| *g.name == *name);
-        let another = |group: &'_ ShareGroup| {
-            let (turn, publisher) = (route.advance_round_robin(), publication.publisher);
-            let member = self.chosen_member(group, turn, publisher, publication.topic)?;
-            (*member.client_id != *client_id).then(|| member.clone())
-        };
-        let (expiry, now_ms) = (publication.expiry, self.clock.unix_ms());
-        let has_expired = expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none());
-        let group = group.filter(|_| !has_expired);
-        let member = group.and_then(|group| group.members.iter().find_map(|_| another(group)));
-        let Some(member) = member else {
-            self.lose(client_id, publication);
-            return;
-        };
-        let undirected = Publication {
-            target: None,
-            ..*publication
-        };
-        self.publish_to_member(&undirected, name, &member, Source::Unchecked, None);
     }
 
     /// Counts and reports a message that has expired, or that no session can receive.
     pub(in crate::shard) fn lose(&mut self, client_id: &str, publication: &Publication<'_>) {
         self.counters.add(Metric::MessagesDropped, 1);
-        self.report_drop_of(client_id, publication, "no_session");
-        self.notify_lost(Some(client_id), publication, "no_session");
+        self.reporter()
+            .report_drop_of(client_id, publication, "no_session");
+        self.reporter()
+            .notify_lost(Some(client_id), publication, "no_session");
     }
 
     /// Like `lose`, for a message whose subscriber is no longer known.
     pub(crate) fn lose_unaddressed(&mut self, publication: &Publication<'_>) {
-        self.counters.add(Metric::MessagesDropped, 1);
-        self.report_drop_of(publication.publisher, publication, "no_session");
-        self.notify_lost(None, publication, "no_session");
+        self.drop_unaddressed(publication, "no_session");
     }
 
-    /// Forgets members that the table removed at least `IN_TRANSIT_MAX` ago.
-    pub(in crate::shard) fn forget_left_members(&mut self) {
-        let now = self.clock.now;
-        self.left_members.retain(|_, left| {
-            let age = left.forgotten_at.map(|at| now.duration_since(at));
-            age.is_none_or(|age| age < IN_TRANSIT_MAX)
-        });
+    /// Counts and reports a message that was dropped before it reached the shard of its subscribers.
+    #[cold]
+    pub(in crate::shard) fn drop_unaddressed(
+        &mut self,
+        publication: &Publication<'_>,
+        reason: &'static str,
+    ) {
+        self.counters.add(Metric::MessagesDropped, 1);
+        self.reporter()
+            .report_drop_of(publication.publisher, publication, reason);
+        self.reporter().notify_lost(None, publication, reason);
     }
 }
 
@@ -222,4 +232,37 @@ fn take_untaken(session: &mut Session) -> Vec<Stored> {
 fn is_shared(message: &Stored) -> bool {
     let target = message.publication().target;
     target.is_some_and(|target| !target.group.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::testing::publication;
+
+    fn message() -> Stored {
+        Stored::new(&publication(QoS::AtLeastOnce), 0)
+    }
+
+    #[test]
+    fn messages_wait_until_the_table_has_removed_the_member_that_left() {
+        let (mut left, now) = (LeftMembers::default(), Instant::now());
+        left.leave("a".into(), 5, vec![message()]);
+        assert_eq!(left.offer("a", 2, message), Offered::Kept);
+        assert_eq!(left.offer("a", 2, message), Offered::Full);
+        assert!(left.removed("a", 4, now).is_empty(), "an earlier session");
+        assert_eq!(left.removed("a", 5, now).len(), 2);
+        assert_eq!(left.offer("a", 2, message), Offered::Reassign);
+    }
+
+    #[test]
+    fn a_member_is_remembered_while_messages_can_be_in_transit() {
+        let (mut left, removal) = (LeftMembers::default(), Instant::now() + IN_TRANSIT_MAX * 9);
+        left.leave("a".into(), 5, Vec::new());
+        left.forget_old(removal);
+        assert!(left.removed("a", 5, removal).is_empty());
+        left.forget_old(removal + IN_TRANSIT_MAX / 2);
+        assert!(left.has_left("a", SessionId(5)));
+        left.forget_old(removal + IN_TRANSIT_MAX);
+        assert!(!left.contains("a"));
+    }
 }

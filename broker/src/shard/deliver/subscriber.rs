@@ -5,7 +5,7 @@ use crate::{
     config::Durability,
     engine::Engine,
     router::{LocalSubscriber, Recipient},
-    shard::sessions::{SessionEntry, SessionKey, Sessions},
+    shard::sessions::{SessionEntry, SessionKey, Sessions, ownership::Ownership},
 };
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier, SubscriptionOptions, Version},
@@ -29,7 +29,7 @@ pub(crate) struct OwnSubscriber {
 }
 
 impl OwnSubscriber {
-    pub(super) fn has_no_local(&self) -> bool {
+    pub(in crate::shard) fn has_no_local(&self) -> bool {
         self.subscription.no_local
     }
 
@@ -105,7 +105,7 @@ pub(super) fn known_session(
         epoch: known.epoch.into(),
     };
     let entry = SessionEntry {
-        epoch: claim.epoch,
+        ownership: Ownership::owned(claim.epoch),
         expiry_seconds: known.expiry_seconds,
         cursor: known
             .is_persistent

@@ -7,9 +7,13 @@
 //! | `timers` | keep alive, leases, paused input and other periodic work |
 //! | `table_events` | the table reports that a session was taken over, expired or was disconnected |
 //! | `queue_events` | records of the replicated queues were applied or lost |
+//! | `flusher` | ends each turn |
+//! | `decisions` | the table has decided on the shard's own commands |
 
+pub(super) mod decisions;
+mod flusher;
 pub mod mailbox;
 mod queue_events;
 pub(crate) mod table_events;
 pub(super) mod threads;
-mod timers;
+pub(super) mod timers;

@@ -6,7 +6,7 @@ use crate::{
         Shard, ShardRef,
         deliver::fan_out::count_dropped,
         publish::pending_acks::Condition,
-        records::Wait,
+        records::{RecordSender, Wait},
         report::{
             reasons,
             tail::{drop_name, named},
@@ -20,7 +20,8 @@ use raftmq_store::queues::{Claim, Loss};
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {
     loop {
-        let outcome = std::future::poll_fn(|cx| shard.borrow_mut().records.poll_outcome(cx)).await;
+        let outcome =
+            std::future::poll_fn(|cx| shard.borrow_mut().record_sender.poll_outcome(cx)).await;
         if !outcome.as_ref().is_ok_and(Vec::is_empty) {
             // The table's event goes first if it is in the mailbox, because it has the exact reason for the client.
             tokio::task::yield_now().await;
@@ -43,11 +44,11 @@ impl Shard {
         while let Some(wait) = self.records.pop_due() {
             match wait {
                 Wait::Ack(waiting) => self.resolve_condition(waiting, Condition::Kept),
-                Wait::Serve(key) => self.queue_changed(key),
+                Wait::Serve(key) => self.deliverer().queue_changed(key),
                 Wait::Task(task) => _ = task.send(()),
             }
         }
-        while let Some(key) = self.records.held.pop() {
+        while let Some(key) = self.records.pop_held() {
             self.mark_dirty(key);
         }
     }
@@ -74,6 +75,7 @@ impl Shard {
                 reasons::of_end(ReasonCode::ServerBusy),
             );
         }
+        self.record_sender = RecordSender::new(&self.engine);
         for wait in self.records.abandon().chain(self.parked.abandon()) {
             if let Wait::Ack(waiting) = wait {
                 self.resolve_condition(waiting, Condition::Failed);
@@ -84,13 +86,14 @@ impl Shard {
     pub(super) fn queues_changed(&mut self, news: &News) {
         for client_id in &news.sendable {
             if let Some(key) = self.sessions.find(client_id) {
-                self.queue_changed(key);
+                self.deliverer().queue_changed(key);
             }
         }
-        self.deliver_passed(&news.passed);
+        self.deliverer().deliver_passed(&news.passed);
         for (client_id, message, options) in &news.offline {
             if let Some(publication) = publication_in(message) {
-                self.notify_stored(named(client_id, None), &publication, *options);
+                self.reporter()
+                    .notify_stored(named(client_id, None), &publication, *options);
             }
         }
         for (client_id, message, loss) in &news.lost {
@@ -105,7 +108,8 @@ impl Shard {
             Loss::QueueFull => {
                 let reason = drop_name(DropReason::QueueFull);
                 count_dropped(&self.counters, DropReason::QueueFull, 1);
-                self.report_drop_of(client_id, publication, reason);
+                self.reporter()
+                    .report_drop_of(client_id, publication, reason);
                 reason
             }
             Loss::SessionEnded => {
@@ -113,6 +117,7 @@ impl Shard {
                 "session_ended"
             }
         };
-        self.notify_lost(Some(client_id), publication, reason);
+        self.reporter()
+            .notify_lost(Some(client_id), publication, reason);
     }
 }

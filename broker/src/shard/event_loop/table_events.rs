@@ -1,6 +1,9 @@
 //! Handles events of the replicated table about this shard's sessions.
 
-use crate::shard::{Shard, sessions::SessionKey};
+use crate::shard::{
+    Shard,
+    sessions::{SessionKey, ownership::LostEpoch},
+};
 use raftmq_api::event::ClaimName;
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::table::EndReason;
@@ -49,9 +52,9 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        entry.lost_epoch = entry.lost_epoch.max(epoch);
-        if entry.epoch == epoch {
-            self.report_taken_over(key, epoch, by);
+        let lost = entry.ownership.lose(epoch);
+        if lost == LostEpoch::Current {
+            self.reporter().report_taken_over(key, epoch, by);
             self.drop_connection(key, ReasonCode::SessionTakenOver);
         }
     }
@@ -60,15 +63,16 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        entry.lost_epoch = entry.lost_epoch.max(epoch);
+        let lost = entry.ownership.lose(epoch);
         // Ignore a stale event. If the lost claim is still in flight here, `own` handles the loss when its outcome
         // arrives.
-        if entry.epoch > epoch || (entry.epoch < epoch && entry.claims > 0) {
+        if lost == LostEpoch::Earlier || (lost == LostEpoch::Later && entry.ownership.is_claiming())
+        {
             return;
         }
-        self.report_taken_over(key, epoch, by);
+        self.reporter().report_taken_over(key, epoch, by);
         self.drop_connection(key, ReasonCode::SessionTakenOver);
-        self.queue_replay(key);
+        self.deliverer().queue_replay(key);
         self.remove_if_unused(key);
     }
 
@@ -76,9 +80,9 @@ impl Shard {
         if self
             .sessions
             .get(key)
-            .is_some_and(|entry| entry.epoch <= epoch)
+            .is_some_and(|entry| entry.ownership.epoch() <= epoch)
         {
-            self.report_taken_over(key, epoch, by);
+            self.reporter().report_taken_over(key, epoch, by);
         }
         self.ended(key, epoch, EndReason::CleanStart);
     }
@@ -88,7 +92,7 @@ impl Shard {
         if self
             .sessions
             .get(key)
-            .is_some_and(|entry| entry.epoch == epoch)
+            .is_some_and(|entry| entry.ownership.epoch() == epoch)
         {
             self.drop_connection(key, ReasonCode::AdministrativeAction);
         }
@@ -98,8 +102,8 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        entry.lost_epoch = entry.lost_epoch.max(epoch);
-        if entry.epoch > epoch {
+        let lost = entry.ownership.lose(epoch);
+        if lost == LostEpoch::Earlier {
             return;
         }
         let reason = match why {
@@ -113,9 +117,9 @@ impl Shard {
         if self
             .sessions
             .get(key)
-            .is_some_and(|entry| entry.claims == 0)
+            .is_some_and(|entry| !entry.ownership.is_claiming())
         {
-            self.reassign_undelivered(key);
+            self.deliverer().reassign_undelivered(key);
         }
         self.remove_if_unused(key);
     }

@@ -1,11 +1,11 @@
 //! The threads of the shards.
 
-use super::{mailbox, queue_events, timers};
+use super::{flusher, mailbox, queue_events, timers};
 use crate::{
     engine::Engine,
     ids::ShardId,
     listener::open::ListenSocket,
-    shard::{Shard, ShardRef, connect::accept, report::gauges},
+    shard::{Shard, ShardRef, connect::accept, handle::Handle},
 };
 use std::{cell::RefCell, rc::Rc, sync::Arc, thread::JoinHandle};
 use tokio::task::LocalSet;
@@ -62,16 +62,13 @@ fn run(id: ShardId, engine: Arc<Engine>, listen_sockets: ListenSockets) -> std::
         let mailbox = engine.mailboxes[id.index()].clone();
         let mut ended = engine.ended.clone();
         let listeners = engine.listeners.clone();
-        let shard: ShardRef = Rc::new_cyclic(|me| {
-            let mut shard = Shard::new(id, engine);
-            shard.me = me.clone();
-            RefCell::new(shard)
-        });
+        let shard: ShardRef =
+            Rc::new_cyclic(|me| RefCell::new(Shard::new(id, engine, Handle::new(me.clone()))));
         for (place, listen_socket) in listen_sockets {
             accept::start(&shard, listen_socket, listeners[place].clone())?;
         }
         tokio::task::spawn_local(mailbox::receive_mail(shard.clone(), mailbox));
-        tokio::task::spawn_local(gauges::flusher(shard.clone()));
+        tokio::task::spawn_local(flusher::flusher(shard.clone()));
         tokio::task::spawn_local(queue_events::await_outcomes(shard.clone()));
         tokio::task::spawn_local(timers::sweeper(shard.clone()));
         tokio::task::spawn_local(timers::resumer(shard));

@@ -1,14 +1,10 @@
 //! Periodic work of a shard: enforces keep alive, frees idle buffers, resumes paused connections, and checks the lease.
 
 use crate::shard::{
-    Shard, ShardRef, connect::auth_exchange::Authentication, connection::state::ConnectionId,
-    sessions::SessionKey,
+    Shard, ShardRef, connection::reauthenticate::Authentication, sessions::SessionKey,
 };
 use raftmq_mqtt::codec::ReasonCode;
-use std::{
-    task::Poll,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
 /// The interval of the sweep, which checks all sessions.
@@ -22,14 +18,10 @@ const PAUSE_POLL: Duration = Duration::from_millis(5);
 pub(super) async fn sweeper(shard: ShardRef) {
     let mut interval = tokio::time::interval(SWEEP_INTERVAL / TICKS_PER_SWEEP);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut looked_at, mut has_waited) = (Instant::now(), false);
+    let mut stalls = Stalls::new(Instant::now());
     for look in (0..TICKS_PER_SWEEP).cycle() {
         interval.tick().await;
-        let has_stalled = looked_at.elapsed() > SWEEP_INTERVAL;
-        looked_at = Instant::now();
-        // After a stall, skip one tick so that the sockets are read first. Otherwise active clients would time out.
-        has_waited = has_stalled && !has_waited;
-        if has_waited {
+        if stalls.skips_tick(Instant::now()) {
             continue;
         }
         let mut shard = shard.borrow_mut();
@@ -43,17 +35,60 @@ pub(super) async fn sweeper(shard: ShardRef) {
 /// The task that resumes paused connections. It never returns.
 pub(super) async fn resumer(shard: ShardRef) {
     loop {
-        std::future::poll_fn(|cx| {
-            let mut shard = shard.borrow_mut();
-            if shard.paused.is_empty() {
-                shard.resumer_waker = Some(cx.waker().clone());
-                return Poll::Pending;
-            }
-            Poll::Ready(())
-        })
-        .await;
+        std::future::poll_fn(|cx| shard.borrow_mut().paused.poll_any(cx)).await;
         tokio::time::sleep(PAUSE_POLL).await;
         shard.borrow_mut().resume_paused();
+    }
+}
+
+/// Detects that the thread has not run for a while.
+struct Stalls {
+    last_tick: Instant,
+    has_skipped: bool,
+}
+
+impl Stalls {
+    fn new(now: Instant) -> Stalls {
+        Stalls {
+            last_tick: now,
+            has_skipped: false,
+        }
+    }
+
+    /// After a stall, one tick is skipped so that the sockets are read first. Otherwise active clients would time out.
+    fn skips_tick(&mut self, now: Instant) -> bool {
+        let has_stalled = now.duration_since(self.last_tick) > SWEEP_INTERVAL;
+        self.last_tick = now;
+        self.has_skipped = has_stalled && !self.has_skipped;
+        self.has_skipped
+    }
+}
+
+/// The deadlines that the shard watches between sweeps.
+#[derive(Default)]
+pub(in crate::shard) struct Timers {
+    lease_lost_at: Option<Instant>,
+    /// Sessions whose keep alive may expire before the next sweep.
+    near_timeout: Vec<SessionKey>,
+}
+
+impl Timers {
+    fn lease_held(&mut self) {
+        self.lease_lost_at = None;
+    }
+
+    /// Returns how long the lease has been missing without a break.
+    fn lease_missing(&mut self, now: Instant) -> Duration {
+        now.duration_since(*self.lease_lost_at.get_or_insert(now))
+    }
+
+    /// Whether a keep alive has expired. Watches one that expires before the next sweep.
+    fn has_timed_out(&mut self, key: SessionKey, ms_left: Option<u32>) -> bool {
+        if ms_left.is_some_and(|left| (1..=SWEEP_INTERVAL.as_millis()).contains(&u128::from(left)))
+        {
+            self.near_timeout.push(key);
+        }
+        ms_left == Some(0)
     }
 }
 
@@ -62,24 +97,23 @@ impl Shard {
         self.clock.refresh_wall();
         self.check_lease();
         self.check_connections();
-        self.forget_left_members();
-        self.hand_over_losses();
+        self.left_members.forget_old(self.clock.now);
+        self.reporter().hand_over_losses();
         self.engine.events.log_counts(self.clock.now);
-        self.report_counted_drops();
+        self.reporter().report_counted_drops();
     }
 
     /// Disconnects all clients once the node has had no lease for the grace period, so that they reconnect to the
     /// majority (guarantee G8).
     fn check_lease(&mut self) {
         if self.engine.lease.is_held() {
-            self.lease_lost_at = None;
+            self.timers.lease_held();
             return;
         }
-        let since = *self.lease_lost_at.get_or_insert(self.clock.now);
-        if self.clock.now.duration_since(since) < self.engine.settings.partition_grace {
+        if self.timers.lease_missing(self.clock.now) < self.engine.settings.partition_grace {
             return;
         }
-        for key in self.connected_keys() {
+        for key in self.sessions.connected_keys() {
             self.close(
                 key,
                 ReasonCode::ServerBusy,
@@ -90,11 +124,11 @@ impl Shard {
 
     fn check_connections(&mut self) {
         let (now, now_ms) = (self.clock.seconds(), self.clock.wrapping_ms());
-        self.near_keep_alive_timeout.clear();
+        self.timers.near_timeout.clear();
         let wall = std::time::SystemTime::now();
         let connect_timeout = self.engine.settings.connect_timeout;
         let authentication_seconds_max = connect_timeout.as_secs() as u32;
-        for key in self.connected_keys() {
+        for key in self.sessions.connected_keys() {
             let Some(connection) = self
                 .sessions
                 .get_mut(key)
@@ -120,12 +154,11 @@ impl Shard {
                 self.close(key, ReasonCode::NotAuthorized, why);
                 continue;
             }
-            match connection.keep_alive_ms_left(now_ms) {
-                Some(0) => self.close_for_keep_alive(key),
-                Some(left) if u128::from(left) <= SWEEP_INTERVAL.as_millis() => {
-                    self.near_keep_alive_timeout.push(key);
-                }
-                _ => {}
+            if self
+                .timers
+                .has_timed_out(key, connection.keep_alive_ms_left(now_ms))
+            {
+                self.close_for_keep_alive(key);
             }
         }
     }
@@ -133,19 +166,19 @@ impl Shard {
     /// Checks the connections whose keep alive expires between two sweeps. With sweeps alone, a short keep alive could
     /// last twice as long.
     fn check_keep_alive(&mut self) {
-        if self.near_keep_alive_timeout.is_empty() {
+        if self.timers.near_timeout.is_empty() {
             return;
         }
         self.clock.tick();
         let now_ms = self.clock.wrapping_ms();
-        for key in std::mem::take(&mut self.near_keep_alive_timeout) {
+        for key in std::mem::take(&mut self.timers.near_timeout) {
             let entry = self.sessions.get(key);
             let connection = entry.and_then(|entry| entry.connection.as_deref());
             // Paused connections cannot time out.
             let heard = connection.filter(|connection| !connection.paused);
             match heard.and_then(|connection| connection.keep_alive_ms_left(now_ms)) {
                 Some(0) => self.close_for_keep_alive(key),
-                Some(_) => self.near_keep_alive_timeout.push(key),
+                Some(_) => self.timers.near_timeout.push(key),
                 None => {}
             }
         }
@@ -155,40 +188,53 @@ impl Shard {
         self.close(key, ReasonCode::KeepAliveTimeout, "keep alive timeout");
     }
 
-    fn connected_keys(&self) -> Vec<SessionKey> {
-        self.sessions
-            .iter()
-            .filter(|(_, entry)| entry.connection.is_some())
-            .map(|(key, _)| key)
-            .collect()
-    }
-
     fn resume_paused(&mut self) {
         if !self.engine.lease.is_held() || self.destinations_are_full() {
             return;
         }
         self.clock.tick();
-        for paused in std::mem::take(&mut self.paused) {
+        for paused in self.paused.take() {
             let (key, id) = (paused.key, paused.id);
             if self.waits_for_link(&paused) || self.is_throttled(key, id) {
                 self.paused.push(paused);
-            } else {
-                self.unpause(key, id);
+            } else if let Some(connection) = self.connection_of(key, id) {
+                connection.unpause();
             }
         }
     }
+}
 
-    /// Resumes reading from a connection, unless it waits at the read barrier.
-    pub(in crate::shard) fn unpause(&mut self, key: SessionKey, id: ConnectionId) {
-        let Some(connection) = self.connection_of(key, id) else {
-            return;
-        };
-        if connection.is_at_read_barrier {
-            return;
-        }
-        connection.paused = false;
-        if let Some(waker) = &connection.waker {
-            waker.wake_by_ref();
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::testing::keys;
+
+    #[test]
+    fn a_keep_alive_that_ends_between_two_sweeps_is_watched() {
+        let (mut timers, [soon, other]) = (Timers::default(), keys());
+        assert!(!timers.has_timed_out(soon, Some(500)));
+        assert!(!timers.has_timed_out(other, Some(1_001)));
+        assert!(!timers.has_timed_out(other, None));
+        assert!(timers.has_timed_out(other, Some(0)));
+        assert_eq!(timers.near_timeout, [soon]);
+    }
+
+    #[test]
+    fn the_grace_period_restarts_when_the_lease_returns() {
+        let (mut timers, start) = (Timers::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        timers.lease_missing(at(0));
+        assert_eq!(timers.lease_missing(at(4)).as_secs(), 4);
+        timers.lease_held();
+        assert_eq!(timers.lease_missing(at(9)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_stall_skips_a_tick_but_never_two_in_a_row() {
+        let start = Instant::now();
+        let mut stalls = Stalls::new(start);
+        let skipped = [200, 5_000, 10_000, 10_200]
+            .map(|ms| stalls.skips_tick(start + Duration::from_millis(ms)));
+        assert_eq!(skipped, [false, true, false, false]);
     }
 }

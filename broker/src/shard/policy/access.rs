@@ -1,5 +1,6 @@
 //! Applies the plugins' rules to a client: permissions to publish, subscribe and retain, and topic rewriting.
 
+use super::{Policy, retain_limits::NotRetained};
 use crate::{
     connect_request::ConnectRequest,
     listener::Listener,
@@ -7,11 +8,6 @@ use crate::{
     plugin::{
         Access, AccessRequest, AccessRules, Extensions, Grant, Judgement, PasswordMark, Principal,
         RulesOf, Unmatched, Verdict,
-    },
-    shard::{
-        Shard,
-        publish::{pending_acks::ReplyTo, retain::NotRetained},
-        sessions::SessionKey,
     },
 };
 use raftmq_api::counters::Metric;
@@ -177,58 +173,51 @@ pub(in crate::shard) enum PublishDecision {
     NotKept,
 }
 
-impl Shard {
+impl Policy<'_> {
     /// The client identifier and the identity of a connected client.
-    fn identity(&self, key: SessionKey) -> Option<(&str, &ClientIdentity)> {
-        let entry = self.sessions.get(key)?;
+    fn identity(&self) -> Option<(&str, &ClientIdentity)> {
+        let entry = self.entry?;
         let connection = entry.connection.as_deref()?;
         Some((&entry.client_id, &connection.identity))
     }
 
     /// A topic name or filter with the mount point of the client's listener. An empty topic stays invalid.
     #[inline]
-    fn mounted<'t>(&self, key: SessionKey, topic: &'t str) -> Cow<'t, str> {
+    fn mounted<'t>(&self, topic: &'t str) -> Cow<'t, str> {
         if !self.listeners_differ || topic.is_empty() {
             return Cow::Borrowed(topic);
         }
-        match self.settings_of(key).mount_point.as_str() {
+        match self.settings().mount_point.as_str() {
             "" => Cow::Borrowed(topic),
             mount_point => Cow::Owned([mount_point, topic].concat()),
         }
     }
 
     /// The topic of a PUBLISH after rewriting.
-    pub(in crate::shard) fn rewritten_name<'t>(
-        &self,
-        key: SessionKey,
-        name: &'t str,
-    ) -> Cow<'t, str> {
-        let name = self.mounted(key, name);
-        let rewritten = self.extensions.get().rewrite.as_ref().and_then(|rules| {
-            let (client_id, identity) = self.identity(key)?;
+    #[inline(always)]
+    pub(in crate::shard) fn rewritten_name<'t>(&self, name: &'t str) -> Cow<'t, str> {
+        let name = self.mounted(name);
+        let rewritten = self.extensions.rewrite.as_ref().and_then(|rules| {
+            let (client_id, identity) = self.identity()?;
             rules.name(&name, client_id, identity.user_name.as_deref())
         });
         rewritten.map_or(name, Cow::Owned)
     }
 
     /// The filter of a SUBSCRIBE or UNSUBSCRIBE after rewriting, without `$share/<group>/`.
-    pub(in crate::shard) fn rewritten_filter<'t>(
-        &self,
-        key: SessionKey,
-        filter: &'t str,
-    ) -> Cow<'t, str> {
-        let filter = self.mounted(key, filter);
-        let rewritten = self.extensions.get().rewrite.as_ref().and_then(|rules| {
-            let (client_id, identity) = self.identity(key)?;
+    pub(in crate::shard) fn rewritten_filter<'t>(&self, filter: &'t str) -> Cow<'t, str> {
+        let filter = self.mounted(filter);
+        let rewritten = self.extensions.rewrite.as_ref().and_then(|rules| {
+            let (client_id, identity) = self.identity()?;
             rules.filter(&filter, client_id, identity.user_name.as_deref())
         });
         rewritten.map_or(filter, Cow::Owned)
     }
 
     /// Whether the client may subscribe to the filter with this QoS.
-    pub(in crate::shard) fn may_subscribe(&self, key: SessionKey, filter: &str, qos: QoS) -> bool {
-        let extensions = self.extensions.get();
-        let Some((client_id, identity)) = self.identity(key) else {
+    pub(in crate::shard) fn may_subscribe(&self, filter: &str, qos: QoS) -> bool {
+        let extensions = self.extensions;
+        let Some((client_id, identity)) = self.identity() else {
             return true;
         };
         if !identity.has_rules(extensions) {
@@ -258,36 +247,28 @@ impl Shard {
     }
 
     /// Whether any access rules apply to the client.
-    pub(in crate::shard) fn has_rules(&self, key: SessionKey) -> bool {
-        let identity = self.identity(key);
-        identity.is_some_and(|(_, identity)| identity.has_rules(self.extensions.get()))
+    pub(in crate::shard) fn has_rules(&self) -> bool {
+        let identity = self.identity();
+        identity.is_some_and(|(_, identity)| identity.has_rules(self.extensions))
     }
 
     /// Whether the rules deny a subscription that the client has. Counts and logs nothing.
-    pub(in crate::shard) fn is_denied(&self, key: SessionKey, filter: &str, qos: QoS) -> bool {
-        let nodes = self.extensions.get().access.as_ref();
+    pub(in crate::shard) fn is_denied(&self, filter: &str, qos: QoS) -> bool {
+        let nodes = self.extensions.access.as_ref();
         let request = AccessRequest::subscribe(filter, qos);
-        let identity = self.identity(key);
+        let identity = self.identity();
         identity.is_some_and(|(client_id, identity)| !identity.allows(client_id, nodes, &request))
     }
 
     /// Evaluates the access rules without changing any metric. Returns `None` if the client is not connected here.
-    pub(in crate::shard) fn judgement(
-        &self,
-        key: SessionKey,
-        access: Access<'_>,
-    ) -> Option<Judgement> {
-        let (client_id, identity) = self.identity(key)?;
-        let nodes = self.extensions.get().access.as_ref();
+    pub(in crate::shard) fn judgement(&self, access: Access<'_>) -> Option<Judgement> {
+        let (client_id, identity) = self.identity()?;
+        let nodes = self.extensions.access.as_ref();
         Some(identity.judgement(client_id, nodes, access.into()))
     }
 
     /// Whether a PUBLISH is accepted.
-    pub(in crate::shard) fn admit_publish(
-        &self,
-        key: SessionKey,
-        publish: &Publish<'_>,
-    ) -> PublishDecision {
+    pub(in crate::shard) fn admit_publish(&self, publish: &Publish<'_>) -> PublishDecision {
         if self.engine.settings.check_payload_format && has_invalid_utf8(publish) {
             return PublishDecision::Refused(ReasonCode::PayloadFormatInvalid);
         }
@@ -295,23 +276,20 @@ impl Shard {
             // PUBACK cannot carry 0x95 (Packet too large), and 0x97 (Quota exceeded) would invite a retry.
             return PublishDecision::Refused(ReasonCode::ImplementationSpecificError);
         }
-        if !self.may_publish(key, publish) {
+        if !self.may_publish(publish) {
             return PublishDecision::Refused(ReasonCode::NotAuthorized);
         }
         if !publish.retain {
             return PublishDecision::Accepted;
         }
-        match self.may_client_retain(key, publish) {
+        match self.may_client_retain(publish) {
             Ok(()) => return PublishDecision::Accepted,
             Err(NotRetained::DiskFull) if publish.qos != QoS::AtMostOnce => {
                 return PublishDecision::NotKept;
             }
             Err(_) => {}
         }
-        let connection = self
-            .sessions
-            .get(key)
-            .and_then(|entry| entry.connection.as_deref());
+        let connection = self.entry.and_then(|entry| entry.connection.as_deref());
         let has_refusal_code = connection
             .is_some_and(|connection| connection.version == Version::V5)
             && publish.qos != QoS::AtMostOnce;
@@ -322,9 +300,9 @@ impl Shard {
         PublishDecision::WithoutRetaining
     }
 
-    fn may_publish(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
-        let extensions = self.extensions.get();
-        let Some((client_id, identity)) = self.identity(key) else {
+    fn may_publish(&self, publish: &Publish<'_>) -> bool {
+        let extensions = self.extensions;
+        let Some((client_id, identity)) = self.identity() else {
             return true;
         };
         let request = AccessRequest::publish(publish.topic, publish.qos, publish.retain);
@@ -339,48 +317,42 @@ impl Shard {
         allowed
     }
 
-    /// Refuses a PUBLISH, with a reason code if the client's version has one. On `Err`, the caller must close the
-    /// connection with that reason.
-    /// 3.1.1 [MQTT-3.3.5-2]
-    pub(in crate::shard) fn refuse_publish(
-        &mut self,
-        key: SessionKey,
-        publish: &Publish<'_>,
-        reason: ReasonCode,
-    ) -> Result<(), ReasonCode> {
-        if reason == ReasonCode::NotAuthorized && self.disconnects_for(key, publish) {
-            let entry = self.sessions.get_mut(key);
-            let packet_id = publish
-                .packet_id
-                .filter(|_| publish.qos == QoS::ExactlyOnce);
-            if let Some((entry, packet_id)) = entry.zip(packet_id) {
-                entry.session.inbound.forget(packet_id.get());
-            }
-            return Err(reason);
-        }
-        // QoS 0 has no acknowledgement that could carry the reason code (§3.3.2.3.2).
-        if reason == ReasonCode::PayloadFormatInvalid && publish.qos == QoS::AtMostOnce {
-            return Err(reason);
-        }
-        self.counters.add(Metric::ClientPublishError, 1);
-        let reply_to = ReplyTo::Client {
-            key,
-            qos: publish.qos,
-            packet_id: publish.packet_id.map_or(0, |id| id.get()),
-        };
-        self.answer(reply_to, reason);
-        Ok(())
-    }
-
     /// Whether the rules that deny this PUBLISH also require disconnecting the publisher.
-    fn disconnects_for(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
-        let access = self.extensions.get().access.as_ref();
+    pub(in crate::shard) fn disconnects_for(&self, publish: &Publish<'_>) -> bool {
+        let access = self.extensions.access.as_ref();
         let request = AccessRequest::publish(publish.topic, publish.qos, publish.retain);
-        self.identity(key)
+        self.identity()
             .map(|(client_id, of)| of.judge(client_id, access, &request))
             .is_some_and(|judgement| match judgement {
                 AccessDecision::DeniedBy(rules) => rules.disconnects_publishers,
                 _ => false,
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn a_new_login_replaces_the_rights_and_the_expiry_of_the_old_one() {
+        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
+        let mut identity = ClientIdentity {
+            user_name: None,
+            peer: ([127, 0, 0, 1], 1).into(),
+            superuser: true,
+            listener: "tcp".into(),
+            password: None,
+            protocol_version: 5,
+            rules: None,
+            until: Some(end),
+        };
+        let to_system = AccessRequest::publish("$SYS/brokers", QoS::AtMostOnce, false);
+        assert!(identity.allows("a", None, &to_system));
+        assert!(!identity.is_over(end - Duration::from_secs(1)) && identity.is_over(end));
+        identity.renew(Grant::default());
+        assert!(!identity.allows("a", None, &to_system));
+        assert!(!identity.is_over(end));
     }
 }

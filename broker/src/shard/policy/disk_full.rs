@@ -1,15 +1,14 @@
 //! Refuses new sessions and subscriptions while the disk is nearly full, because they would grow the replicated table.
 //!
 //! Clients may still replace a session or a subscription. They may also resume a session, since receiving its messages
-//! frees space. Messages are checked in `publish/replicate` and [`retain`](crate::shard::publish::retain).
+//! frees space. Messages are checked in `publish/replicate` and `retain_limits`.
 //!
 //! The table can change between a check and its command, so a new session or subscription occasionally gets through.
 
+use super::Policy;
 use crate::{
-    connect_request::ConnectRequest,
-    engine::Engine,
-    listener::Listener,
-    shard::{Shard, connect::authorize::Refusal, sessions::SessionKey},
+    connect_request::ConnectRequest, engine::Engine, listener::Listener,
+    shard::connect::authorize::Refusal,
 };
 use raftmq_mqtt::codec::ReasonCode;
 
@@ -32,19 +31,18 @@ pub(in crate::shard) fn check_disk_space(
     }
 }
 
-impl Shard {
+impl Policy<'_> {
     /// Whether disk space allows the subscription. With a nearly full disk, a client may only replace an existing one.
     /// `share` is empty if the subscription is not shared.
     pub(in crate::shard) fn has_disk_space_for_subscription(
         &self,
-        key: SessionKey,
         filter: &str,
         share: &str,
     ) -> bool {
-        if !self.engine.is_disk_full() || self.is_own_client(key) {
+        if !self.engine.is_disk_full() || self.is_own_client() {
             return true;
         }
-        let Some(entry) = self.sessions.get(key) else {
+        let Some(entry) = self.entry else {
             return true;
         };
         let table = self.engine.store.table().read();
@@ -56,8 +54,8 @@ impl Shard {
     }
 
     /// Whether the client is internal to the broker, such as a bridge.
-    fn is_own_client(&self, key: SessionKey) -> bool {
-        let entry = self.sessions.get(key);
+    fn is_own_client(&self) -> bool {
+        let entry = self.entry;
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         connection.is_some_and(|connection| connection.listener.is_internal)
     }

@@ -5,7 +5,47 @@
 //! | `access` | access rules and topic rewriting of the plugins |
 //! | `disk_full` | refusals while the disk is nearly full |
 //! | `reading` | the topics that a client may receive |
+//! | `retain_limits` | the limits for retained messages |
 
 pub(super) mod access;
 pub(super) mod disk_full;
 mod reading;
+pub(super) mod retain_limits;
+
+use super::{
+    Shard,
+    sessions::{SessionEntry, SessionKey},
+};
+use crate::{
+    engine::Engine, engine_settings::EngineSettings, metrics::counters::ShardCounters,
+    plugin::Extensions,
+};
+
+/// The rules for one client. It sees no other session, changes only counters, and returns decisions.
+pub(super) struct Policy<'s> {
+    entry: Option<&'s SessionEntry>,
+    engine: &'s Engine,
+    extensions: &'s Extensions,
+    counters: &'s ShardCounters,
+    listeners_differ: bool,
+}
+
+impl Policy<'_> {
+    fn settings(&self) -> &EngineSettings {
+        let connection = self.entry.and_then(|entry| entry.connection.as_deref());
+        connection.map_or(&self.engine.settings, |c| &c.listener.settings)
+    }
+}
+
+impl Shard {
+    #[inline(always)]
+    pub(super) fn policy(&self, key: SessionKey) -> Policy<'_> {
+        Policy {
+            entry: self.sessions.get(key),
+            engine: &self.engine,
+            extensions: self.extensions.get(),
+            counters: &self.counters,
+            listeners_differ: self.listeners_differ,
+        }
+    }
+}

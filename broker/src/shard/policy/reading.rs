@@ -32,7 +32,7 @@ impl Shard {
     /// Applies changed plugins to all sessions and to the cached routes.
     #[cold]
     pub(in crate::shard) fn renew_read_filters(&mut self) {
-        self.cache.forget_all();
+        self.routes.forget_all();
         for key in self.sessions.keys() {
             self.renew_read_filter(key);
         }

@@ -3,11 +3,13 @@
 use super::{
     packet_id::PacketIdUse,
     parked::Gate,
-    pending_acks::{Condition, ReplyTo},
+    pending_acks::{AckId, Condition, ReplyTo},
 };
-use crate::log_limit::LogLimit;
-use crate::shard::{
-    Shard, deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey,
+use crate::{
+    log_limit::LogLimit,
+    shard::{
+        Shard, deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey,
+    },
 };
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
@@ -100,7 +102,7 @@ impl Shard {
                 qos: QoS::AtMostOnce,
                 ..
             } => None,
-            reply_to => Some(self.defer_ack(reply_to)),
+            reply_to => Some(self.defer_ack(reply_to).into_condition()),
         };
         if self.engine.is_disk_full() {
             return self.delayed(waiting, Condition::Failed);
@@ -120,7 +122,7 @@ impl Shard {
     /// Answers the publisher of a delayed message when the table has decided.
     pub(in crate::shard) fn delay_decided(
         &mut self,
-        waiting: Option<usize>,
+        waiting: Option<AckId>,
         decision: Option<Result<Outcome, ProposeError>>,
     ) {
         if let Some(Err(error)) = &decision
@@ -136,7 +138,7 @@ impl Shard {
     }
 
     /// Resolves the pending acknowledgement of a delayed message. Without one, counts a failure as a dropped message.
-    fn delayed(&mut self, waiting: Option<usize>, part: Condition) {
+    fn delayed(&mut self, waiting: Option<AckId>, part: Condition) {
         match (waiting, part) {
             (Some(waiting), part) => self.table_decided(waiting, part),
             (None, Condition::Failed) => self.counters.add(Metric::MessagesDropped, 1),
@@ -168,7 +170,7 @@ impl Shard {
         }
         let pledge = publication.retain.then(|| self.pledge());
         let route = self.route(publication.topic);
-        self.notify_publish_of(&publication);
+        self.reporter().notify_publish_of(&publication);
         let from = self.publisher_session(&publication, &route);
         self.publish(&publication, &route, from, ReplyTo::Delayed(answer), pledge);
     }

@@ -13,8 +13,10 @@
 //! | `delay` | `$delayed` messages |
 //! | `wills` | wills that the table has published |
 //! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
+//! | `forwarded` | messages that other shards and nodes have routed here |
 
 mod delay;
+mod forwarded;
 mod packet_id;
 pub(super) mod parked;
 pub(super) mod pending_acks;

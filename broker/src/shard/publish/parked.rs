@@ -4,7 +4,10 @@
 //! could die in between, the repeat would count as a duplicate, and the table would never get the message. Later QoS 2
 //! messages of the publisher wait behind it, which keeps their order.
 
-use super::{pending_acks::Condition, replicate::Publisher};
+use super::{
+    pending_acks::{AckId, Condition},
+    replicate::Publisher,
+};
 use crate::shard::{Shard, records::Wait, sessions::SessionKey};
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::queues::Records;
@@ -24,13 +27,19 @@ struct ParkedRecord {
     record: Records,
     packet_id: u16,
     /// The record is one condition of this pending acknowledgement.
-    waiting: usize,
+    waiting: AckId,
     gate: Gate,
 }
 
 /// The parked records of each publisher, oldest first. The limit on a client's pending acknowledgements bounds them.
 #[derive(Default)]
 pub(in crate::shard) struct Parked(FxHashMap<SessionKey, VecDeque<ParkedRecord>>);
+
+/// The place of a record that has failed.
+struct Gap {
+    key: SessionKey,
+    at: usize,
+}
 
 impl Parked {
     pub fn has_any(&self, key: SessionKey) -> bool {
@@ -51,6 +60,42 @@ impl Parked {
             .flatten()
             .map(|parked| Wait::Ack(parked.waiting))
     }
+
+    fn push(&mut self, key: SessionKey, record: ParkedRecord) {
+        self.0.entry(key).or_default().push_back(record);
+    }
+
+    /// Opens the gate of a record, or removes a record that has failed. The caller then fails its condition.
+    #[must_use]
+    fn decide(&mut self, key: SessionKey, waiting: AckId, outcome: Condition) -> Option<Gap> {
+        let all = self.0.get_mut(&key)?;
+        let at = all.iter().position(|parked| parked.waiting == waiting)?;
+        match outcome {
+            Condition::Kept => {
+                all[at].gate = Gate::Open;
+                None
+            }
+            Condition::Failed => all.remove(at).map(|_| Gap { key, at }),
+        }
+    }
+
+    fn take_behind(&mut self, gap: Gap) -> VecDeque<ParkedRecord> {
+        let all = self.0.get_mut(&gap.key);
+        all.map(|all| all.split_off(gap.at)).unwrap_or_default()
+    }
+
+    /// The publisher's oldest record, if it may be proposed. Forgets a publisher that has none.
+    fn pop_open(&mut self, key: SessionKey) -> Option<ParkedRecord> {
+        let all = self.0.get_mut(&key)?;
+        match all.front().map(|first| first.gate) {
+            Some(Gate::Open) => all.pop_front(),
+            Some(Gate::Table) => None,
+            None => {
+                self.0.remove(&key);
+                None
+            }
+        }
+    }
 }
 
 impl Shard {
@@ -59,7 +104,7 @@ impl Shard {
         &mut self,
         publisher: Publisher,
         publication: &Publication<'_>,
-        waiting: usize,
+        waiting: AckId,
         gate: Gate,
     ) {
         let mut record = Records::default();
@@ -70,53 +115,87 @@ impl Shard {
             self.clock.unix_ms(),
         );
         self.pending_acks.add_condition(waiting);
-        let all = self.parked.0.entry(publisher.key).or_default();
-        all.push_back(ParkedRecord {
-            record,
-            packet_id: publisher.packet_id,
-            waiting,
-            gate,
-        });
+        self.parked.push(
+            publisher.key,
+            ParkedRecord {
+                record,
+                packet_id: publisher.packet_id,
+                waiting,
+                gate,
+            },
+        );
     }
 
     /// Resolves the table's condition of a pending acknowledgement. No subscriber gets a parked message that has failed.
-    pub(in crate::shard) fn table_decided(&mut self, waiting: usize, outcome: Condition) {
+    pub(in crate::shard) fn table_decided(&mut self, waiting: AckId, outcome: Condition) {
         let key = self.pending_acks.client_of(waiting);
         self.resolve_condition(waiting, outcome);
-        let Some((key, mut all)) = key.and_then(|key| self.parked.0.remove_entry(&key)) else {
-            return;
-        };
-        match (
-            all.iter().position(|parked| parked.waiting == waiting),
-            outcome,
-        ) {
-            (None, _) => {}
-            (Some(at), Condition::Kept) => all[at].gate = Gate::Open,
-            (Some(at), Condition::Failed) => {
-                self.resolve_condition(waiting, outcome);
-                all.remove(at);
-                // A disconnected client repeats the failed message, and the later ones must not overtake it.
-                if self
-                    .sessions
-                    .get(key)
-                    .is_none_or(|entry| entry.connection.is_none())
-                {
-                    for later in all.drain(at..) {
-                        self.resolve_condition(later.waiting, outcome);
-                    }
+        let Some(key) = key else { return };
+        if let Some(gap) = self.parked.decide(key, waiting, outcome) {
+            self.resolve_condition(waiting, outcome);
+            // A disconnected client repeats the failed message, and the later ones must not overtake it.
+            if self
+                .sessions
+                .get(key)
+                .is_none_or(|entry| entry.connection.is_none())
+            {
+                for later in self.parked.take_behind(gap) {
+                    self.resolve_condition(later.waiting, outcome);
                 }
             }
         }
-        let open = all
-            .iter()
-            .take_while(|parked| parked.gate == Gate::Open)
-            .count();
-        for parked in all.drain(..open) {
+        while let Some(parked) = self.parked.pop_open(key) {
             self.records.append(&parked.record);
             self.records.wait(Wait::Ack(parked.waiting));
         }
-        if !all.is_empty() {
-            self.parked.0.insert(key, all);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::testing::keys;
+
+    /// Records 1 and 2 wait for the table, and record 3 waits behind them.
+    fn three_records() -> (Parked, SessionKey) {
+        let (mut parked, [key]) = (Parked::default(), keys());
+        for (packet_id, gate) in [(1, Gate::Table), (2, Gate::Table), (3, Gate::Open)] {
+            parked.push(
+                key,
+                ParkedRecord {
+                    record: Records::default(),
+                    packet_id,
+                    waiting: AckId(packet_id.into()),
+                    gate,
+                },
+            );
         }
+        (parked, key)
+    }
+
+    fn stored(parked: &mut Parked, key: SessionKey, ack: usize) -> Vec<u16> {
+        assert!(parked.decide(key, AckId(ack), Condition::Kept).is_none());
+        std::iter::from_fn(|| parked.pop_open(key))
+            .map(|open| open.packet_id)
+            .collect()
+    }
+
+    #[test]
+    fn records_keep_their_order_when_the_table_decides_in_another() {
+        let (mut parked, key) = three_records();
+        assert!(stored(&mut parked, key, 2).is_empty());
+        assert!(parked.has(key, 3));
+        assert_eq!(stored(&mut parked, key, 1), [1, 2, 3]);
+        assert!(!parked.has_any(key));
+    }
+
+    #[test]
+    fn later_records_do_not_overtake_the_repeat_of_a_failed_one() {
+        let (mut parked, key) = three_records();
+        let gap = parked
+            .decide(key, AckId(2), Condition::Failed)
+            .expect("parked");
+        assert_eq!(parked.take_behind(gap).len(), 1);
+        assert_eq!(stored(&mut parked, key, 1), [1]);
     }
 }

@@ -38,6 +38,21 @@ pub(in crate::shard) struct ReadBarrier {
     is_under_way: bool,
 }
 
+impl ReadBarrier {
+    /// Adds a connection to the next round. Returns whether the caller must start the task that runs the rounds.
+    #[must_use]
+    fn join(&mut self, key: SessionKey, id: ConnectionId) -> bool {
+        self.waiting.push((key, id));
+        !std::mem::replace(&mut self.is_under_way, true)
+    }
+
+    /// The connections of the round that begins now. Without any, the task must end.
+    fn next_round(&mut self) -> Vec<(SessionKey, ConnectionId)> {
+        self.is_under_way = !self.waiting.is_empty();
+        std::mem::take(&mut self.waiting)
+    }
+}
+
 impl Shard {
     /// Whether a PUBLISH of this client must wait if its route is empty or not cached.
     pub(super) fn needs_read_barrier(&self, key: SessionKey) -> bool {
@@ -48,10 +63,7 @@ impl Shard {
 
     /// Whether the client's connection has packets that wait for the other shards.
     pub(in crate::shard) fn is_at_read_barrier(&self, client_id: &str) -> bool {
-        let entry = self
-            .sessions
-            .find(client_id)
-            .and_then(|key| self.sessions.get(key));
+        let entry = self.sessions.of_client(client_id);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         connection.is_some_and(|connection| connection.is_at_read_barrier)
     }
@@ -63,11 +75,8 @@ impl Shard {
         };
         connection.paused = true;
         connection.is_at_read_barrier = true;
-        self.read_barrier.waiting.push((key, id));
-        if !std::mem::replace(&mut self.read_barrier.is_under_way, true)
-            && let Some(shard) = self.me.upgrade()
-        {
-            tokio::task::spawn_local(hear(shard));
+        if self.read_barrier.join(key, id) {
+            self.me.spawn(hear);
         }
     }
 
@@ -80,18 +89,16 @@ impl Shard {
             if let Some(connection) = self.connection_of(key, id) {
                 connection.is_at_read_barrier = false;
                 connection.has_passed_read_barrier = true;
+                connection.unpause();
             }
-            self.unpause(key, id);
         }
-        let next = std::mem::take(&mut self.read_barrier.waiting);
-        self.read_barrier.is_under_way = !next.is_empty();
-        next
+        self.read_barrier.next_round()
     }
 }
 
 /// Runs rounds until no connection waits. Each connection needs a round that began after its bytes were read.
 async fn hear(shard: ShardRef) {
-    let mut waiting = std::mem::take(&mut shard.borrow_mut().read_barrier.waiting);
+    let mut waiting = shard.borrow_mut().read_barrier.next_round();
     while !waiting.is_empty() {
         let others: Vec<_> = {
             let shard = shard.borrow();
@@ -117,4 +124,21 @@ async fn has_read(mailbox: &Arc<Mailbox>) {
         });
     })));
     let _ = answered.await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::testing::keys;
+
+    #[test]
+    fn a_connection_needs_a_round_that_began_after_its_read() {
+        let (mut barrier, [early, late], id) = (ReadBarrier::default(), keys(), ConnectionId(1));
+        assert!(barrier.join(early, id));
+        assert_eq!(barrier.next_round(), [(early, id)]);
+        assert!(!barrier.join(late, id), "one task runs all rounds");
+        assert_eq!(barrier.next_round(), [(late, id)]);
+        assert!(barrier.next_round().is_empty());
+        assert!(barrier.join(early, id));
+    }
 }

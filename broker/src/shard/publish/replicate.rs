@@ -4,7 +4,11 @@
 //! from a persistent session reaches all its subscribers through one record, which also holds its packet identifier. So
 //! after the death of the publisher's node either all have the message and the repeat is known, or none has it.
 
-use super::{parked::Gate, pending_acks::ReplyTo, route::Route};
+use super::{
+    parked::Gate,
+    pending_acks::{AckId, ReplyTo},
+    route::Route,
+};
 use crate::{
     config::Durability,
     log_limit::LogLimit,
@@ -96,7 +100,8 @@ impl Shard {
             return self.refuse_pending_ack(reply_to);
         }
         let publisher = self.persistent_publisher(&reply_to);
-        let waiting = self.defer_ack(reply_to);
+        let open = self.defer_ack(reply_to);
+        let waiting = open.id();
         if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
             self.propose_for_everybody(publisher, publication, route, waiting);
         } else if let Some(queued) = queued {
@@ -107,14 +112,15 @@ impl Shard {
             if !self.records.targets.is_empty() {
                 self.propose_message(source, publication, queued.is_awaited.then_some(waiting));
             }
-            self.deliver_local(publication, &route.own, from);
+            self.deliverer()
+                .deliver_local(publication, &route.own, from);
             self.stage(publication, &queued.lanes, Some(waiting));
             self.publish_to_groups(publication, route, source, Some(waiting));
         }
         if publication.retain {
             self.retain(publication, Some(waiting), pledge);
         }
-        self.all_conditions_added(waiting, reason);
+        self.all_conditions_added(open, reason);
     }
 
     fn propose_for_everybody(
@@ -122,20 +128,16 @@ impl Shard {
         publisher: Publisher,
         publication: &Publication<'_>,
         route: &Route,
-        waiting: usize,
+        waiting: AckId,
     ) {
         let mut is_awaited = publisher.durability == Durability::Disk;
         for subscriber in route.everybody(&self.engine, self.extensions.get(), publication.topic) {
             is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
             subscriber.append_target(publication, &mut self.records.targets);
         }
-        for (group, turn) in route.group_turns() {
-            if let Some(member) =
-                self.chosen_member(group, turn, publication.publisher, publication.topic)
-            {
-                is_awaited |= member.is_queued() && !member.recipient.in_memory;
-                member.append_target(&group.name, publication, &mut self.records.targets);
-            }
+        for (group, member) in route.chosen_members(self.chooser(publication)) {
+            is_awaited |= member.is_queued() && !member.recipient.in_memory;
+            member.append_target(&group.name, publication, &mut self.records.targets);
         }
         if publication.retain {
             self.park(publisher, publication, waiting, Gate::Table);
@@ -155,7 +157,7 @@ impl Shard {
         &mut self,
         source: Source,
         publication: &Publication<'_>,
-        waiting: Option<usize>,
+        waiting: Option<AckId>,
     ) {
         self.records
             .publish(source, publication, self.clock.unix_ms());

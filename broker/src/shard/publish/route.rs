@@ -4,10 +4,11 @@ use crate::{
     engine::Engine,
     ids::{ShardId, shard_of},
     plugin::Extensions,
-    router::{Addressee, Destinations, GroupMember, ShareGroup},
+    router::{Addressee, Chooser, Destinations, GroupMember, ShareGroup, TopicCache},
     shard::{
         Shard,
         deliver::subscriber::{OwnSubscriber, own_subscriber},
+        sessions::Sessions,
     },
 };
 use std::sync::{
@@ -59,20 +60,6 @@ impl Route {
     /// The round-robin counter for the next publication.
     pub fn peek_round_robin(&self) -> usize {
         self.turn.load(Ordering::Relaxed)
-    }
-
-    /// The share groups, each with its turn for one publication.
-    pub(super) fn group_turns(&self) -> impl Iterator<Item = (&ShareGroup, usize)> {
-        let groups = &self.others.groups;
-        let turn = if groups.is_empty() {
-            0
-        } else {
-            self.advance_round_robin()
-        };
-        groups
-            .iter()
-            .enumerate()
-            .map(move |(at, group)| (group, turn.wrapping_add(at)))
     }
 
     pub(super) fn everybody(
@@ -133,6 +120,21 @@ impl Route {
             },
         }))
     }
+
+    /// The member of each share group that gets one publication.
+    pub(super) fn chosen_members(
+        &self,
+        chooser: Chooser<'_>,
+    ) -> impl Iterator<Item = (&ShareGroup, &GroupMember)> {
+        let groups = &self.others.groups;
+        let turn = match groups.is_empty() {
+            true => 0,
+            false => self.advance_round_robin(),
+        };
+        chooser
+            .members(groups, turn)
+            .filter_map(|(group, member)| Some((group, member?)))
+    }
 }
 
 fn addressees(engine: &Engine, topic: &str) -> Vec<Addressee> {
@@ -170,13 +172,46 @@ fn readers(
     subscribers
 }
 
-impl Shard {
-    /// The route of a valid topic name, from the cache or else from the table.
-    pub(in crate::shard) fn route(&mut self, topic: &str) -> Arc<Route> {
-        if let Some(route) = self.cache.get(topic) {
-            return route;
+/// The routes that one shard has looked up.
+pub(in crate::shard) struct Routes {
+    id: ShardId,
+    cache: TopicCache<Route>,
+    /// The initial round-robin counter for the share groups of the next new route.
+    first_round_robin: usize,
+}
+
+impl Routes {
+    pub fn new(id: ShardId, engine: &Engine) -> Routes {
+        Routes {
+            id,
+            cache: TopicCache::new(engine.store.table().clone()),
+            first_round_robin: 0,
         }
-        let engine = &self.engine;
+    }
+
+    #[inline(always)]
+    pub fn cached(&mut self, topic: &str) -> Option<Arc<Route>> {
+        self.cache.get(topic)
+    }
+
+    /// The log index of the table state that the routes reflect.
+    #[inline(always)]
+    pub fn routed_at(&self) -> u64 {
+        self.cache.routed_at()
+    }
+
+    pub fn forget_all(&mut self) {
+        self.cache.forget_all();
+    }
+
+    /// The round-robin counter for the next publication on this topic.
+    pub fn next_turn(&mut self, topic: &str) -> usize {
+        let route = self.cache.get(topic);
+        route.map_or(self.first_round_robin, |route| route.peek_round_robin())
+    }
+
+    /// Looks the route up in the table. Creates the links and the session entries that it needs.
+    fn resolve(&mut self, topic: &str, engine: &Engine, sessions: &mut Sessions) -> Arc<Route> {
         let route = self.cache.resolve(topic, |table| {
             let mut others = engine.resolver().destinations(
                 table,
@@ -191,7 +226,7 @@ impl Shard {
                 .map(|node| engine.links.place_of((*node).into()));
             Route {
                 own: own
-                    .filter_map(|own| own_subscriber(&mut self.sessions, table, engine, own))
+                    .filter_map(|own| own_subscriber(sessions, table, engine, own))
                     .collect(),
                 lanes: Lanes {
                     shards: others.shards.iter().collect(),
@@ -210,6 +245,17 @@ impl Shard {
         self.first_round_robin = self
             .first_round_robin
             .wrapping_add(usize::from(!route.others.groups.is_empty()));
+        route
+    }
+}
+
+impl Shard {
+    /// The route of a valid topic name, from the cache or else from the table.
+    pub(in crate::shard) fn route(&mut self, topic: &str) -> Arc<Route> {
+        if let Some(route) = self.routes.cached(topic) {
+            return route;
+        }
+        let route = self.routes.resolve(topic, &self.engine, &mut self.sessions);
         self.refresh_links();
         route
     }

@@ -2,16 +2,25 @@
 
 use super::{
     packet_id::PacketIdUse,
-    pending_acks::ReplyTo,
+    pending_acks::{AckId, OpenAck, ReplyTo},
     read_barrier::NotPublished,
-    retain::{Candidate, NotRetained},
     route::{Lanes, Route},
 };
 use crate::{
+    ids::ShardId,
     metrics::counters,
     router::GroupMember,
-    shard::{Shard, policy::access::PublishDecision, sessions::SessionKey},
+    shard::{
+        Shard,
+        output::Full,
+        policy::{
+            access::PublishDecision,
+            retain_limits::{Candidate, NotRetained},
+        },
+        sessions::SessionKey,
+    },
 };
+use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode},
     publication::{Expiry, Origin, Publication, Target},
@@ -33,7 +42,7 @@ impl Shard {
         let Ok((name, delay_seconds)) = self.undelayed_name(name) else {
             return Ok(self.refuse_name(key, publish)?);
         };
-        let topic = self.rewritten_name(key, name);
+        let topic = self.policy(key).rewritten_name(name);
         let publish = &Publish {
             topic: &topic,
             ..*publish
@@ -42,7 +51,7 @@ impl Shard {
             return Err(ReasonCode::TopicNameInvalid.into());
         }
         let pledge = publish.retain.then(|| self.pledge());
-        let route = match self.cache.get(publish.topic) {
+        let route = match self.routes.cached(publish.topic) {
             Some(route) if !route.is_empty() => route,
             _ if self.needs_read_barrier(key) => return Err(NotPublished::NeedsReadBarrier),
             Some(route) => route,
@@ -65,7 +74,7 @@ impl Shard {
             qos: publish.qos,
             packet_id: publish.packet_id.map_or(0, |id| id.get()),
         };
-        let retain = match self.admit_publish(key, publish) {
+        let retain = match self.policy(key).admit_publish(publish) {
             PublishDecision::Accepted => publish.retain,
             PublishDecision::WithoutRetaining => {
                 self.delete_retained(publish.topic, &client_id);
@@ -101,7 +110,7 @@ impl Shard {
             self.delay(&publication, delay_seconds, reply_to);
             return Ok(());
         }
-        self.notify_publish(key, publish, &publication);
+        self.reporter().notify_publish(key, publish, &publication);
         self.publish(&publication, &route, Some(key), reply_to, pledge);
         Ok(())
     }
@@ -179,10 +188,14 @@ impl Shard {
         let waits =
             publication.retain || !route.lanes.links.is_empty() || !route.others.groups.is_empty();
         let mut reply_to = Some(reply_to);
-        let waiting = reply_to
+        let open = reply_to
             .take_if(|_| is_acknowledged && waits)
             .map(|reply_to| self.defer_ack(reply_to));
-        self.deliver_local(publication, &route.own, from);
+        let waiting = open.as_ref().map(OpenAck::id);
+        if !route.own.is_empty() {
+            self.deliverer()
+                .deliver_local(publication, &route.own, from);
+        }
         self.stage(publication, &route.lanes, waiting);
         if !route.others.groups.is_empty() {
             self.publish_to_groups(publication, route, Source::Unchecked, waiting);
@@ -190,8 +203,8 @@ impl Shard {
         if publication.retain {
             self.retain(publication, waiting, pledge);
         }
-        match (waiting, reply_to) {
-            (Some(waiting), _) => self.all_conditions_added(waiting, reason),
+        match (open, reply_to) {
+            (Some(open), _) => self.all_conditions_added(open, reason),
             (None, Some(reply_to)) => self.answer(reply_to, reason),
             (None, None) => {}
         }
@@ -203,7 +216,7 @@ impl Shard {
         &mut self,
         publication: &Publication<'_>,
         lanes: &Lanes,
-        waiting: Option<usize>,
+        waiting: Option<AckId>,
     ) {
         for shard in &lanes.shards {
             self.stage_for_shard(*shard, publication);
@@ -218,14 +231,10 @@ impl Shard {
         publication: &Publication<'_>,
         route: &Route,
         source: Source,
-        waiting: Option<usize>,
+        waiting: Option<AckId>,
     ) {
-        for (group, turn) in route.group_turns() {
-            if let Some(member) =
-                self.chosen_member(group, turn, publication.publisher, publication.topic)
-            {
-                self.publish_to_member(publication, &group.name, member, source, waiting);
-            }
+        for (group, member) in route.chosen_members(self.chooser(publication)) {
+            self.publish_to_member(publication, &group.name, member, source, waiting);
         }
     }
 
@@ -235,7 +244,7 @@ impl Shard {
         group: &str,
         member: &GroupMember,
         source: Source,
-        waiting: Option<usize>,
+        waiting: Option<AckId>,
     ) {
         if member.is_queued() && publication.qos != QoS::AtMostOnce {
             member.append_target(group, publication, &mut self.records.targets);
@@ -260,7 +269,7 @@ impl Shard {
         if node == self.engine.node_id {
             let shard = crate::ids::shard_of(&member.client_id, self.engine.mailboxes.len());
             if shard == self.id {
-                self.deliver_directed(&directed);
+                self.deliverer().deliver_directed(&directed);
             } else {
                 self.stage_for_shard(shard, &directed);
             }
@@ -306,7 +315,67 @@ impl Shard {
         }
         let pledge = publication.retain.then(|| self.pledge());
         let route = self.route(publication.topic);
-        self.notify_publish_of(&publication);
+        self.reporter().notify_publish_of(&publication);
         self.publish(&publication, &route, None, ReplyTo::Admin(answer), pledge);
+    }
+
+    #[inline]
+    fn stage_for_shard(&mut self, shard: ShardId, publication: &Publication<'_>) {
+        let routed_at = self.routes.routed_at();
+        if let Err(Full(reason)) = self.output.stage_for_shard(shard, publication, routed_at) {
+            self.deliverer().drop_unaddressed(publication, reason);
+        }
+    }
+
+    /// The other node's confirmation becomes a condition of the pending acknowledgement `waiting`.
+    #[inline]
+    fn stage_for_link(
+        &mut self,
+        link: usize,
+        publication: &Publication<'_>,
+        waiting: Option<AckId>,
+    ) {
+        let routed_at = self.routes.routed_at();
+        match (
+            self.output.stage_for_link(link, publication, routed_at),
+            waiting,
+        ) {
+            (Ok(position), Some(waiting)) => self.pending_acks.add_link(waiting, link, position),
+            (Ok(_), None) => {}
+            (Err(Full(reason)), _) => self.deliverer().drop_unaddressed(publication, reason),
+        }
+    }
+
+    /// Refuses a PUBLISH, with a reason code if the client's version has one. On `Err`, the caller must close the
+    /// connection with that reason.
+    /// 3.1.1 [MQTT-3.3.5-2]
+    pub(in crate::shard) fn refuse_publish(
+        &mut self,
+        key: SessionKey,
+        publish: &Publish<'_>,
+        reason: ReasonCode,
+    ) -> Result<(), ReasonCode> {
+        if reason == ReasonCode::NotAuthorized && self.policy(key).disconnects_for(publish) {
+            let entry = self.sessions.get_mut(key);
+            let packet_id = publish
+                .packet_id
+                .filter(|_| publish.qos == QoS::ExactlyOnce);
+            if let Some((entry, packet_id)) = entry.zip(packet_id) {
+                entry.session.inbound.forget(packet_id.get());
+            }
+            return Err(reason);
+        }
+        // QoS 0 has no acknowledgement that could carry the reason code (§3.3.2.3.2).
+        if reason == ReasonCode::PayloadFormatInvalid && publish.qos == QoS::AtMostOnce {
+            return Err(reason);
+        }
+        self.counters.add(Metric::ClientPublishError, 1);
+        let reply_to = ReplyTo::Client {
+            key,
+            qos: publish.qos,
+            packet_id: publish.packet_id.map_or(0, |id| id.get()),
+        };
+        self.answer(reply_to, reason);
+        Ok(())
     }
 }

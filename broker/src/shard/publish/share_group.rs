@@ -3,28 +3,47 @@
 //! The publisher's shard chooses. It knows the members from the table, and does not look at the length of their
 //! queues. The table chooses the member for a will, whatever the strategy (`raft-store/src/table/wills.rs`).
 
-use crate::{
-    router::{Choice, GroupMember, ShareGroup},
-    shard::Shard,
-};
+use crate::{router::Chooser, shard::Shard};
+use raftmq_mqtt::publication::Publication;
+use raftmq_store::queues::Source;
 
 impl Shard {
-    /// The member of a share group that gets a message.
-    pub(in crate::shard) fn chosen_member<'g>(
-        &self,
-        group: &'g ShareGroup,
-        turn: usize,
-        publisher: &str,
-        topic: &str,
-    ) -> Option<&'g GroupMember> {
-        let choice = Choice {
-            turn,
+    #[inline]
+    pub(super) fn chooser<'p>(&self, publication: &Publication<'p>) -> Chooser<'p> {
+        Chooser {
+            strategy: self.extensions.get().share_strategy,
             node: self.engine.node_id.into(),
-            share: &group.share,
-            publisher,
-            topic,
+            publisher: publication.publisher,
+            topic: publication.topic,
+        }
+    }
+
+    /// Reassigns the waiting messages of a member once the table has ended its session with this `epoch`.
+    pub(in crate::shard) fn member_removed(&mut self, client_id: &str, epoch: u64) {
+        for message in self.left_members.removed(client_id, epoch, self.clock.now) {
+            self.reassign(client_id, &message.publication());
+        }
+    }
+
+    /// Passes a message for a member that has left to another member.
+    pub(in crate::shard) fn reassign(&mut self, client_id: &str, publication: &Publication<'_>) {
+        let route = self.route(publication.topic);
+        let name = publication.target.map_or("", |target| target.group);
+        let group = route.others.groups.iter().find(|g| *g.name == *name);
+        let chooser = self.chooser(publication);
+        let (expiry, now_ms) = (publication.expiry, self.clock.unix_ms());
+        let has_expired = expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none());
+        let group = group.filter(|_| !has_expired);
+        let member = group
+            .and_then(|group| chooser.successor(group, client_id, || route.advance_round_robin()));
+        let Some(member) = member else {
+            self.deliverer().lose(client_id, publication);
+            return;
         };
-        let strategy = self.extensions.get().share_strategy;
-        strategy.choose(&group.members, &choice)
+        let undirected = Publication {
+            target: None,
+            ..*publication
+        };
+        self.publish_to_member(&undirected, name, member, Source::Unchecked, None);
     }
 }

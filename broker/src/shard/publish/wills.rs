@@ -24,7 +24,7 @@ impl Shard {
     pub(crate) fn count_will(&mut self, will: &v1::Message) {
         let route = self.route(&will.topic);
         if let Some(publication) = crate::shard::publication_of(will, Origin::Will) {
-            self.notify_publish_of(&publication);
+            self.reporter().notify_publish_of(&publication);
         }
         self.counters.add(counters::published(Origin::Will), 1);
         if route.is_empty() {

@@ -5,6 +5,7 @@
 //! goes no faster than the plugins. If a client reconnects meanwhile, its disconnection is reported at once, before its
 //! new connection.
 
+use super::Reporter;
 use crate::{
     events::{Notice, NoticeKind, What},
     shard::{Shard, ShardRef},
@@ -39,69 +40,33 @@ pub(crate) struct LostClient {
 /// The clients that are not reported yet, by client identifier.
 pub(in crate::shard) type LostClients = BTreeMap<Arc<str>, LostClient>;
 
-impl Shard {
-    /// Queues these clients, and starts to report them.
-    pub(crate) fn take_lost_clients(&mut self, lost: Vec<LostClient>) {
-        self.begin_turn();
+impl Reporter<'_> {
+    /// Queues these clients. Returns whether the caller must start the task that reports them.
+    #[must_use]
+    fn queue_lost(&mut self, lost: Vec<LostClient>) -> bool {
         let is_wanted = self.is_heard()
             || self.wants(NoticeKind::ClientDisconnected)
             || self.wants(NoticeKind::SessionTerminated);
         if !is_wanted || lost.is_empty() {
-            return;
+            return false;
         }
-        let is_reporting = !self.lost_clients.is_empty();
+        let is_reporting = !self.reports.lost_clients.is_empty();
         for client in lost {
             let client_id = client.client.client_id.clone();
             // The client is already queued if it reconnected and its new node died, too.
-            if let Some(earlier) = self.lost_clients.insert(client_id, client) {
+            if let Some(earlier) = self.reports.lost_clients.insert(client_id, client) {
                 self.report_dead_node_client(earlier);
             }
         }
-        if !is_reporting && let Some(shard) = self.me.upgrade() {
-            tokio::task::spawn_local(report_all(shard));
-        }
+        !is_reporting
     }
 
     /// Reports the client's queued disconnection, if any. Call this before reporting a newer event of the client.
     pub(crate) fn report_if_lost(&mut self, client_id: &str) {
-        if !self.lost_clients.is_empty()
-            && let Some(lost) = self.lost_clients.remove(client_id)
+        if !self.reports.lost_clients.is_empty()
+            && let Some(lost) = self.reports.lost_clients.remove(client_id)
         {
             self.report_dead_node_client(lost);
-        }
-    }
-
-    /// Reports the next batch. Returns whether any clients remain.
-    fn report_next_batch(&mut self) -> bool {
-        self.begin_turn();
-        for _ in 0..PIECE {
-            let Some((client_id, lost)) = self.lost_clients.pop_first() else {
-                return false;
-            };
-            match self.is_connected_again(&client_id) {
-                false => self.report_dead_node_client(lost),
-                true => self.report_termination(&lost),
-            }
-        }
-        !self.lost_clients.is_empty()
-    }
-
-    /// Whether the client's new connection was already reported, so that a late disconnection would make it look
-    /// offline. For this node the table is not enough: it shows a client as connected before the connection is
-    /// established and reported.
-    fn is_connected_again(&self, client_id: &str) -> bool {
-        let node = {
-            let table = self.engine.store.table().read();
-            let session = table.session(client_id).filter(|s| s.connected);
-            session.map(|session| u64::from(session.node))
-        };
-        match node {
-            Some(node) if node == self.engine.node_id => {
-                let entry = self.sessions.find(client_id);
-                let entry = entry.and_then(|key| self.sessions.get(key));
-                entry.is_some_and(|entry| entry.connection.is_some())
-            }
-            other => other.is_some(),
         }
     }
 
@@ -132,7 +97,7 @@ impl Shard {
         }
         self.report_termination(&lost);
         if self.is_heard() {
-            self.engine.events.tell(Event {
+            self.reports.events.tell(Event {
                 node_id: lost.node_id,
                 at_ms: lost.at_ms,
                 client: lost.client,
@@ -160,5 +125,49 @@ async fn report_all(shard: ShardRef) {
             return;
         }
         tokio::task::yield_now().await;
+    }
+}
+
+impl Shard {
+    /// Queues these clients, and starts to report them.
+    pub(crate) fn take_lost_clients(&mut self, lost: Vec<LostClient>) {
+        self.begin_turn();
+        if self.reporter().queue_lost(lost) {
+            self.me.spawn(report_all);
+        }
+    }
+
+    /// Reports the next batch. Returns whether any clients remain.
+    fn report_next_batch(&mut self) -> bool {
+        self.begin_turn();
+        for _ in 0..PIECE {
+            let Some((client_id, lost)) = self.reports.lost_clients.pop_first() else {
+                return false;
+            };
+            match self.is_connected_again(&client_id) {
+                false => self.reporter().report_dead_node_client(lost),
+                true => self.reporter().report_termination(&lost),
+            }
+        }
+        !self.reports.lost_clients.is_empty()
+    }
+
+    /// Whether the client's new connection was already reported, so that a late disconnection would make it look
+    /// offline. For this node the table is not enough: it shows a client as connected before the connection is
+    /// established and reported.
+    fn is_connected_again(&self, client_id: &str) -> bool {
+        let node = {
+            let table = self.engine.store.table().read();
+            let session = table.session(client_id).filter(|s| s.connected);
+            session.map(|session| u64::from(session.node))
+        };
+        match node {
+            Some(node) if node == self.engine.node_id => {
+                let entry = self.sessions.find(client_id);
+                let entry = entry.and_then(|key| self.sessions.get(key));
+                entry.is_some_and(|entry| entry.connection.is_some())
+            }
+            other => other.is_some(),
+        }
     }
 }

@@ -9,7 +9,7 @@
 //!
 //! [`Sessions`]: crate::shard::sessions::Sessions
 
-use crate::shard::{Shard, ShardRef, output, sessions::SessionEntry};
+use crate::shard::{Shard, sessions::SessionEntry};
 use raftmq_api::counters::Stat;
 
 /// Deliveries in flight, queued messages, and received QoS 2 publishes that await PUBREL.
@@ -31,31 +31,23 @@ pub(in crate::shard) fn held(entry: &SessionEntry) -> Held {
     .map(|count| count as u32)
 }
 
-/// Wraps the flusher. Updates the session gauges before each flush, and the peak of forwarded messages after it.
-pub(in crate::shard) async fn flusher(shard: ShardRef) {
-    let mut flusher = std::pin::pin!(output::flusher(shard.clone()));
-    std::future::poll_fn(|cx| {
-        shard.borrow_mut().update_gauges();
-        let flushed = flusher.as_mut().poll(cx);
-        shard.borrow().sample_forwards();
-        flushed
-    })
-    .await;
-}
-
 impl Shard {
     /// Adds the change in this shard's counts to the node's gauges.
     pub fn update_gauges(&mut self) {
         let load = self.sessions.load();
-        let told = std::mem::replace(&mut self.reported_load, load);
+        let told = std::mem::replace(&mut self.reports.load, load);
         for ((stat, before), now) in GAUGES.into_iter().zip(told).zip(load) {
             self.engine.gauges.change(stat, before, now);
         }
     }
 
     /// Samples the number of messages in flight to other nodes, which peaks right after a flush.
-    fn sample_forwards(&self) {
-        let busy = self.links.iter().filter(|link| link.held_bytes() > 0);
+    pub(in crate::shard) fn sample_forwards(&self) {
+        let busy = self
+            .output
+            .links()
+            .iter()
+            .filter(|link| link.held_bytes() > 0);
         let under_way = busy.map(|link| link.under_way()).sum();
         self.engine.gauges.reached(Stat::Forwards, under_way);
     }

@@ -13,3 +13,126 @@ pub(super) mod gauges;
 pub(super) mod plugins;
 pub(super) mod reasons;
 pub(super) mod tail;
+
+use super::{Shard, output::Output, sessions::Sessions};
+use crate::{
+    clock::CoarseClock,
+    events::{DropTally, EventSink, LossTally, Notice},
+    plugin::Extensions,
+};
+use std::sync::Arc;
+
+/// The events that the shard has collected and not yet passed on.
+pub(super) struct Reports {
+    node_id: u64,
+    events: Arc<EventSink>,
+    /// This shard's current contribution to the node's gauges.
+    load: gauges::Load,
+    /// Dropped messages that the next sweep reports to event listeners.
+    drops: DropTally,
+    /// Messages that clients have lost since the last sweep.
+    losses: LossTally,
+    /// Clients of dead nodes that are not yet reported to plugins and event listeners.
+    lost_clients: dead_node_clients::LostClients,
+    /// The cluster has declared this node down, so another node reports the disconnection of its clients.
+    is_reported_by_others: bool,
+    /// Notices that plugins get at the end of the turn.
+    notices: Vec<Arc<Notice>>,
+}
+
+impl Reports {
+    pub fn new(node_id: u64, events: Arc<EventSink>) -> Reports {
+        Reports {
+            node_id,
+            events,
+            load: gauges::Load::default(),
+            drops: DropTally::default(),
+            losses: LossTally::default(),
+            lost_clients: dead_node_clients::LostClients::new(),
+            is_reported_by_others: false,
+            notices: Vec::new(),
+        }
+    }
+
+    /// Ends [`Reporter::suspend_disconnections`].
+    pub fn resume_disconnections(&mut self) {
+        self.is_reported_by_others = false;
+    }
+
+    #[inline(always)]
+    pub fn reporter<'s>(
+        &'s mut self,
+        output: &'s mut Output,
+        sessions: &'s Sessions,
+        extensions: &'s Extensions,
+        clock: &'s CoarseClock,
+    ) -> Reporter<'s> {
+        Reporter {
+            reports: self,
+            output,
+            sessions,
+            extensions,
+            clock,
+        }
+    }
+}
+
+/// Reports events. It reads sessions and cannot change them.
+pub(crate) struct Reporter<'s> {
+    reports: &'s mut Reports,
+    /// Schedules the flusher, which hands the notices over.
+    output: &'s mut Output,
+    sessions: &'s Sessions,
+    extensions: &'s Extensions,
+    clock: &'s CoarseClock,
+}
+
+impl Reporter<'_> {
+    /// Stops reporting disconnections, because the cluster has declared this node down and another node reports them.
+    pub fn suspend_disconnections(&mut self) {
+        self.reports.is_reported_by_others = true;
+    }
+}
+
+impl Shard {
+    #[inline(always)]
+    pub(crate) fn reporter(&mut self) -> Reporter<'_> {
+        self.reports.reporter(
+            &mut self.output,
+            &self.sessions,
+            self.extensions.get(),
+            &self.clock,
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ids::ShardId, shard::testing::limits};
+    use raftmq_mqtt::session::DropReason;
+
+    #[test]
+    fn losses_are_counted_without_a_listener_unless_the_publisher_chose_them() {
+        let (mut reports, mut sessions) = (Reports::new(1, Arc::default()), Sessions::default());
+        let key = sessions.begin_claim("a", 1, limits()).key();
+        let (mut output, extensions, clock) = (
+            Output::new(ShardId(0), &[]),
+            Extensions::default(),
+            CoarseClock::new(),
+        );
+        let mut reporter = reports.reporter(&mut output, &sessions, &extensions, &clock);
+        for reason in [
+            DropReason::Offline,
+            DropReason::Expired,
+            DropReason::QueueFull,
+        ] {
+            reporter.count_lost(key, reason, 2);
+            reporter.report_drops(key, None, reason, 2);
+        }
+        let losses = reports.losses.take();
+        let losses = losses.iter().map(|loss| (loss.reason, loss.messages));
+        assert_eq!(Vec::from_iter(losses), [("queue_full", 2)]);
+        assert!(reports.drops.is_empty());
+    }
+}

@@ -3,12 +3,14 @@
 //! The shard builds a notice only if a plugin wants it. Otherwise the cost is one comparison. The notices of a turn are
 //! handed over together at its end.
 
-use super::tail::{drop_name, named};
+use super::{
+    Reporter,
+    tail::{drop_name, named},
+};
 use crate::{
     connect_request::ConnectRequest,
     events::{Copied, Introduction, Notice, NoticeKind, NoticedMessage, What},
     shard::{
-        Shard,
         connection::state::Connection,
         sessions::{SessionEntry, SessionKey},
     },
@@ -36,19 +38,21 @@ pub(in crate::shard) struct SentCopy {
     pub retain: bool,
 }
 
-impl Shard {
+impl Reporter<'_> {
+    #[inline(always)]
     pub(in crate::shard) fn wants(&self, kind: NoticeKind) -> bool {
-        self.extensions.get().listeners.have(kind)
+        self.extensions.listeners.have(kind)
     }
 
     /// Whether a plugin wants notices of this kind for this topic.
+    #[inline(always)]
     pub(in crate::shard) fn wants_about(&self, kind: NoticeKind, topic: &str) -> bool {
-        self.extensions.get().listeners.want(kind, Some(topic))
+        self.extensions.listeners.want(kind, Some(topic))
     }
 
     fn note(&mut self, client: Option<EventClient>, what: What) {
         let notice = Notice {
-            node_id: self.engine.node_id,
+            node_id: self.reports.node_id,
             at_ms: self.clock.unix_ms(),
             client,
             what,
@@ -58,24 +62,24 @@ impl Shard {
 
     /// Collects a notice for the end of the turn.
     pub(crate) fn push_notice(&mut self, notice: Notice) {
-        self.notices.push(Arc::new(notice));
-        if self.notices.len() >= NOTICES_MAX {
+        self.reports.notices.push(Arc::new(notice));
+        if self.reports.notices.len() >= NOTICES_MAX {
             self.hand_over_notices();
         }
         self.output.wake();
     }
 
     /// Hands the collected notices to the plugins.
+    #[inline(always)]
     pub(in crate::shard) fn hand_over_notices(&mut self) {
-        if self.notices.is_empty() {
+        if self.reports.notices.is_empty() {
             return;
         }
-        self.extensions.get().listeners.tell(&self.notices);
-        self.notices.clear();
+        self.extensions.listeners.tell(&self.reports.notices);
+        self.reports.notices.clear();
     }
 
     pub(in crate::shard) fn notify_connect(&mut self, request: &ConnectRequest, peer: SocketAddr) {
-        self.begin_turn();
         if self.wants(NoticeKind::ClientConnect) {
             let client = Some(introduced(request, peer));
             self.note(client, What::Connect(introduction(request)));
@@ -172,6 +176,7 @@ impl Shard {
     }
 
     /// A client's PUBLISH has been accepted.
+    #[inline(always)]
     pub(in crate::shard) fn notify_publish(
         &mut self,
         key: SessionKey,
@@ -298,6 +303,7 @@ impl Shard {
         }
     }
 
+    #[inline(always)]
     pub(in crate::shard) fn notify_acked(
         &mut self,
         key: SessionKey,
@@ -380,10 +386,7 @@ impl Shard {
             return;
         }
         let client = client_id.map(|client_id| {
-            let entry = self
-                .sessions
-                .find(client_id)
-                .and_then(|key| self.sessions.get(key));
+            let entry = self.sessions.of_client(client_id);
             entry.map_or_else(|| named(&client_id.into(), None), client_of)
         });
         self.notify_dropped(client, publication, reason);
@@ -409,6 +412,7 @@ impl Shard {
     }
 
     /// Whether any plugin wants notices about dequeued messages, for any topic.
+    #[inline(always)]
     pub(in crate::shard) fn wants_dequeued(&self) -> bool {
         self.wants(NoticeKind::MessageDelivered) || self.wants(NoticeKind::MessageDropped)
     }

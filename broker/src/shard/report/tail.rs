@@ -2,9 +2,10 @@
 //!
 //! The shard builds an event only while there is a listener.
 
+use super::{Reporter, Reports};
 use crate::{
-    events::{DropTally, LossTally, NoticeKind, What},
-    shard::{Shard, connection::state::Connection, sessions::SessionKey},
+    events::{DropTally, NoticeKind, What},
+    shard::{connection::state::Connection, sessions::SessionKey},
 };
 use raftmq_api::event::{ClaimName, Event, EventClient, EventKind};
 use raftmq_mqtt::{
@@ -15,14 +16,15 @@ use raftmq_mqtt::{
 use raftmq_proto::v1;
 use std::sync::Arc;
 
-impl Shard {
+impl Reporter<'_> {
+    #[inline(always)]
     pub(in crate::shard) fn is_heard(&self) -> bool {
-        self.engine.events.is_heard()
+        self.reports.events.is_heard()
     }
 
     fn event(&self, client: EventClient, kind: EventKind) -> Event {
         Event {
-            node_id: self.engine.node_id,
+            node_id: self.reports.node_id,
             at_ms: self.clock.unix_ms(),
             client,
             kind,
@@ -30,7 +32,7 @@ impl Shard {
     }
 
     fn tell(&self, client: EventClient, kind: EventKind) {
-        self.engine.events.tell(self.event(client, kind));
+        self.reports.events.tell(self.event(client, kind));
     }
 
     /// The client to name in an event. Returns `None` if there is no event listener or no such session entry.
@@ -54,7 +56,10 @@ impl Shard {
         let kind = EventKind::Connected {
             protocol_version: version.level(),
             session_present,
-            epoch: self.sessions.get(key).map_or(0, |entry| entry.epoch),
+            epoch: self
+                .sessions
+                .get(key)
+                .map_or(0, |entry| entry.ownership.epoch()),
         };
         self.tell(client, kind);
     }
@@ -67,7 +72,7 @@ impl Shard {
         reason: &str,
         reason_code: Option<ReasonCode>,
     ) {
-        if self.is_reported_by_others {
+        if self.reports.is_reported_by_others {
             return;
         }
         self.notify_disconnected(key, connection, reason);
@@ -95,7 +100,7 @@ impl Shard {
             return;
         };
         let previous = ClaimName {
-            node_id: self.engine.node_id,
+            node_id: self.reports.node_id,
             epoch: previous_epoch,
         };
         self.tell(client, EventKind::TakenOver { previous, new });
@@ -130,7 +135,7 @@ impl Shard {
         &self,
         subscriptions: &[v1::Subscription],
     ) -> Vec<v1::Subscription> {
-        let listeners = &self.extensions.get().listeners;
+        let listeners = &self.extensions.listeners;
         match self.is_heard() || listeners.have(NoticeKind::SessionUnsubscribed) {
             true => subscriptions.to_vec(),
             false => Vec::new(),
@@ -182,12 +187,9 @@ impl Shard {
         publication: &Publication<'_>,
         reason: &'static str,
     ) {
-        self.losses.add(client_id, reason, 1);
+        self.reports.losses.add(client_id, reason, 1);
         if self.is_heard() {
-            let connection = self
-                .sessions
-                .find(client_id)
-                .and_then(|key| self.sessions.get(key));
+            let connection = self.sessions.of_client(client_id);
             let connection = connection.and_then(|entry| entry.connection.as_deref());
             let client = named(&client_id.into(), connection);
             self.note_drops(client, Some(publication.topic), reason, 1);
@@ -201,7 +203,7 @@ impl Shard {
         reason: &'static str,
         count: u64,
     ) {
-        let mut drops = std::mem::take(&mut self.drops);
+        let mut drops = std::mem::take(&mut self.reports.drops);
         let client_id = client.client_id.clone();
         drops.add(&client_id, topic, reason, count, || {
             let kind = EventKind::Dropped {
@@ -211,35 +213,35 @@ impl Shard {
             };
             self.event(client, kind)
         });
-        self.drops = drops;
+        self.reports.drops = drops;
     }
 
     /// Counts messages that were dropped from a session's queue.
     pub(in crate::shard) fn count_lost(&mut self, key: SessionKey, reason: DropReason, count: u64) {
         if let Some(entry) = self.sessions.get(key) {
-            count_lost(&mut self.losses, &entry.client_id, reason, count);
+            self.reports.count_lost(&entry.client_id, reason, count);
         }
     }
 
     /// Passes the counts of lost messages to the node, for the log and the doctor. Runs once a second.
     pub(in crate::shard) fn hand_over_losses(&mut self) {
-        if !self.losses.is_empty() {
-            let losses = self.losses.take();
-            self.engine.events.losses.add(&losses, self.clock.now);
+        if !self.reports.losses.is_empty() {
+            let losses = self.reports.losses.take();
+            self.reports.events.losses.add(&losses, self.clock.now);
         }
     }
 
     /// Reports the drops counted since the last call. Runs once a second.
     pub(in crate::shard) fn report_counted_drops(&mut self) {
-        if self.drops.is_empty() {
+        if self.reports.drops.is_empty() {
             return;
         }
-        let (events, beyond) = DropTally::take(&mut self.drops);
+        let (events, beyond) = DropTally::take(&mut self.reports.drops);
         for event in events {
-            self.engine.events.tell(event);
+            self.reports.events.tell(event);
         }
         if beyond > 0 {
-            self.engine.events.lose(beyond);
+            self.reports.events.lose(beyond);
         }
     }
 }
@@ -259,17 +261,14 @@ fn share(group: &str) -> Option<String> {
     (!group.is_empty()).then(|| group.to_owned())
 }
 
-/// Counts losses that need an operator's attention. Expired messages and QoS 0 messages for offline subscribers do not,
-/// because the publisher chose that behaviour. `cold` keeps this function off the fast path of deliveries.
-#[cold]
-pub(in crate::shard) fn count_lost(
-    losses: &mut LossTally,
-    client_id: &str,
-    reason: DropReason,
-    count: u64,
-) {
-    if !matches!(reason, DropReason::Offline | DropReason::Expired) {
-        losses.add(client_id, drop_name(reason), count);
+impl Reports {
+    /// Counts losses that need an operator's attention. Expired messages and QoS 0 messages for offline subscribers do
+    /// not, because the publisher chose that behaviour. `cold` keeps this function off the fast path of deliveries.
+    #[cold]
+    pub(in crate::shard) fn count_lost(&mut self, client_id: &str, reason: DropReason, count: u64) {
+        if !matches!(reason, DropReason::Offline | DropReason::Expired) {
+            self.losses.add(client_id, drop_name(reason), count);
+        }
     }
 }
 

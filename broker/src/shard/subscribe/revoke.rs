@@ -15,13 +15,13 @@ impl Shard {
     /// Removes the subscriptions that the access rules deny to the client that has just connected. Automatic
     /// subscriptions are exempt.
     pub(in crate::shard) fn end_denied_subscriptions(&mut self, key: SessionKey) {
-        if !self.has_rules(key) {
+        if !self.policy(key).has_rules() {
             return;
         }
         let Some((client_id, epoch)) = self
             .sessions
             .get(key)
-            .map(|entry| (entry.client_id.clone(), entry.epoch))
+            .map(|entry| (entry.client_id.clone(), entry.ownership.epoch()))
         else {
             return;
         };
@@ -33,20 +33,22 @@ impl Shard {
             count = denied.len(),
             "subscriptions ended: access rules deny them to their client now"
         );
-        let told = self.to_report(&denied);
+        let told = self.reporter().to_report(&denied);
         let filters: Vec<_> = denied.iter().map(|s| s.filter.clone()).collect();
         let op = unsubscribe_op(&client_id, epoch, denied);
         let (engine, me) = (self.engine.clone(), self.me.clone());
         tokio::task::spawn_local(async move {
             let outcome = engine.propose(op).await;
-            let (Some(shard), Ok(Outcome::Unsubscribed { existed })) = (me.upgrade(), outcome)
-            else {
+            let Ok(Outcome::Unsubscribed { existed }) = outcome else {
                 return;
             };
-            let mut shard = shard.borrow_mut();
-            shard.stop_replaying(key, filters.iter().map(String::as_str));
-            shard.report_unsubscribed(key, told, &existed);
-            shard.count_unsubscribed(&existed);
+            me.enter(|shard| {
+                shard
+                    .deliverer()
+                    .stop_replaying(key, filters.iter().map(String::as_str));
+                shard.reporter().report_unsubscribed(key, told, &existed);
+                shard.count_unsubscribed(&existed);
+            });
         });
     }
 
@@ -56,7 +58,7 @@ impl Shard {
         let denied = table.subscriptions_of(client_id).filter(|subscription| {
             let qos = QoS::from_number(subscription.options & QOS_BITS).unwrap_or(QoS::AtMostOnce);
             let filter = &*subscription.filter;
-            !given.iter().any(|given| given == filter) && self.is_denied(key, filter, qos)
+            !given.iter().any(|given| given == filter) && self.policy(key).is_denied(filter, qos)
         });
         let denied = denied.map(|subscription| v1::Subscription {
             filter: subscription.filter.to_string(),

@@ -1,13 +1,13 @@
 //! SUBACK (MQTT 5 §3.9): the reason code for each filter, and the errors that close the connection instead.
 
-use super::request::{CheckedFilter, Request};
+use super::flow::{CheckedFilter, Request};
 use crate::shard::{
     Shard,
     connection::{packets::Next, state::Connection},
     sessions::SessionKey,
 };
 use raftmq_mqtt::{
-    codec::{Diagnostics, QoS, ReasonCode, Subscribe, Version},
+    codec::{Diagnostics, PacketId, QoS, ReasonCode, ReasonCodes, SubAck, Subscribe, Version},
     topic,
 };
 use raftmq_store::table::Subscribed;
@@ -73,6 +73,32 @@ impl Shard {
     pub(super) fn cannot_acknowledge(&mut self, key: SessionKey) {
         let why = "the acknowledgement exceeds the client's Maximum Packet Size";
         self.close(key, ReasonCode::PacketTooLarge, why);
+    }
+
+    /// Returns `false` if the connection has ended, or ends because SUBACK is too large.
+    pub(super) fn send_suback(
+        &mut self,
+        request: &Request,
+        packet_id: PacketId,
+        codes: &[ReasonCode],
+    ) -> bool {
+        let Some(connection) = self.connection_of(request.key, request.connection) else {
+            return false;
+        };
+        let suback = SubAck {
+            packet_id,
+            diagnostics: diagnostics(connection, codes),
+            reason_codes: ReasonCodes::new(codes),
+        };
+        let written = suback.encode(
+            connection.version,
+            connection.max_packet_size,
+            &mut connection.out,
+        );
+        if written.is_err() {
+            self.cannot_acknowledge(request.key);
+        }
+        written.is_ok()
     }
 }
 

@@ -43,11 +43,9 @@ impl Shard {
             return end;
         }
         for filter in &unsubscribe.filters {
-            self.notify_unsubscribe(key, filter);
+            self.reporter().notify_unsubscribe(key, filter);
         }
-        let Some(entry) = self.sessions.get(key) else {
-            return Next::More;
-        };
+
         let subscriptions: Vec<_> = unsubscribe
             .filters
             .iter()
@@ -55,10 +53,13 @@ impl Shard {
             .collect();
         self.counters
             .add(Metric::ClientUnsubscribe, subscriptions.len() as u64);
-        let told = self.to_report(&subscriptions);
+        let told = self.reporter().to_report(&subscriptions);
         let plain = subscriptions.iter().filter(|s| s.share.is_empty());
         let filters: Vec<_> = plain.map(|s| s.filter.clone()).collect();
-        let op = unsubscribe_op(&entry.client_id, entry.epoch, subscriptions);
+        let Some(entry) = self.sessions.get(key) else {
+            return Next::More;
+        };
+        let op = unsubscribe_op(&entry.client_id, entry.ownership.epoch(), subscriptions);
         self.request_begun(key);
         let request = Request {
             key,
@@ -81,8 +82,10 @@ impl Shard {
         let (key, connection) = (request.key, request.connection);
         match outcome {
             Some(Ok(Outcome::Unsubscribed { existed })) => {
-                self.stop_replaying(key, request.filters.iter().map(String::as_str));
-                self.report_unsubscribed(key, request.told, &existed);
+                self.deliverer()
+                    .stop_replaying(key, request.filters.iter().map(String::as_str));
+                self.reporter()
+                    .report_unsubscribed(key, request.told, &existed);
                 let (version, packet_id) = (request.version, request.packet_id);
                 self.acknowledge_unsubscribe(key, connection, version, packet_id, &existed);
             }
@@ -108,7 +111,7 @@ impl Shard {
             Err(_) => ("", filter),
         };
         v1::Subscription {
-            filter: self.rewritten_filter(key, filter).into_owned(),
+            filter: self.policy(key).rewritten_filter(filter).into_owned(),
             share: share.to_owned(),
             ..Default::default()
         }

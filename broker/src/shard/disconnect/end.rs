@@ -1,10 +1,10 @@
 //! Ends connections and discards sessions: one at a time, or all when the node stops or is declared down.
 
-use super::state::Connection;
 use crate::{
     events::RefusedClient,
     shard::{
         Shard,
+        connection::state::Connection,
         report::{plugins::client_of, reasons},
         sessions::SessionKey,
     },
@@ -97,7 +97,7 @@ impl Shard {
 
     /// Ends the connection and releases the session in the table.
     /// [MQTT-3.1.2-23], [MQTT-4.1.0-1]
-    pub(super) fn end_connection(&mut self, key: SessionKey, end: End) {
+    pub(in crate::shard) fn end_connection(&mut self, key: SessionKey, end: End) {
         let Some(connection) = self.sessions.disconnect(key) else {
             return;
         };
@@ -105,7 +105,8 @@ impl Shard {
         let broken = self.is_counted(&end);
         let (discard_will, expiry_seconds, reason) = match end {
             End::Lost { why } => {
-                self.report_disconnected(key, &connection, &why, None);
+                self.reporter()
+                    .report_disconnected(key, &connection, &why, None);
                 (false, None, why)
             }
             End::Disconnect {
@@ -113,13 +114,15 @@ impl Shard {
                 expiry_seconds,
             } => {
                 let why = "disconnected by the client".to_owned();
-                self.report_disconnected(key, &connection, &why, None);
+                self.reporter()
+                    .report_disconnected(key, &connection, &why, None);
                 self.finish(*connection);
                 (discard_will, expiry_seconds, why)
             }
             End::Broker { reason, why } => {
                 self.log_closed(key, &connection, reason, &why);
-                self.report_disconnected(key, &connection, &why, Some(reason));
+                self.reporter()
+                    .report_disconnected(key, &connection, &why, Some(reason));
                 self.disconnect_with_reason(*connection, reason, &why);
                 (false, None, why)
             }
@@ -127,7 +130,8 @@ impl Shard {
                 let reason = ReasonCode::UseAnotherServer;
                 let why = reasons::of_end(reason);
                 self.log_closed(key, &connection, reason, why);
-                self.report_disconnected(key, &connection, why, Some(reason));
+                self.reporter()
+                    .report_disconnected(key, &connection, why, Some(reason));
                 let server_reference = server_reference.as_deref();
                 self.say(
                     *connection,
@@ -139,7 +143,7 @@ impl Shard {
                 (false, None, why.to_owned())
             }
         };
-        self.end_exchanges(key);
+        self.deliverer().end_exchanges(key);
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
@@ -147,16 +151,16 @@ impl Shard {
         let client_id = entry.client_id.clone();
         let release = v1::ReleaseSession {
             client_id: entry.client_id.to_string(),
-            epoch: entry.epoch,
+            epoch: entry.ownership.epoch(),
             discard_will,
             expiry_seconds,
             reason,
             now_ms: self.clock.unix_ms(),
             broken,
         };
-        let (ends, is_claimed) = (entry.expiry_seconds == 0, entry.claims > 0);
+        let (ends, is_claimed) = (entry.expiry_seconds == 0, entry.ownership.is_claiming());
         if ends && !is_claimed {
-            self.leave_groups(key);
+            self.deliverer().leave_groups(key);
             self.discard(key);
         }
         self.release(&client_id, release);
@@ -181,7 +185,7 @@ impl Shard {
     pub(in crate::shard) fn release(&mut self, client_id: &Arc<str>, release: v1::ReleaseSession) {
         let engine = self.engine.clone();
         let life = engine.life();
-        let under_way = self.begin_release(client_id);
+        let under_way = self.releases.begin(client_id);
         let (me, client_id, epoch) = (self.me.clone(), client_id.clone(), release.epoch);
         tokio::task::spawn_local(async move {
             let _under_way = under_way;
@@ -196,9 +200,7 @@ impl Shard {
                     Ok(_) => break,
                 }
             }
-            if let Some(shard) = me.upgrade() {
-                shard.borrow_mut().member_removed(&client_id, epoch);
-            }
+            me.enter(|shard| shard.member_removed(&client_id, epoch));
         });
     }
 
@@ -248,27 +250,19 @@ impl Shard {
             let Some(entry) = self.sessions.get(key) else {
                 continue;
             };
-            if entry.claims == 0 {
+            if !entry.ownership.is_claiming() {
                 self.discard(key);
             }
         }
-        self.cache.forget_all();
-        self.is_reported_by_others = false;
+        self.routes.forget_all();
+        self.reports.resume_disconnections();
     }
 
     /// Removes the session's entry, and drops the messages in this shard's memory.
     pub(in crate::shard) fn discard(&mut self, key: SessionKey) {
         if let Some(entry) = self.sessions.remove(key) {
-            self.count_discarded(client_of(&entry), &entry.session);
-        }
-    }
-
-    /// Disconnects all clients because the node is stopping. The node's own `NodeDown` releases their sessions.
-    pub(in crate::shard) fn stop(&mut self) {
-        self.stopping = true;
-        self.flush();
-        for key in self.sessions.keys() {
-            self.drop_connection(key, ReasonCode::ServerShuttingDown);
+            self.deliverer()
+                .count_discarded(client_of(&entry), &entry.session);
         }
     }
 
@@ -278,8 +272,24 @@ impl Shard {
             return;
         };
         self.counters.add(Metric::ClientDisconnected, 1);
-        self.report_disconnected(key, &connection, reasons::of_end(reason), Some(reason));
+        self.reporter().report_disconnected(
+            key,
+            &connection,
+            reasons::of_end(reason),
+            Some(reason),
+        );
         self.send_disconnect(*connection, reason);
-        self.end_exchanges(key);
+        self.deliverer().end_exchanges(key);
+    }
+
+    /// Closes the connection from the broker's side, with a reason.
+    pub(in crate::shard) fn close(&mut self, key: SessionKey, reason: ReasonCode, why: &str) {
+        self.end_connection(
+            key,
+            End::Broker {
+                reason,
+                why: why.to_owned(),
+            },
+        );
     }
 }

@@ -1,12 +1,15 @@
 //! The shard's session entries, by key and by client identifier.
 
+pub(super) mod ownership;
+
 use super::{
     connection::state::Connection,
     deliver::{cursor::Cursor, retained::Replay},
     report::gauges::{self, Held, Load},
 };
 use crate::plugin::ReadFilter;
-use raftmq_mqtt::session::Session;
+use ownership::{ClaimInFlight, Ownership};
+use raftmq_mqtt::session::{OutboundLimits, Session};
 use raftmq_store::table::SessionId;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -21,15 +24,7 @@ pub struct SessionKey {
 /// One session of this node, connected or not.
 pub(crate) struct SessionEntry {
     pub client_id: Arc<str>,
-    /// The epoch under which this node owns the session; 0 before the first claim is decided.
-    pub epoch: u64,
-    /// The highest epoch that is known to have ended. The shard can learn that a claim was lost before it learns that
-    /// the claim was won, and must not establish its connection then.
-    pub lost_epoch: u64,
-    /// The number of this client's claims in flight. The entry is not removed while there are any.
-    pub claims: u32,
-    /// The arrival number (see `connect/old_connection`) of the latest CONNECT that began a claim, or 0.
-    pub last_claim_arrival: u64,
+    pub ownership: Ownership,
     /// Set for a persistent session.
     pub cursor: Option<Box<Cursor>>,
     /// Session Expiry Interval in seconds; 0: the session ends with its connection.
@@ -47,10 +42,7 @@ impl SessionEntry {
     pub fn new(client_id: Arc<str>, session: Session) -> SessionEntry {
         SessionEntry {
             client_id,
-            epoch: 0,
-            lost_epoch: 0,
-            claims: 0,
-            last_claim_arrival: 0,
+            ownership: Ownership::unowned(),
             cursor: None,
             expiry_seconds: 0,
             session,
@@ -72,7 +64,9 @@ impl SessionEntry {
     pub fn id(&self) -> SessionId {
         self.cursor
             .as_ref()
-            .map_or(SessionId(self.epoch), |cursor| cursor.claim.session)
+            .map_or(SessionId(self.ownership.epoch()), |cursor| {
+                cursor.claim.session
+            })
     }
 
     /// The number of messages behind those in flight. The replicated queue counts only while the client is connected.
@@ -124,6 +118,7 @@ impl Sessions {
         self.by_client.get(client_id).copied()
     }
 
+    #[inline]
     pub fn get(&self, key: SessionKey) -> Option<&SessionEntry> {
         let cell = self.cells.get(key.index as usize)?;
         cell.entry
@@ -131,6 +126,7 @@ impl Sessions {
             .filter(|_| cell.generation == key.generation)
     }
 
+    #[inline]
     pub fn get_mut(&mut self, key: SessionKey) -> Option<&mut SessionEntry> {
         let cell = self.cells.get_mut(key.index as usize)?;
         if cell.generation != key.generation {
@@ -233,5 +229,28 @@ impl Sessions {
 
     pub fn connected(&self) -> usize {
         self.connected
+    }
+
+    pub fn of_client(&self, client_id: &str) -> Option<&SessionEntry> {
+        self.get(self.find(client_id)?)
+    }
+
+    /// Counts a claim as in flight. Creates the session entry if needed, so that it can queue messages from now on.
+    pub fn begin_claim(
+        &mut self,
+        client_id: &str,
+        arrival: u64,
+        limits: OutboundLimits,
+    ) -> ClaimInFlight {
+        let key = self.find(client_id).unwrap_or_else(|| {
+            self.insert(SessionEntry::new(client_id.into(), Session::new(limits)))
+        });
+        let entry = self.get_mut(key).expect("a known client has an entry");
+        entry.ownership.begin_claim(key, arrival)
+    }
+
+    pub fn connected_keys(&self) -> Vec<SessionKey> {
+        let connected = self.iter().filter(|(_, entry)| entry.connection.is_some());
+        connected.map(|(key, _)| key).collect()
     }
 }

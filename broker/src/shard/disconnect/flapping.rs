@@ -4,7 +4,7 @@
 //! connections. Nodes learn of them from the Raft log, which records the end of each connection anyway (see
 //! [`table_observer`](crate::table_observer)). Only the node where the connection broke proposes the ban.
 
-use super::disconnect::End;
+use super::end::End;
 use crate::{connect_request, plugin::BrokenOn, shard::Shard};
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::table::{Ban, BanOf, Outcome};

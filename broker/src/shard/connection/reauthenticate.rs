@@ -1,0 +1,154 @@
+//! Re-authentication of an established connection (MQTT 5 §4.12.1).
+//!
+//! It must finish within `mqtt.connect_timeout`. Meanwhile other packets are handled under the previous authentication.
+
+use super::{packets::Next, state::Connection};
+use crate::{
+    plugin::{AuthenticationMethod, Denial, Exchange, Proven, Step},
+    shard::{Shard, sessions::SessionKey},
+};
+use raftmq_mqtt::codec::{Auth, ReasonCode};
+use std::sync::Arc;
+
+/// The state of enhanced authentication on an established connection.
+pub(in crate::shard) struct Authentication {
+    /// Name of the method, the same for the whole connection [MQTT-4.12.0-5].
+    method: &'static str,
+    again: Option<Reauthentication>,
+}
+
+/// A re-authentication in progress.
+struct Reauthentication {
+    exchange: Box<dyn Exchange>,
+    /// When it began, in seconds of the shard's clock.
+    since: u32,
+}
+
+impl Authentication {
+    pub fn new(method: &'static str) -> Authentication {
+        Authentication {
+            method,
+            again: None,
+        }
+    }
+
+    /// Whether a re-authentication has timed out.
+    pub fn is_overdue(&self, now: u32, seconds_max: u32) -> bool {
+        let since = self.again.as_ref().map(|again| again.since);
+        since.is_some_and(|since| now.saturating_sub(since) > seconds_max)
+    }
+}
+
+impl Shard {
+    pub(in crate::shard) fn method(&self, name: &str) -> Option<Arc<dyn AuthenticationMethod>> {
+        let methods = &self.extensions.get().methods;
+        methods.iter().find(|method| method.name() == name).cloned()
+    }
+
+    /// Handles AUTH on an established connection, where it is part of a re-authentication [MQTT-4.12.1-1].
+    pub(in crate::shard) fn auth_packet(&mut self, key: SessionKey, auth: &Auth<'_>) -> Next {
+        let now = self.clock.seconds();
+        let Some(connection) = self.connected(key) else {
+            return Next::More;
+        };
+        let Some(authentication) = connection.authentication.as_deref_mut() else {
+            return broken("AUTH without enhanced authentication in CONNECT [MQTT-4.12.0-7]");
+        };
+        let method = authentication.method;
+        if auth.authentication_method != Some(method) {
+            return broken("AUTH with another method than CONNECT [MQTT-4.12.1-1]");
+        }
+        let mut again = match (auth.reason_code, authentication.again.take()) {
+            (ReasonCode::ContinueAuthentication, Some(again)) => again,
+            (ReasonCode::ReAuthenticate, None) => match self.method(method) {
+                Some(method) => Reauthentication {
+                    exchange: method.begin(),
+                    since: now,
+                },
+                None => {
+                    let why = "the authentication method is not offered any more";
+                    return Next::Close(ReasonCode::BadAuthenticationMethod, why.to_owned());
+                }
+            },
+            _ => return broken("AUTH that neither begins nor continues an exchange (§4.12.1)"),
+        };
+        match again.exchange.step(auth.authentication_data) {
+            Step::Continue(data) => self.send_auth(
+                key,
+                method,
+                ReasonCode::ContinueAuthentication,
+                &data,
+                Some(again),
+            ),
+            Step::Done(proven) => self.reauthenticated(key, method, proven),
+            // DISCONNECT has no reason codes for bad credentials or an unavailable server [MQTT-4.12.1-2].
+            Step::Failed(Denial::Unavailable | Denial::Busy) => Next::Close(
+                ReasonCode::ServerBusy,
+                "the authentication service does not answer".to_owned(),
+            ),
+            Step::Failed(_) => reauthentication_failed(),
+        }
+    }
+
+    fn reauthenticated(&mut self, key: SessionKey, method: &str, proven: Proven) -> Next {
+        let Some(connection) = self.connected(key) else {
+            return Next::More;
+        };
+        // The user must not change: the session's topics, subscriptions and rules belong to the original user.
+        if connection.identity.user_name.as_deref() != Some(&*proven.user_name) {
+            return reauthentication_failed();
+        }
+        connection.identity.renew(proven.grant);
+        self.renew_read_filter(key);
+        self.send_auth(key, method, ReasonCode::Success, &Some(proven.data), None)
+    }
+
+    fn send_auth(
+        &mut self,
+        key: SessionKey,
+        method: &str,
+        reason_code: ReasonCode,
+        data: &Option<Vec<u8>>,
+        again: Option<Reauthentication>,
+    ) -> Next {
+        let Some(connection) = self.connected(key) else {
+            return Next::More;
+        };
+        if let Some(authentication) = connection.authentication.as_deref_mut() {
+            authentication.again = again;
+        }
+        let auth = answer(method, reason_code, data);
+        let written = auth.encode(connection.max_packet_size, &mut connection.out);
+        self.mark_dirty(key);
+        match written {
+            Ok(()) => Next::More,
+            Err(error) => Next::Close(ReasonCode::PacketTooLarge, error.to_string()),
+        }
+    }
+
+    fn connected(&mut self, key: SessionKey) -> Option<&mut Connection> {
+        self.sessions.get_mut(key)?.connection.as_deref_mut()
+    }
+}
+
+pub(in crate::shard) fn answer<'a>(
+    method: &'a str,
+    reason_code: ReasonCode,
+    data: &'a Option<Vec<u8>>,
+) -> Auth<'a> {
+    Auth {
+        reason_code,
+        authentication_method: Some(method),
+        authentication_data: data.as_deref(),
+        ..Auth::default()
+    }
+}
+
+fn broken(rule: &str) -> Next {
+    Next::Close(ReasonCode::ProtocolError, rule.to_owned())
+}
+
+fn reauthentication_failed() -> Next {
+    let why = "the re-authentication failed [MQTT-4.12.1-2]";
+    Next::Close(ReasonCode::NotAuthorized, why.to_owned())
+}

@@ -1,0 +1,119 @@
+//! Waits for the table's decisions on a group of commands, and passes each to the part that asked.
+
+use crate::{
+    engine::Engine,
+    shard::{
+        Shard,
+        handle::Handle,
+        proposals::{Continuation, Decision, Group},
+        publish::{pending_acks::Condition, retain::log_not_stored},
+    },
+};
+use raftmq_store::ProposeError;
+use rustc_hash::FxHashSet;
+use std::sync::Arc;
+
+pub(in crate::shard) async fn propose_group(engine: Arc<Engine>, me: Handle, group: Group) {
+    let mut outcomes = engine.propose_all(group.ops).await.into_iter();
+    if let Some(client) = group.large_client {
+        me.enter(|shard| shard.proposals.large_decided(&client));
+    }
+    let decided = group
+        .continuations
+        .into_iter()
+        .map(|(continuation, has_op)| {
+            let decision = has_op.then(|| outcomes.next().unwrap_or(Err(ProposeError::Unknown)));
+            (continuation, decision)
+        });
+    let (requests, others) =
+        decided.partition(|(continuation, _)| continuation.subscriber().is_some());
+    // These go first: they hold the group's pledges, and the group's own subscribers wait for those pledges to end.
+    finish(&me, others);
+    finish_subscriptions(&engine, &me, requests).await;
+}
+
+/// Answers SUBSCRIBE and UNSUBSCRIBE once the table has the retained messages that were routed without the new
+/// subscriptions. A large message delays only the clients that subscribe to its topic.
+async fn finish_subscriptions(
+    engine: &Engine,
+    me: &Handle,
+    requests: Vec<(Continuation, Decision)>,
+) {
+    let subscribes = requests
+        .iter()
+        .filter_map(|(continuation, _)| match continuation {
+            Continuation::Subscribe(request, pending) => Some((request, pending)),
+            _ => None,
+        });
+    for (_, pending) in subscribes.clone() {
+        engine.pending.end(engine.store.table(), pending);
+    }
+    let mut large = match subscribes.clone().next() {
+        Some(_) => engine.store.settled().await,
+        None => Vec::new(),
+    };
+    large.retain(|large| {
+        subscribes
+            .clone()
+            .any(|(request, _)| request.wants(&large.topic))
+    });
+    if large.is_empty() {
+        return finish(me, requests);
+    }
+    let waiting: FxHashSet<_> = subscribes
+        .filter(|(request, _)| large.iter().any(|large| request.wants(&large.topic)))
+        .map(|(request, _)| Some(request.key))
+        .collect();
+    let (later, now) = requests
+        .into_iter()
+        .partition(|(continuation, _)| waiting.contains(&continuation.subscriber()));
+    finish(me, now);
+    engine.store.large_settled(&large).await;
+    finish(me, later);
+}
+
+fn finish(me: &Handle, decided: Vec<(Continuation, Decision)>) {
+    if decided.is_empty() {
+        return;
+    }
+    me.enter(|shard| {
+        for (continuation, decision) in decided {
+            shard.decided(continuation, decision);
+        }
+    });
+}
+
+impl Shard {
+    fn decided(&mut self, continuation: Continuation, decision: Decision) {
+        match continuation {
+            Continuation::Reply(reply) => {
+                // The client may be gone.
+                let _ = reply.send(decision.unwrap_or(Err(ProposeError::Unknown)));
+            }
+            Continuation::Subscribe(request, _) => {
+                self.request_ended(request.key, request.connection);
+                self.subscribed(request, decision);
+            }
+            Continuation::Unsubscribe(request) => {
+                self.request_ended(request.key, request.connection);
+                self.unsubscribed(request, decision);
+            }
+            Continuation::Delay { waiting } => self.delay_decided(waiting, decision),
+            Continuation::Retain { waiting, pledge } => {
+                drop(pledge);
+                let is_kept = matches!(decision, Some(Ok(_)));
+                if let Some(Err(error)) = &decision {
+                    log_not_stored(error);
+                }
+                if let Some(waiting) = waiting {
+                    let part = if is_kept {
+                        Condition::Kept
+                    } else {
+                        Condition::Failed
+                    };
+                    self.table_decided(waiting, part);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! The way back into the shard for a task that outlives a call.
+
+use super::{Shard, ShardRef};
+use std::{cell::RefCell, rc::Weak};
+
+/// A weak reference to the shard. It begins a turn on entry, so a task cannot see an old clock or old plugins, and its
+/// output is flushed.
+#[derive(Clone)]
+pub(super) struct Handle(Weak<RefCell<Shard>>);
+
+impl Handle {
+    pub fn new(shard: Weak<RefCell<Shard>>) -> Handle {
+        Handle(shard)
+    }
+
+    /// Runs `work` in a turn of the shard, unless the shard has ended.
+    pub fn enter(&self, work: impl FnOnce(&mut Shard)) {
+        if let Some(shard) = self.0.upgrade() {
+            work(&mut Shard::enter(&shard));
+        }
+    }
+
+    /// Starts a task that begins its turns itself.
+    pub fn spawn<F: Future<Output = ()> + 'static>(&self, task: impl FnOnce(ShardRef) -> F) {
+        if let Some(shard) = self.0.upgrade() {
+            tokio::task::spawn_local(task(shard));
+        }
+    }
+}

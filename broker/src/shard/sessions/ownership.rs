@@ -1,0 +1,189 @@
+//! Whether this node owns a session, and its claims in flight.
+//!
+//! The outcome of a claim and the table's event about its end arrive in either order.
+
+use super::SessionKey;
+use std::cmp::Ordering;
+
+/// ```text
+/// Unowned -- win --> Owned -- lose --> Lost
+///                      ^------ win -----'
+/// ```
+///
+/// `ended` is the highest epoch that is known to have ended. A claim up to it cannot be won any more.
+#[derive(Clone, Copy)]
+enum State {
+    Unowned { ended: u64 },
+    Owned { epoch: u64 },
+    Lost { epoch: u64, ended: u64 },
+}
+
+/// A proposed claim. It keeps the session entry alive until [`Ownership::end_claim`] consumes it.
+#[must_use = "the session entry is never removed unless the claim ends"]
+pub(crate) struct ClaimInFlight(SessionKey);
+
+impl ClaimInFlight {
+    pub fn key(&self) -> SessionKey {
+        self.0
+    }
+}
+
+/// The epoch of a table event, compared with the epoch of the session entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LostEpoch {
+    /// The event is stale.
+    Earlier,
+    Current,
+    /// The entry has not had this epoch. Its claim may still be in flight.
+    Later,
+}
+
+/// See the module's documentation.
+pub(crate) struct Ownership {
+    state: State,
+    claims: u32,
+    /// The arrival number (see `connect/old_connection`) of the latest CONNECT that began a claim.
+    last_arrival: u64,
+}
+
+impl Ownership {
+    pub fn unowned() -> Ownership {
+        Ownership {
+            state: State::Unowned { ended: 0 },
+            claims: 0,
+            last_arrival: 0,
+        }
+    }
+
+    /// For a session that the table already shows on this node.
+    pub fn owned(epoch: u64) -> Ownership {
+        Ownership {
+            state: State::Owned { epoch },
+            ..Ownership::unowned()
+        }
+    }
+
+    /// The epoch of the last claim that was won here. Before the first it is 0, which is below all epochs.
+    #[inline(always)]
+    pub fn epoch(&self) -> u64 {
+        match self.state {
+            State::Unowned { .. } => 0,
+            State::Owned { epoch } | State::Lost { epoch, .. } => epoch,
+        }
+    }
+
+    #[inline(always)]
+    pub fn is_claiming(&self) -> bool {
+        self.claims > 0
+    }
+
+    /// Whether the node neither owns nor claims the session.
+    pub fn is_vacant(&self) -> bool {
+        !self.is_claiming() && !matches!(self.state, State::Owned { .. })
+    }
+
+    /// Whether a later CONNECT of the client has already begun its claim.
+    pub fn has_claimed_since(&self, arrival: u64) -> bool {
+        self.last_arrival > arrival
+    }
+
+    pub(super) fn begin_claim(&mut self, key: SessionKey, arrival: u64) -> ClaimInFlight {
+        self.claims += 1;
+        self.last_arrival = arrival;
+        ClaimInFlight(key)
+    }
+
+    pub fn end_claim(&mut self, _claim: ClaimInFlight) {
+        self.claims -= 1;
+    }
+
+    /// Checks that no later claim has overtaken a claim that the table has granted.
+    pub fn check(&self, granted: u64) -> Option<LatestEpoch> {
+        let is_latest = match self.state {
+            State::Owned { epoch } => granted >= epoch,
+            State::Unowned { ended } | State::Lost { ended, .. } => granted > ended,
+        };
+        is_latest.then_some(LatestEpoch(granted))
+    }
+
+    pub fn win(&mut self, LatestEpoch(epoch): LatestEpoch) {
+        self.state = State::Owned { epoch };
+    }
+
+    /// Records that the table has ended the epoch `lost`.
+    pub fn lose(&mut self, lost: u64) -> LostEpoch {
+        match &mut self.state {
+            State::Unowned { ended } | State::Lost { ended, .. } => *ended = lost.max(*ended),
+            State::Owned { epoch } if *epoch <= lost => {
+                self.state = State::Lost {
+                    epoch: *epoch,
+                    ended: lost,
+                };
+            }
+            State::Owned { .. } => {}
+        }
+        match lost.cmp(&self.epoch()) {
+            Ordering::Less => LostEpoch::Earlier,
+            Ordering::Equal => LostEpoch::Current,
+            Ordering::Greater => LostEpoch::Later,
+        }
+    }
+}
+
+/// An epoch that has passed [`Ownership::check`].
+#[must_use]
+pub(crate) struct LatestEpoch(u64);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::{
+        sessions::Sessions,
+        testing::{keys, limits},
+    };
+
+    #[test]
+    fn a_claim_whose_end_arrives_before_its_outcome_is_not_won() {
+        for mut ownership in [Ownership::unowned(), Ownership::owned(3)] {
+            assert_eq!(ownership.lose(5), LostEpoch::Later);
+            ownership.lose(4);
+            assert!(ownership.check(5).is_none());
+            assert!(ownership.check(6).is_some());
+        }
+    }
+
+    #[test]
+    fn a_late_event_does_not_end_a_session_that_has_come_back() {
+        let mut ownership = Ownership::owned(3);
+        assert_eq!(ownership.lose(3), LostEpoch::Current);
+        assert!(ownership.is_vacant());
+        ownership.win(ownership.check(7).expect("the latest"));
+        assert_eq!(ownership.lose(3), LostEpoch::Earlier);
+        assert!(!ownership.is_vacant());
+        assert!(ownership.check(6).is_none());
+    }
+
+    #[test]
+    fn an_unanswered_claim_keeps_an_owned_session_and_leaves_no_new_one() {
+        let [key] = keys();
+        for (mut ownership, is_vacant) in
+            [(Ownership::owned(3), false), (Ownership::unowned(), true)]
+        {
+            let claim = ownership.begin_claim(key, 2);
+            assert!(!ownership.is_vacant());
+            ownership.end_claim(claim);
+            assert_eq!(ownership.is_vacant(), is_vacant);
+            assert!(ownership.has_claimed_since(1) && !ownership.has_claimed_since(2));
+        }
+    }
+
+    #[test]
+    fn a_claim_does_not_reach_the_session_that_reuses_its_place() {
+        let mut sessions = Sessions::default();
+        let old = sessions.begin_claim("a", 1, limits()).key();
+        assert_eq!(sessions.begin_claim("a", 2, limits()).key(), old);
+        sessions.remove(old);
+        let new = sessions.begin_claim("b", 3, limits()).key();
+        assert!(sessions.get_mut(old).is_none() && sessions.get(new).is_some());
+    }
+}
