@@ -84,6 +84,8 @@ async fn three_nodes_deliver_the_same_messages_as_mosquitto() {
         ours.contains("root shop/door ann") && !ours.contains("root shop/till ann"),
         "{ours:?}"
     );
+    // Without a limit for its queues, mosquitto closes the connection after a denied PUBLISH.
+    let lines = format!("{lines}max_queued_messages 1000");
     if let Some(mosquitto) = Mosquitto::start_with(set.at(25_100), &lines).await {
         assert_eq!(ours, deliveries(&[mosquitto.address()]).await);
     }
