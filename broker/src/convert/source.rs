@@ -30,6 +30,13 @@ pub(super) fn text(path: &Path) -> Result<String, String> {
             path.display()
         ));
     }
+    // Such a file would be one line, and often one comment.
+    if !bytes.trim_ascii().contains(&b'\n') && bytes.trim_ascii().contains(&b'\r') {
+        return Err(format!(
+            "{} has CR alone as line end: save it with LF or CRLF",
+            path.display()
+        ));
+    }
     Ok(String::from_utf8_lossy(&bytes)
         .trim_start_matches('\u{feff}')
         .to_owned())

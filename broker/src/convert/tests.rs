@@ -123,6 +123,23 @@ fn files_are_read_as_people_save_them() {
 }
 
 #[test]
+fn a_file_that_would_be_misread_is_refused() {
+    let case = Case::of("# users\rpassword_file pw\r");
+    assert_has(&case.run().expect_err("refused"), "m.conf has CR alone");
+
+    let case = Case::of("acl_file acl");
+    fs::write(
+        case.folder.path().join("acl"),
+        b"# K\xfcche\ntopic #\ntopic deny k\xfcche/#\n",
+    )
+    .expect("a file");
+    assert_has(
+        &case.run().expect_err("refused"),
+        "STOP acl:3: the line is not UTF-8",
+    );
+}
+
+#[test]
 fn included_files_come_in_alphabetical_order_and_begin_without_a_listener() {
     let config = Case::new(&[
         ("m.conf", "listener 1999\ninclude_dir d"),
@@ -314,10 +331,9 @@ fn of_rmqtt(main: &str) -> Case {
 #[test]
 fn a_node_of_rmqtt_keeps_its_cluster_its_units_and_its_active_plugins() {
     let case = of_rmqtt(RMQTT);
-    assert_has(
-        &case.run().expect("converted"),
-        "note rmqtt.toml:2: task.exec_workers",
-    );
+    let output = case.run().expect("converted");
+    assert_has(&output, "note rmqtt.toml:2: task.exec_workers");
+    assert_has(&output, "out_side.addr: allow_anonymous is not set");
     let config = case.load("raftmq.toml");
     assert_eq!(
         (

@@ -99,6 +99,12 @@ pub(super) fn convert(file: &Path, text: &str, rules: &mut Rules, report: &mut R
     let mut user = Some("");
     for (number, line) in syntax::lines(text) {
         let place = Place::line(file, number);
+        if without_comment(line).contains(char::REPLACEMENT_CHARACTER) {
+            report.stop(
+                &place,
+                "the line is not UTF-8, so it matches no client or topic. Save the file as UTF-8",
+            );
+        }
         match first_word(line) {
             ("user", name) if !name.is_empty() => {
                 if without_comment(name) != name {

@@ -78,10 +78,11 @@ fn listener(prefix: &str, transport: &str, keys: &mut Keys<'_>, plan: &Plan) -> 
     if !["tcp", "ws"].contains(&transport) {
         certificates(prefix, keys, &mut section, plan)?;
     }
-    section.set(
-        "allow_anonymous",
-        keys.flag(&key("allow_anonymous")).unwrap_or(false),
-    );
+    let anonymous = keys.flag(&key("allow_anonymous"));
+    section.set("allow_anonymous", anonymous.unwrap_or(false));
+    if anonymous.is_none() {
+        keys.look(&key("addr"), "allow_anonymous is not set, so the listener refuses anonymous clients. Older versions of RMQTT admit them");
+    }
     if keys.flag(&key("proxy_protocol")) == Some(true) {
         section.set("proxy_protocol", "any");
         keys.look(
