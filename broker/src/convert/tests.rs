@@ -186,6 +186,12 @@ fn a_stop_names_its_line_and_writes_nothing() {
 }
 
 #[test]
+fn a_mount_point_before_the_first_listener_is_a_stop() {
+    let output = Case::of("mount_point a/\nlistener 1999").run();
+    assert_has(&output.expect_err("refused"), "STOP m.conf:1: mount_point");
+}
+
+#[test]
 fn a_result_that_would_not_start_is_a_stop() {
     let output = Case::of("listener 1999\ncertfile pw\nkeyfile pw").run();
     assert_has(&output.expect_err("no certificate"), "would not start");

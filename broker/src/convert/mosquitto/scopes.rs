@@ -145,6 +145,10 @@ impl Scopes {
                     }
                     continue;
                 }
+                "mount_point" if self.listeners.is_empty() => line.stop(
+                    report,
+                    "it belongs behind a listener line. mosquitto refuses it here, too",
+                ),
                 "listener" => listener = Some(begin(&mut self.listeners)),
                 "connection" => bridge = Some(begin(&mut self.bridges)),
                 _ => {}
