@@ -81,7 +81,11 @@ fn listener(prefix: &str, transport: &str, keys: &mut Keys<'_>, plan: &Plan) -> 
     let anonymous = keys.flag(&key("allow_anonymous"));
     section.set("allow_anonymous", anonymous.unwrap_or(false));
     if anonymous.is_none() {
-        keys.look(&key("addr"), "allow_anonymous is not set, so the listener refuses anonymous clients. Older versions of RMQTT admit them");
+        keys.look(
+            &key("addr"),
+            "allow_anonymous is not set, so the listener refuses anonymous clients. \
+             Older versions of RMQTT admit them",
+        );
     }
     if keys.flag(&key("proxy_protocol")) == Some(true) {
         section.set("proxy_protocol", "any");
