@@ -12,6 +12,8 @@ VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["pa
 # Both limits only guard against hangs.
 COMMAND_SECONDS = 600
 WAIT_SECONDS = 90
+# The broker reads every RAFTMQ_ variable as a setting, also RAFTMQ_BIN.
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("RAFTMQ_")}
 
 
 class Failed(Exception):
@@ -21,7 +23,7 @@ class Failed(Exception):
 def run(*words: object, stdin: str = "") -> str:
     """The program's standard output."""
     line = [str(word) for word in words]
-    ended = subprocess.run(line, input=stdin, capture_output=True, text=True, timeout=COMMAND_SECONDS)
+    ended = subprocess.run(line, input=stdin, env=ENVIRONMENT, capture_output=True, text=True, timeout=COMMAND_SECONDS)
     if ended.returncode != 0:
         raise Failed(f"{' '.join(line)}: status {ended.returncode}\n{ended.stdout}{ended.stderr}")
     return ended.stdout.strip()

@@ -12,7 +12,7 @@ for groups in /sys/fs/cgroup/systemd /sys/fs/cgroup/unified /sys/fs/cgroup; do
     if mountpoint -q $groups; then mount -o remount,bind,rw $groups; fi
 done
 mount --make-rshared /
-systemctl mask --quiet systemd-binfmt.service proc-sys-fs-binfmt_misc.automount systemd-sysctl.service
+systemctl mask --quiet systemd-binfmt.service proc-sys-fs-binfmt_misc.automount systemd-sysctl.service timers.target
 exec /lib/systemd/systemd --unit=basic.target
 """
 # The unit's sandbox needs mounts. A privileged container would also give systemd the devices of the host.

@@ -47,11 +47,12 @@ def test_the_rpm_and_the_archive_have_the_files_of_the_deb(packages, tree, tmp_p
     assert {file for file in files if file.startswith(("/usr/bin", "/usr/share"))} <= archived
 
 
-def test_the_manual_is_well_formed_and_has_the_options_of_the_help(tree):
-    pages = tree / "usr/share/man/man1"
-    run("mandoc", "-T", "lint", "-W", "error", *pages.iterdir())
+def test_the_manual_is_well_formed_and_has_the_options_of_the_help(tree, tmp_path):
+    for file in (tree / "usr/share/man/man1").iterdir():
+        (tmp_path / file.stem).write_bytes(gzip.decompress(file.read_bytes()))
+    run("mandoc", "-T", "lint", "-W", "error", *tmp_path.iterdir())
     for command in [[], ["run"], ["ctl", "drain"]]:
-        page = gzip.decompress((pages / f"{'-'.join(['raftmq', *command])}.1.gz").read_bytes()).decode().replace("\\-", "-")
+        page = (tmp_path / f"{'-'.join(['raftmq', *command])}.1").read_text().replace("\\-", "-")
         options = re.findall(r"--[a-z-]+", run(program(), *command, "--help"))
         assert options and [option for option in options if option not in page] == []
 

@@ -71,7 +71,7 @@ def test_install_start_publish_upgrade_remove(machine, kind):
     new = machine.unit("MainPID")
     assert new != old
     assert machine.unit("UnitFileState") == "enabled"
-    assert "edited" in machine.shell("raftmq ctl nodes --json")
+    await_value(True, lambda: "node edited" in machine.shell(f"journalctl --no-pager _PID={new}"))
     await_value("hi", machine.shell, f"{SUBSCRIBE} -C 1")
 
     machine.shell(REMOVE[kind])
