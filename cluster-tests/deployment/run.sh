@@ -23,5 +23,7 @@ esac
 environment=$(python_environment "$here")
 if [ "$1" != chart ]; then RAFTMQ_BIN=$(program); fi
 export RAFTMQ_BIN PYTHONDONTWRITEBYTECODE=1
-exec "$environment/bin/python" -m pytest -p no:cacheprovider -o tmp_path_retention_policy=none -q --no-header --tb=short \
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+"$environment/bin/python" -m pytest -p no:cacheprovider --basetemp "$scratch" -q --no-header --tb=short \
     "$here/test_$1.py" "${@:2}"
