@@ -144,9 +144,10 @@ impl TableObserver {
         };
         let mailbox = self.mailbox_of(&client_id);
         mailbox.put(Mail::Run(Box::new(move |shard| {
-            let shard = shard.borrow();
-            if let Some(time) = shard.flaps(&client_id, on) {
-                shard.ban_flapping(client_id, time);
+            let mut shard = shard.borrow_mut();
+            let disconnector = shard.disconnector();
+            if let Some(time) = disconnector.flaps(&client_id, on) {
+                disconnector.ban_flapping(client_id, time);
             }
         })));
     }
@@ -230,7 +231,7 @@ impl TableObserver {
         }
         for (mailbox, clients) in self.mailboxes.iter().zip(by_shard) {
             mailbox.put(Mail::Run(Box::new(move |shard| {
-                shard.borrow_mut().take_lost_clients(clients);
+                crate::shard::Shard::enter(shard).take_lost_clients(clients);
             })));
         }
     }

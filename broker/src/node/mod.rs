@@ -73,6 +73,11 @@ impl Node {
         self.addresses
     }
 
+    #[cfg(test)]
+    pub(crate) fn engine(&self) -> &Arc<Engine> {
+        &self.engine
+    }
+
     /// The network exposure of the HTTP API.
     pub fn http(&self) -> HttpEndpoint {
         self.http

@@ -9,8 +9,8 @@
 //! The first of these tasks wakes the flusher, which runs after all ready tasks and writes each buffer once. So all
 //! messages of a turn share the cost of a system call, a lock or a wake-up.
 //!
-//! Each part keeps its state in types of its own. Their methods return the work that others must do, and the methods of
-//! `Shard` beside them pass it on.
+//! Each part keeps its state in types of its own. Their methods return the work that others must do, and a handler that
+//! borrows only the parts below passes it on. In `publish` and `connection`, methods of `Shard` do that.
 //!
 //! A part calls only the parts below it in this table. The test `tidy` checks this, and lists the exceptions.
 //!
@@ -51,6 +51,8 @@ mod sessions;
 mod subscribe;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 
 use crate::{
     clock::CoarseClock, engine::Engine, engine_settings::EngineSettings, ids::ShardId,
@@ -61,6 +63,7 @@ use raftmq_mqtt::fanout::Scratch;
 use sessions::{SessionKey, Sessions};
 use std::{
     cell::{RefCell, RefMut},
+    ops::{Deref, DerefMut},
     rc::Rc,
     sync::Arc,
 };
@@ -120,6 +123,26 @@ pub struct Shard {
     listeners_differ: bool,
 }
 
+/// The shard with its clock, plugins and links up to date, as `Shard::enter` returns it. Entry points that depend on
+/// these are methods of this type, so a plain borrow cannot call them.
+pub struct Turn<'s>(RefMut<'s, Shard>);
+
+impl Deref for Turn<'_> {
+    type Target = Shard;
+
+    #[inline(always)]
+    fn deref(&self) -> &Shard {
+        &self.0
+    }
+}
+
+impl DerefMut for Turn<'_> {
+    #[inline(always)]
+    fn deref_mut(&mut self) -> &mut Shard {
+        &mut self.0
+    }
+}
+
 /// Bytes read from a socket at once.
 const READ_BUFFER_BYTES: usize = 256 * 1024;
 
@@ -162,32 +185,25 @@ impl Shard {
         connection.map_or(&self.engine.settings, |c| &c.listener.settings)
     }
 
-    /// The session's connection, unless connection `id` has ended or was replaced.
+    /// See [`Sessions::connection_of`].
     fn connection_of(&mut self, key: SessionKey, id: ConnectionId) -> Option<&mut Connection> {
-        let connection = self.sessions.get_mut(key)?.connection.as_deref_mut()?;
-        (connection.id == id).then_some(connection)
+        self.sessions.connection_of(key, id)
     }
 
-    /// Borrows the shard for a task, and begins a turn.
-    fn enter(shard: &ShardRef) -> RefMut<'_, Shard> {
+    /// Borrows the shard for a task. Refreshes the clock, the plugins and the links, and schedules the flusher.
+    pub(crate) fn enter(shard: &ShardRef) -> Turn<'_> {
         let mut shard = shard.borrow_mut();
-        shard.begin_turn();
-        shard
-    }
-
-    /// Refreshes the clock, the plugins and the links, and schedules the flusher. Call this when a task enters the
-    /// shard.
-    fn begin_turn(&mut self) {
-        self.clock.tick();
-        if self.extensions.is_stale() {
+        shard.clock.tick();
+        if shard.extensions.is_stale() {
             // Collected notices go to the old set of plugins, which asked for them.
-            self.reporter().hand_over_notices();
-            self.extensions.refresh();
-            self.renew_read_filters();
+            shard.reporter().hand_over_notices();
+            shard.extensions.refresh();
+            shard.renew_read_filters();
         }
-        self.refresh_links();
+        shard.refresh_links();
         // The flusher also updates the gauges, so it must run even if there is nothing to write.
-        self.output.wake();
+        shard.output.wake();
+        Turn(shard)
     }
 
     /// Picks up links that were created since the last call.

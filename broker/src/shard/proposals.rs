@@ -6,16 +6,20 @@
 use super::{
     Shard, ShardRef,
     event_loop::decisions::propose_group,
+    handle::Handle,
     publish::pending_acks::AckId,
     sessions::SessionKey,
     subscribe::{flow, unsubscribe},
 };
-use crate::router::PendingRequest;
+use crate::{engine::Engine, router::PendingRequest};
 use prost::Message;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{Pledge, ProposeError, client_of, table::Outcome};
 use rustc_hash::FxHashMap;
-use std::rc::{Rc, Weak};
+use std::{
+    rc::{Rc, Weak},
+    sync::Arc,
+};
 use tokio::sync::oneshot;
 
 /// A command with more encoded bytes is proposed alone, because the store may send it in parts.
@@ -77,7 +81,27 @@ pub(super) struct Group {
     pub large_client: Option<Box<str>>,
 }
 
+impl Group {
+    fn send(self, engine: &Arc<Engine>, me: &Handle) {
+        tokio::task::spawn_local(propose_group(engine.clone(), me.clone(), self));
+    }
+}
+
 impl Proposals {
+    /// Stages a command for the flusher, and proposes the groups that cannot wait for it.
+    #[inline(always)]
+    pub fn submit(
+        &mut self,
+        op: Option<v1::Op>,
+        continuation: Continuation,
+        engine: &Arc<Engine>,
+        me: &Handle,
+    ) {
+        for group in self.stage(op, continuation) {
+            group.send(engine, me);
+        }
+    }
+
     /// Whether the store will hold this command back until a large command of the same client is applied.
     fn is_behind_large(&self, op: &v1::Op) -> bool {
         client_of(op).is_some_and(|client| self.large_by_client.contains_key(client))
@@ -152,8 +176,7 @@ impl Proposals {
 }
 
 impl Shard {
-    /// Call this before looking up the route of a message that may be retained. Clients that subscribe later then wait
-    /// until the table has the message.
+    /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.
     pub(super) fn pledge(&mut self) -> Rc<Pledge> {
         self.proposals.pledge.upgrade().unwrap_or_else(|| {
             let pledge = Rc::new(self.engine.store.pledge());
@@ -164,21 +187,16 @@ impl Shard {
 
     /// Proposes the command at the end of this turn.
     pub(super) fn propose(&mut self, op: Option<v1::Op>, continuation: Continuation) {
-        for group in self.proposals.stage(op, continuation) {
-            self.send_group(group);
-        }
+        self.proposals
+            .submit(op, continuation, &self.engine, &self.me);
         self.output.wake();
     }
 
     /// Proposes the staged commands now.
     pub(super) fn propose_staged(&mut self) {
         if let Some(group) = self.proposals.take_staged() {
-            self.send_group(group);
+            group.send(&self.engine, &self.me);
         }
-    }
-
-    fn send_group(&self, group: Group) {
-        tokio::task::spawn_local(propose_group(self.engine.clone(), self.me.clone(), group));
     }
 }
 
@@ -198,6 +216,7 @@ fn is_large(op: &v1::Op) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::subscribe::removal::unsubscribe_op;
 
     /// Stages a command, and returns the sizes of the groups that are due.
     fn stage(proposals: &mut Proposals, client_id: &str, bytes: usize) -> Vec<usize> {
@@ -205,7 +224,7 @@ mod tests {
             filter: "f".repeat(bytes),
             ..Default::default()
         };
-        let op = unsubscribe::unsubscribe_op(client_id, 1, vec![subscription]);
+        let op = unsubscribe_op(client_id, 1, vec![subscription]);
         let due = proposals.stage(Some(op), Continuation::Delay { waiting: None });
         due.iter().map(|group| group.ops.len()).collect()
     }

@@ -3,11 +3,14 @@
 //! The records of a turn are one proposal. Proposals have positions from 1, and are applied in that order.
 
 use super::{publish::pending_acks::AckId, sessions::SessionKey};
-use crate::engine::Engine;
+use crate::{
+    engine::Engine,
+    router::{Addressee, GroupMember},
+};
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Proposer, RecordsLost, RecordsProposal, Urgency,
-    queues::{Claim, Record, Records, Source},
+    queues::{Claim, Record, Records, Source, Target},
 };
 use std::{
     collections::VecDeque,
@@ -41,8 +44,8 @@ pub(super) struct RecordBuffer {
     waits: VecDeque<(u64, Wait)>,
     /// Connections whose output waits for a proposal.
     held: Vec<SessionKey>,
-    /// The encoded targets for the next call of [`RecordBuffer::publish`].
-    pub targets: Vec<u8>,
+    /// The encoded targets of the current [`Draft`].
+    targets: Vec<u8>,
     frame: Vec<u8>,
 }
 
@@ -75,32 +78,13 @@ impl RecordBuffer {
         self.staged.append(records);
     }
 
-    /// Stages a message for the collected `targets`.
-    pub fn publish(&mut self, source: Source, publication: &Publication<'_>, at_ms: u64) {
-        let mut staged = std::mem::take(&mut self.staged);
-        self.publish_into(&mut staged, source, publication, at_ms);
-        (self.staged, self.urgency) = (staged, Urgency::Awaited);
-    }
-
-    /// Like `publish`, but appends the record to `records`.
-    pub fn publish_into(
-        &mut self,
-        records: &mut Records,
-        source: Source,
-        publication: &Publication<'_>,
-        at_ms: u64,
-    ) {
-        if !self.targets.is_empty() {
-            publication.append_to(&mut self.frame);
+    /// Begins the record of a message.
+    #[inline(always)]
+    pub fn draft<'d>(&'d mut self, publication: &'d Publication<'d>) -> Draft<'d> {
+        Draft {
+            buffer: self,
+            publication,
         }
-        records.push(&Record::Published {
-            source,
-            at_ms,
-            frame: &self.frame,
-            targets: &self.targets,
-        });
-        self.frame.clear();
-        self.targets.clear();
     }
 
     pub fn staged_bytes(&self) -> usize {
@@ -189,6 +173,81 @@ impl RecordBuffer {
     }
 }
 
+/// The record of a message while its targets are collected. It borrows the buffer, so the targets cannot end up in the
+/// record of another message.
+#[must_use = "the targets get nothing unless the record is staged"]
+pub(super) struct Draft<'d> {
+    buffer: &'d mut RecordBuffer,
+    publication: &'d Publication<'d>,
+}
+
+impl Draft<'_> {
+    pub fn add_target(&mut self, target: Target<'_>) {
+        target.append_to(&mut self.buffer.targets);
+    }
+
+    /// Adds a subscriber, unless its options exclude the message.
+    #[inline(always)]
+    pub fn add_subscriber(&mut self, subscriber: &Addressee) {
+        subscriber.append_target(self.publication, &mut self.buffer.targets);
+    }
+
+    #[inline(always)]
+    pub fn add_member(&mut self, group: &str, member: &GroupMember) {
+        member.append_target(group, self.publication, &mut self.buffer.targets);
+    }
+
+    #[inline(always)]
+    fn has_targets(&self) -> bool {
+        !self.buffer.targets.is_empty()
+    }
+
+    /// Stages the record for the proposal of this turn.
+    pub fn stage(mut self, source: Source, at_ms: u64) {
+        let mut staged = std::mem::take(&mut self.buffer.staged);
+        self.append_to(&mut staged, source, at_ms);
+        (self.buffer.staged, self.buffer.urgency) = (staged, Urgency::Awaited);
+    }
+
+    /// Like `stage`, but discards a record without targets. Returns whether it was staged.
+    #[inline(always)]
+    pub fn stage_if_addressed(self, source: Source, at_ms: u64) -> bool {
+        let has_targets = self.has_targets();
+        if has_targets {
+            self.stage(source, at_ms);
+        }
+        has_targets
+    }
+
+    /// The record, for a later [`RecordBuffer::append`].
+    pub fn into_record(mut self, source: Source, at_ms: u64) -> Records {
+        let mut record = Records::default();
+        self.append_to(&mut record, source, at_ms);
+        record
+    }
+
+    #[inline(always)]
+    fn append_to(&mut self, records: &mut Records, source: Source, at_ms: u64) {
+        if self.has_targets() {
+            self.publication.append_to(&mut self.buffer.frame);
+        }
+        records.push(&Record::Published {
+            source,
+            at_ms,
+            frame: &self.buffer.frame,
+            targets: &self.buffer.targets,
+        });
+        self.buffer.frame.clear();
+    }
+}
+
+impl Drop for Draft<'_> {
+    #[inline(always)]
+    fn drop(&mut self) {
+        self.buffer.targets.clear();
+    }
+}
+
 /// One series of proposals. After a loss the shard needs a new one.
 pub(super) struct RecordSender {
     proposer: Proposer,
@@ -237,7 +296,9 @@ impl RecordSender {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::testing::CLAIM;
+    use crate::shard::testing::{CLAIM, publication};
+    use raftmq_mqtt::codec::QoS;
+    use raftmq_store::queues::{Options, Path};
 
     const DONE: Record<'static> = Record::Done {
         claim: CLAIM,
@@ -262,6 +323,31 @@ mod tests {
         assert!(records.pop_due().is_none());
         records.advance();
         assert!(matches!(records.pop_due(), Some(Wait::Task(_))));
+    }
+
+    #[test]
+    fn the_targets_of_an_abandoned_draft_do_not_get_the_next_message() {
+        let (mut records, message) = (RecordBuffer::default(), publication(QoS::AtLeastOnce));
+        let mut draft = records.draft(&message);
+        let options = Options {
+            qos: 1,
+            retain: false,
+            packed_ids: &[],
+            group: "",
+        };
+        draft.add_target(Target {
+            session: CLAIM.session,
+            path: Path::Queue,
+            options,
+        });
+        assert!(draft.has_targets());
+        drop(draft);
+        assert!(
+            !records
+                .draft(&message)
+                .stage_if_addressed(Source::Unchecked, 0)
+        );
+        assert!(records.take_staged().is_none());
     }
 
     #[test]

@@ -58,9 +58,10 @@ impl Source {
         }
     }
 
-    /// The methods of `Shard` in this file that are not private.
+    /// The methods of `Shard` and `Turn` in this file that are not private.
     fn methods(&self) -> impl Iterator<Item = &str> {
-        let blocks = self.code.split("impl Shard {").skip(1);
+        let heads = ["impl Shard {", "impl Turn<'_> {"].into_iter();
+        let blocks = heads.flat_map(|head| self.code.split(head).skip(1));
         let lines = blocks.flat_map(|block| block.lines().take_while(|line| *line != "}"));
         lines.filter_map(|line| exported_function(line.trim_start()))
     }
@@ -71,7 +72,14 @@ impl Source {
     }
 
     fn calls_method(&self, name: &str) -> bool {
-        let receivers = ["self", "shard", "borrow()", "borrow_mut()"];
+        let receivers = [
+            "self",
+            "shard",
+            "borrow()",
+            "borrow_mut()",
+            "enter(shard)",
+            "enter(&shard)",
+        ];
         self.code
             .match_indices(&format!(".{name}("))
             .any(|(at, _)| {

@@ -3,7 +3,7 @@
 
 use crate::{
     plugin::{Access, Judgement},
-    shard::Shard,
+    shard::{Shard, Turn},
 };
 use std::sync::Arc;
 
@@ -32,15 +32,9 @@ pub struct ReceiverState {
     pub(crate) subscribe: Option<(Arc<str>, Judgement)>,
 }
 
-impl Shard {
-    /// The round-robin counter that share groups would use for the next publication on this topic.
-    pub fn turn(&mut self, topic: &str) -> usize {
-        self.routes.next_turn(topic)
-    }
-
+impl Turn<'_> {
     /// The current state of these sessions. The counts omit the replicated queue of an offline session.
     pub fn receiver_states(&mut self, clients: Vec<Receiver>, topic: &str) -> Vec<ReceiverState> {
-        self.begin_turn();
         let receiver_states = clients
             .into_iter()
             .map(|(client_id, filters)| self.reception(client_id, &filters, topic));
@@ -50,7 +44,6 @@ impl Shard {
     /// The topic name after rewriting, for a PUBLISH of this client. Returns `None` if the client is not connected
     /// here.
     pub(crate) fn published_name(&mut self, client_id: &str, name: &str) -> Option<String> {
-        self.begin_turn();
         let key = self.sessions.find(client_id)?;
         self.sessions.get(key)?.connection.as_ref()?;
         Some(self.policy(key).rewritten_name(name).into_owned())
@@ -58,9 +51,15 @@ impl Shard {
 
     /// The current access decision for a PUBLISH of this client. Returns `None` if the client is not connected here.
     pub(crate) fn publish_decision(&mut self, client_id: &str, topic: &str) -> Option<Judgement> {
-        self.begin_turn();
         let key = self.sessions.find(client_id)?;
         self.policy(key).judgement(Access::Publish(topic))
+    }
+}
+
+impl Shard {
+    /// The round-robin counter that share groups would use for the next publication on this topic.
+    pub fn turn(&mut self, topic: &str) -> usize {
+        self.routes.next_turn(topic)
     }
 
     fn subscribe_decision(

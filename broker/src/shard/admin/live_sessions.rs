@@ -1,11 +1,6 @@
 //! Serves the HTTP API: reads the live state of sessions, and subscribes or unsubscribes for a client.
 
-use crate::shard::{
-    Shard, ShardRef,
-    sessions::SessionKey,
-    subscribe::{flow::Source, unsubscribe},
-};
-use raftmq_api::counters::Metric;
+use crate::shard::{Shard, ShardRef, sessions::SessionKey, subscribe::flow::Source};
 use raftmq_mqtt::codec::{QoS, SubscriptionOptions};
 use raftmq_store::table::Outcome;
 use std::sync::Arc;
@@ -104,13 +99,18 @@ pub(crate) async fn subscribe(
         ..SubscriptionOptions::default()
     };
     let filters = filters.iter().map(|filter| (filter.as_str(), options));
-    let begun = Shard::enter(&shard).begin_subscribe(key, Source::Api, filters, None);
+    let begun =
+        Shard::enter(&shard)
+            .subscriptions()
+            .begin_subscribe(key, Source::Api, filters, None);
     let (request, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
     let Some(each) = request.propose(&engine, op).await else {
-        shard.borrow().count_unsettled(&request);
+        shard.borrow_mut().subscriptions().count_unsettled(&request);
         return Err(SubscribeRefusal::NotReplicated);
     };
-    let codes = Shard::enter(&shard).finish_subscribe(request, &each);
+    let codes = Shard::enter(&shard)
+        .subscriptions()
+        .finish_subscribe(request, &each);
     Ok(codes.iter().map(|code| !code.is_failure()).collect())
 }
 
@@ -120,34 +120,17 @@ pub(crate) async fn unsubscribe(
     client_id: String,
     filter: String,
 ) -> Result<bool, SubscribeRefusal> {
-    let (key, replayed, told, op, engine) = {
-        let mut shard = shard.borrow_mut();
-        let key = shard.online(&client_id)?;
-        shard.reporter().notify_unsubscribe(key, &filter);
-        let entry = shard
-            .sessions
-            .get(key)
-            .ok_or(SubscribeRefusal::UnknownClient)?;
-        let epoch = entry.ownership.epoch();
-        shard.counters.add(Metric::ClientUnsubscribe, 1);
-        let filters = vec![shard.unsubscription(key, &filter)];
-        (
-            key,
-            filters[0]
-                .share
-                .is_empty()
-                .then(|| filters[0].filter.clone()),
-            shard.reporter().to_report(&filters),
-            unsubscribe::unsubscribe_op(&client_id, epoch, filters),
-            shard.engine.clone(),
-        )
-    };
+    let key = shard.borrow().online(&client_id)?;
+    let engine = shard.borrow().engine.clone();
+    let begun = Shard::enter(&shard)
+        .subscriptions()
+        .begin_unsubscribe(key, [filter.as_str()]);
+    let (removal, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
     match engine.propose(op).await {
         Ok(Outcome::Unsubscribed { existed }) => {
-            let mut shard = shard.borrow_mut();
-            shard.deliverer().stop_replaying(key, replayed.as_deref());
-            shard.reporter().report_unsubscribed(key, told, &existed);
-            shard.count_unsubscribed(&existed);
+            Shard::enter(&shard)
+                .subscriptions()
+                .finish_removal(removal, &existed);
             Ok(existed.first().copied().unwrap_or(false))
         }
         _ => Err(SubscribeRefusal::NotReplicated),

@@ -11,7 +11,7 @@ use crate::{
     connect_request::ConnectRequest,
     listener::Listener,
     plugin::{AuthenticationMethod, Exchange, Proven, Step},
-    shard::{ShardRef, connection::reauthenticate::answer, report::reasons},
+    shard::{Shard, ShardRef, connection::reauthenticate::answer, report::reasons},
     transport::Transport,
 };
 use raftmq_api::counters::Metric;
@@ -39,8 +39,7 @@ pub(super) async fn authenticate(
     connect_stream: ConnectStream<'_>,
 ) -> Result<Outcome, Refusal> {
     let (method, deadline) = {
-        let mut shard = shard.borrow_mut();
-        shard.begin_turn();
+        let shard = Shard::enter(shard);
         let deadline = shard.engine.settings.connect_timeout;
         (shard.method(name), deadline)
     };

@@ -15,7 +15,9 @@ use crate::{
         self, AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind,
         Logins,
     },
-    shard::{ShardRef, connection::reauthenticate::Authentication, policy::access::ClientIdentity},
+    shard::{
+        Shard, ShardRef, connection::reauthenticate::Authentication, policy::access::ClientIdentity,
+    },
 };
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
@@ -192,11 +194,7 @@ async fn authenticate(
     peer: SocketAddr,
     listener: &Listener,
 ) -> Result<Grant, Refusal> {
-    let extensions = {
-        let mut shard = shard.borrow_mut();
-        shard.begin_turn();
-        shard.extensions.get().clone()
-    };
+    let extensions = Shard::enter(shard).extensions.get().clone();
     let settings = &listener.settings;
     let login_kind = LoginKind::new(request.is_certified, request.user_name.as_deref());
     let anonymous = AnonymousClients::from(settings.allow_anonymous);

@@ -1,13 +1,10 @@
 //! Builds the command that claims the client identifier of an admitted CONNECT, and releases claims whose outcome never
 //! arrived.
 
+use super::Claimant;
 use crate::{
-    clock::wall_clock_ms,
-    config::Durability,
-    connect_request::ConnectRequest,
-    listener::Listener,
-    shard::{Shard, ShardRef},
-    transport::Transport,
+    clock::wall_clock_ms, config::Durability, connect_request::ConnectRequest, listener::Listener,
+    shard::ShardRef, transport::Transport,
 };
 use raftmq_proto::v1;
 use raftmq_store::ProposeError;
@@ -77,7 +74,11 @@ pub(super) fn release_unanswered(shard: &ShardRef, client_id: &str) {
         let mut pause = Duration::from_secs(1);
         while pause <= UNANSWERED_MAX {
             tokio::time::sleep(pause).await;
-            if shard.borrow_mut().release_if_unanswered(&client_id) {
+            if shard
+                .borrow_mut()
+                .claimant()
+                .release_if_unanswered(&client_id)
+            {
                 return;
             }
             pause *= 2;
@@ -85,10 +86,10 @@ pub(super) fn release_unanswered(shard: &ShardRef, client_id: &str) {
     });
 }
 
-impl Shard {
+impl Claimant<'_> {
     /// Returns `true` if no further check is needed.
     fn release_if_unanswered(&mut self, client_id: &str) -> bool {
-        let entry = self.sessions.of_client(client_id);
+        let entry = self.deliverer.sessions.of_client(client_id);
         // A later CONNECT has taken over the session.
         if entry.is_some_and(|entry| entry.ownership.is_claiming() || entry.connection.is_some()) {
             return true;
@@ -112,7 +113,7 @@ impl Shard {
             now_ms: self.clock.unix_ms(),
             broken: false,
         };
-        self.release(&client_id, release);
+        self.disconnector().release(&client_id, release);
         true
     }
 }

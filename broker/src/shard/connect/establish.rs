@@ -22,7 +22,7 @@ use crate::{
     listener::{Listener, client_rate::ClientRate},
     metrics::counters::ShardCounters,
     shard::{
-        Shard, ShardRef,
+        Shard, ShardRef, Turn,
         connection::{
             read_loop,
             state::{Connection, ConnectionId},
@@ -119,7 +119,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
     let stream = Rc::new(stream);
     let is_internal = listener.is_internal;
     let key = in_flight.key();
-    let established = shard.borrow_mut().establish(
+    let established = Shard::enter(&shard).establish(
         in_flight,
         &request,
         &won,
@@ -132,8 +132,8 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         Some(id) => {
             if !is_internal {
                 let mut shard = shard.borrow_mut();
-                shard.end_denied_subscriptions(key);
-                shard.auto_subscribe(key);
+                shard.subscriptions().end_denied_subscriptions(key);
+                shard.subscriptions().auto_subscribe(key);
             }
             tokio::task::spawn_local(read_loop::drive(shard, key, id, stream, tickets));
         }
@@ -269,11 +269,11 @@ async fn claim(
             }),
         },
         Ok(other) => {
-            shard.borrow_mut().abandon_claim(in_flight);
+            shard.borrow_mut().claimant().abandon_claim(in_flight);
             return Err(bans::refused_claim(&other));
         }
         Err(error) => {
-            shard.borrow_mut().abandon_claim(in_flight);
+            shard.borrow_mut().claimant().abandon_claim(in_flight);
             if claim::may_be_applied(&error) {
                 claim::release_unanswered(shard, &request.client_id);
             }
@@ -284,15 +284,18 @@ async fn claim(
         }
     };
     if let Err(refusal) = queue_claim::claim(shard, key, request, &won, &listener.settings).await {
-        shard.borrow_mut().lost_before_established(key, &won);
-        shard.borrow_mut().abandon_claim(in_flight);
+        shard
+            .borrow_mut()
+            .claimant()
+            .lost_before_established(key, &won);
+        shard.borrow_mut().claimant().abandon_claim(in_flight);
         claim::release_unanswered(shard, &request.client_id);
         return Err(refusal);
     }
     if let Some(refusal) = bans::withdrawn(shard, request, peer, won.epoch) {
         let settings = &listener.settings;
-        shard
-            .borrow_mut()
+        Shard::enter(shard)
+            .claimant()
             .own_offline(in_flight, request, &won, settings);
         return Err(refusal);
     }
@@ -322,7 +325,7 @@ async fn send_taken_over(
     crate::shard::disconnect::end::linger(stream).await;
 }
 
-impl Shard {
+impl Turn<'_> {
     /// Installs the connection of a won claim, and sends CONNACK. Returns `None` if a later claim has already taken
     /// over, or if the node is stopping.
     /// [MQTT-3.1.2-4], [MQTT-3.1.2-5], [MQTT-3.1.2-6], [MQTT-3.1.3-2], [MQTT-3.1.4-4],
@@ -336,11 +339,10 @@ impl Shard {
         rest: Vec<u8>,
         authorized: Authorized,
     ) -> Option<ConnectionId> {
-        self.begin_turn();
         let listener = endpoint.1.clone();
         let settings = &listener.settings;
         let key = in_flight.key();
-        self.own(in_flight, request, won, settings)?;
+        self.claimant().own(in_flight, request, won, settings)?;
         self.count_connected(request);
         let peer = authorized.identity.peer;
         self.reporter()
@@ -368,7 +370,7 @@ impl Shard {
             .report_connected(key, request.version, won.session_present);
         if written.is_err() {
             // Nothing may be sent before CONNACK [MQTT-3.2.0-1].
-            self.lost(
+            self.disconnector().lost(
                 key,
                 "no CONNACK is as small as the client's Maximum Packet Size",
             );
@@ -378,7 +380,9 @@ impl Shard {
         self.mark_dirty(key);
         Some(id)
     }
+}
 
+impl Shard {
     fn count_connected(&self, request: &ConnectRequest) {
         self.counters.add(Metric::ClientConnack, 1);
         self.counters.add(Metric::ClientConnected, 1);

@@ -31,3 +31,38 @@ mod ownership;
 mod prelude;
 mod queue_claim;
 pub(crate) mod wait_until_serving;
+
+use super::{
+    Shard,
+    deliver::{Deliverer, borrow_deliverer},
+    disconnect::{Disconnector, releases::Releases},
+};
+use crate::{clock::CoarseClock, engine::Engine};
+use std::sync::Arc;
+
+/// Applies the outcomes of claims to the session entries, and ends the connections that they replace.
+pub(super) struct Claimant<'s> {
+    releases: &'s Releases,
+    deliverer: Deliverer<'s>,
+    engine: &'s Arc<Engine>,
+    clock: &'s CoarseClock,
+    stopping: bool,
+}
+
+impl Claimant<'_> {
+    fn disconnector(&mut self) -> Disconnector<'_> {
+        Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
+    }
+}
+
+impl Shard {
+    pub(super) fn claimant(&mut self) -> Claimant<'_> {
+        Claimant {
+            releases: &self.releases,
+            deliverer: borrow_deliverer!(self),
+            engine: &self.engine,
+            clock: &self.clock,
+            stopping: self.stopping,
+        }
+    }
+}

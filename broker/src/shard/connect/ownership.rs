@@ -3,12 +3,11 @@
 //! The table decides each claim. Before this node sends CONNACK, a later claim may take over, or the client may
 //! disconnect.
 
-use super::establish::WonClaim;
+use super::{Claimant, establish::WonClaim};
 use crate::{
     connect_request::ConnectRequest,
     engine_settings::EngineSettings,
     shard::{
-        Shard,
         deliver::cursor::Cursor,
         report::plugins::client_of,
         sessions::{SessionEntry, SessionKey, ownership::ClaimInFlight},
@@ -18,27 +17,27 @@ use raftmq_api::event::ClaimName;
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::queues::Record;
 
-impl Shard {
+impl Claimant<'_> {
     /// Ends a claim that was refused, or whose outcome is unknown.
-    pub(super) fn abandon_claim(&mut self, claim: ClaimInFlight) {
+    pub(in crate::shard) fn abandon_claim(&mut self, claim: ClaimInFlight) {
         let key = claim.key();
-        let Some(entry) = self.sessions.get_mut(key) else {
+        let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };
         entry.ownership.end_claim(claim);
         if !entry.ownership.is_claiming() && entry.connection.is_none() {
-            self.deliverer().replicate_waiting(key);
+            self.deliverer.replicate_waiting(key);
         }
         self.remove_if_unused(key);
     }
 
     /// Removes the session entry if it has no claim in flight, no current epoch and no connection.
     pub(in crate::shard) fn remove_if_unused(&mut self, key: SessionKey) {
-        let Some(entry) = self.sessions.get(key) else {
+        let Some(entry) = self.deliverer.sessions.get(key) else {
             return;
         };
         if entry.ownership.is_vacant() && entry.connection.is_none() {
-            self.discard(key);
+            self.disconnector().discard(key);
         }
     }
 
@@ -52,7 +51,7 @@ impl Shard {
         settings: &EngineSettings,
     ) -> Option<()> {
         let key = claim.key();
-        let entry = self.sessions.get_mut(key)?;
+        let entry = self.deliverer.sessions.get_mut(key)?;
         entry.ownership.end_claim(claim);
         let Some(latest) = entry.ownership.check(won.epoch).filter(|_| !self.stopping) else {
             self.lost_before_established(key, won);
@@ -60,7 +59,7 @@ impl Shard {
         };
         self.replace_connection(key, won.epoch);
         self.reset_if_new_session(key, won);
-        let entry = self.sessions.get_mut(key)?;
+        let entry = self.deliverer.sessions.get_mut(key)?;
         entry.ownership.win(latest);
         entry.expiry_seconds = settings.session_expiry_seconds(request);
         entry.session.outbound.set_limits(settings.outbound_limits);
@@ -73,7 +72,7 @@ impl Shard {
             .outbound
             .take_queued(|waiting| waiting.qos().number() > 0)
         {
-            self.deliverer()
+            self.deliverer
                 .deliver_directed(&chosen.message().publication());
         }
         Some(())
@@ -87,23 +86,26 @@ impl Shard {
         won: &WonClaim,
         settings: &EngineSettings,
     ) {
-        self.begin_turn();
         let key = claim.key();
         if self.own(claim, request, won, settings).is_none() {
             return;
         }
-        self.deliverer().end_exchanges(key);
+        self.deliverer.end_exchanges(key);
         let is_unused =
             |entry: &SessionEntry| entry.expiry_seconds == 0 && !entry.ownership.is_claiming();
-        if self.sessions.get(key).is_some_and(is_unused) {
-            self.discard(key);
+        if self.deliverer.sessions.get(key).is_some_and(is_unused) {
+            self.disconnector().discard(key);
         }
     }
 
     /// Ends the connection that an earlier claim had on this node, if there is one.
     /// [MQTT-3.1.4-3]
     pub(super) fn replace_connection(&mut self, key: SessionKey, epoch: u64) {
-        let previous_epoch = self.sessions.get(key).map(|entry| entry.ownership.epoch());
+        let previous_epoch = self
+            .deliverer
+            .sessions
+            .get(key)
+            .map(|entry| entry.ownership.epoch());
         let Some(previous_epoch) = previous_epoch.filter(|previous| *previous < epoch) else {
             return;
         };
@@ -111,13 +113,17 @@ impl Shard {
             node_id: self.engine.node_id,
             epoch,
         };
-        self.reporter().report_taken_over(key, previous_epoch, new);
-        self.drop_connection(key, ReasonCode::SessionTakenOver);
+        self.deliverer
+            .reporter()
+            .report_taken_over(key, previous_epoch, new);
+        self.disconnector()
+            .drop_connection(key, ReasonCode::SessionTakenOver);
     }
 
     /// Handles a claim that was won and then lost before CONNACK.
     pub(super) fn lost_before_established(&mut self, key: SessionKey, won: &WonClaim) {
         if self
+            .deliverer
             .sessions
             .get(key)
             .is_some_and(|entry| entry.ownership.epoch() < won.epoch)
@@ -125,11 +131,11 @@ impl Shard {
             self.reset_if_new_session(key, won);
         }
         if let Some(claim) = won.queue {
-            self.records.push(&Record::Disconnected {
+            self.deliverer.records.push(&Record::Disconnected {
                 claim,
                 sent_upto: Some(0),
             });
-            self.output.wake();
+            self.deliverer.output.wake();
         }
         self.remove_if_unused(key);
     }
@@ -139,8 +145,8 @@ impl Shard {
         if won.session_present {
             return;
         }
-        self.deliverer().reassign_undelivered(key);
-        let Some(entry) = self.sessions.get_mut(key) else {
+        self.deliverer.reassign_undelivered(key);
+        let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };
         entry.cursor = None;
@@ -148,6 +154,6 @@ impl Shard {
         let limits = self.engine.settings.outbound_limits;
         let old = entry.session.begin_anew(limits);
         let client = client_of(entry);
-        self.deliverer().count_discarded(client, &old);
+        self.deliverer.count_discarded(client, &old);
     }
 }

@@ -65,7 +65,7 @@ pub(super) async fn claim(
     }
     let applied = {
         let mut shard = shard.borrow_mut();
-        shard.replace_connection(key, won.epoch);
+        shard.claimant().replace_connection(key, won.epoch);
         shard.records.push(&Record::Claimed(Owner {
             claim,
             client_id,

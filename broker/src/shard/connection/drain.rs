@@ -1,6 +1,6 @@
 //! Disconnects clients during a drain or a stop, and counts them for the forecast of a drain.
 
-use crate::shard::{Shard, disconnect::end::End};
+use crate::shard::{Shard, Turn, disconnect::end::End};
 use raftmq_mqtt::codec::ReasonCode;
 
 /// The clients of one shard that a drain affects.
@@ -12,10 +12,9 @@ pub struct DrainLoad {
     pub persistent_clients: u64,
 }
 
-impl Shard {
+impl Turn<'_> {
     /// Disconnects up to `count` clients, and returns how many it disconnected.
     pub fn disconnect_for_drain(&mut self, count: usize) -> usize {
-        self.begin_turn();
         let connected = self.sessions.iter().filter(|(_, s)| s.connection.is_some());
         let keys: Vec<_> = connected.map(|(key, _)| key).take(count).collect();
         let engine = self.engine.clone();
@@ -23,11 +22,14 @@ impl Shard {
             let server_reference = engine
                 .draining
                 .next_server(&engine.store, engine.node_id.into());
-            self.end_connection(*key, End::SentAway { server_reference });
+            self.disconnector()
+                .end_connection(*key, End::SentAway { server_reference });
         }
         keys.len()
     }
+}
 
+impl Shard {
     /// Counts the connected clients.
     pub fn drain_load(&self) -> DrainLoad {
         let mut load = DrainLoad::default();
@@ -49,7 +51,8 @@ impl Shard {
         self.stopping = true;
         self.flush();
         for key in self.sessions.keys() {
-            self.drop_connection(key, ReasonCode::ServerShuttingDown);
+            self.disconnector()
+                .drop_connection(key, ReasonCode::ServerShuttingDown);
         }
     }
 }

@@ -142,8 +142,10 @@ impl Shard {
             Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.is_at_request_limit(key) => {
                 Next::Pause
             }
-            Packet::Subscribe(subscribe) => self.subscribe_packet(key, subscribe),
-            Packet::Unsubscribe(unsubscribe) => self.unsubscribe_packet(key, unsubscribe),
+            Packet::Subscribe(subscribe) => self.subscriptions().subscribe_packet(key, subscribe),
+            Packet::Unsubscribe(unsubscribe) => {
+                self.subscriptions().unsubscribe_packet(key, unsubscribe)
+            }
             Packet::PingReq => self.pingreq(key),
             Packet::Disconnect(disconnect) => self.disconnect_packet(key, disconnect),
             Packet::Connect(_) => broken("a second CONNECT [MQTT-3.1.0-2]"),

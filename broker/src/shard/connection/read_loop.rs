@@ -7,7 +7,7 @@
 use super::{back_pressure::Paused, packets::Next, state::ConnectionId};
 use crate::{
     listener::Tickets,
-    shard::{READ_BUFFER_BYTES, Shard, ShardRef, sessions::SessionKey},
+    shard::{READ_BUFFER_BYTES, Shard, ShardRef, Turn, sessions::SessionKey},
     transport::Transport,
 };
 use raftmq_api::counters::Metric;
@@ -35,7 +35,7 @@ pub(in crate::shard) fn drive(
 ) -> impl Future<Output = ()> {
     std::future::poll_fn(move |cx| {
         let _held_until_closed = &tickets;
-        shard.borrow_mut().poll_connection(key, id, &stream, cx)
+        Shard::enter(&shard).poll_connection(key, id, &stream, cx)
     })
 }
 
@@ -46,7 +46,7 @@ enum Read {
     Closed,
 }
 
-impl Shard {
+impl Turn<'_> {
     fn poll_connection(
         &mut self,
         key: SessionKey,
@@ -54,7 +54,6 @@ impl Shard {
         stream: &Transport,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
-        self.begin_turn();
         let Some(connection) = self.connection_of(key, id) else {
             return Poll::Ready(());
         };
@@ -80,7 +79,7 @@ impl Shard {
             match stream.poll_read_ready(cx) {
                 Poll::Pending => return self.pending_or_gone(key, id),
                 Poll::Ready(Err(error)) => {
-                    self.lost(key, &format!("read: {error}"));
+                    self.disconnector().lost(key, &format!("read: {error}"));
                     return Poll::Ready(());
                 }
                 Poll::Ready(Ok(())) => {}
@@ -98,7 +97,9 @@ impl Shard {
         cx.waker().wake_by_ref();
         Poll::Pending
     }
+}
 
+impl Shard {
     fn pending_or_gone(&mut self, key: SessionKey, id: ConnectionId) -> Poll<()> {
         match self.connection_of(key, id) {
             Some(_) => Poll::Pending,
@@ -150,7 +151,7 @@ impl Shard {
         let mut buffer = std::mem::take(&mut self.read_buffer);
         let read = match stream.try_read(&mut buffer[..bytes_max]) {
             Ok(0) => {
-                self.lost(key, "closed by the client");
+                self.disconnector().lost(key, "closed by the client");
                 Read::Closed
             }
             Ok(n) => {
@@ -159,7 +160,7 @@ impl Shard {
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Read::Done,
             Err(error) => {
-                self.lost(key, &format!("read: {error}"));
+                self.disconnector().lost(key, &format!("read: {error}"));
                 Read::Closed
             }
         };
@@ -214,11 +215,13 @@ impl Shard {
             Next::Pause => self.pause(key, id, None),
             Next::ReadBarrier => self.start_read_barrier(key, id),
             Next::PauseFor(link) => self.pause(key, id, Some(link)),
-            Next::Close(reason, why) => self.close(key, reason, &why),
+            Next::Close(reason, why) => self.disconnector().close(key, reason, &why),
             Next::Disconnect {
                 discard_will,
                 expiry_seconds,
-            } => self.goodbye(key, discard_will, expiry_seconds),
+            } => self
+                .disconnector()
+                .goodbye(key, discard_will, expiry_seconds),
         }
     }
 

@@ -48,7 +48,7 @@ impl Shard {
             }
             Err(error) => {
                 let why = format!("write: {error}");
-                self.lost(key, &why);
+                self.disconnector().lost(key, &why);
             }
         }
     }

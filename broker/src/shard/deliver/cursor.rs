@@ -6,10 +6,10 @@
 //! 2. A full queue protects only one window of QoS 2 messages. So when such a delivery ends without PUBREC, the
 //!    connection reads no further until the queue knows that.
 
+use super::output_hold::OutputHold;
 use crate::{
     config::Durability,
     shard::{
-        connection::state::Connection,
         records::{RecordBuffer, Wait},
         sessions::{SessionEntry, SessionKey},
     },
@@ -59,21 +59,6 @@ impl Cursor {
         self.stalled_until > records.applied()
     }
 
-    /// Rule 1: holds the output from offset `from` until all records so far are applied.
-    pub(super) fn hold(&self, connection: &mut Connection, from: usize, records: &RecordBuffer) {
-        if self.durability == Durability::Disk {
-            connection.hold(from, records.position());
-        }
-    }
-
-    /// Records PUBREC. The caller holds PUBREL.
-    fn received(&self, number: u64, records: &mut RecordBuffer) {
-        records.push(&Record::Received {
-            claim: self.claim,
-            number,
-        });
-    }
-
     /// Records PUBACK or PUBCOMP.
     pub(super) fn done(&self, number: u64, records: &mut RecordBuffer) {
         records.push(&Record::Done {
@@ -97,9 +82,15 @@ impl Cursor {
         }
     }
 
-    /// Records a QoS 2 delivery that PUBREL ends without its PUBLISH. The caller holds PUBREL. Applies rule 2.
-    pub(super) fn forgo(&mut self, key: SessionKey, number: u64, records: &mut RecordBuffer) {
-        self.received(number, records);
+    /// Records a QoS 2 delivery that PUBREL ends without its PUBLISH. Applies both rules.
+    pub(super) fn forgo(
+        &mut self,
+        key: SessionKey,
+        number: u64,
+        records: &mut RecordBuffer,
+        hold: &mut OutputHold,
+    ) {
+        hold.received(self, number, records);
         self.stall(key, records);
     }
 
@@ -110,12 +101,13 @@ impl Cursor {
         }
     }
 
-    /// Records the outcome of an attempt to send a delivery. The caller holds the PUBREL of [`Pumped::Forgone`].
+    /// Records the outcome of an attempt to send a delivery.
     pub(super) fn record(
         &mut self,
         key: SessionKey,
         pumped: Pumped<'_>,
         records: &mut RecordBuffer,
+        hold: &mut OutputHold,
     ) {
         match pumped {
             Pumped::Sent(0, delivery) => self.done(delivery.number(), records),
@@ -123,7 +115,7 @@ impl Cursor {
             Pumped::Dropped(_, delivery) => {
                 self.skip(key, delivery.number(), delivery.qos(), records)
             }
-            Pumped::Forgone(_, delivery) => self.forgo(key, delivery.number(), records),
+            Pumped::Forgone(_, delivery) => self.forgo(key, delivery.number(), records, hold),
         }
     }
 }
@@ -152,22 +144,24 @@ impl SessionEntry {
         records: &mut RecordBuffer,
     ) -> Option<Waiting> {
         let connection = self.connection.as_deref_mut()?;
-        let before = connection.out.len();
-        let acked = self
-            .session
-            .outbound
-            .pubrec(packet_id, reason, &mut connection.wire());
-        if let Some(cursor) = &mut self.cursor {
-            match &acked {
-                Some(refused) if reason.is_failure() => {
-                    cursor.skip(key, refused.number(), refused.qos(), records)
+        OutputHold::around(connection, records, |connection, records, hold| {
+            let acked = self
+                .session
+                .outbound
+                .pubrec(packet_id, reason, &mut connection.wire());
+            if let Some(cursor) = &mut self.cursor {
+                match &acked {
+                    Some(refused) if reason.is_failure() => {
+                        cursor.skip(key, refused.number(), refused.qos(), records)
+                    }
+                    Some(delivery) => hold.received(cursor, delivery.number(), records),
+                    None => {}
                 }
-                Some(delivery) => cursor.received(delivery.number(), records),
-                None => {}
+                // The answer to a repeated PUBREC waits for the record of the first.
+                hold.require(cursor);
             }
-            cursor.hold(connection, before, records);
-        }
-        acked
+            acked
+        })
     }
 
     #[inline]
@@ -175,18 +169,13 @@ impl SessionEntry {
         let Some(connection) = self.connection.as_deref_mut() else {
             return;
         };
-        let (reason, before) = (
-            self.session.inbound.release(packet_id),
-            connection.out.len(),
-        );
-        connection.wire().pubcomp(packet_id, reason);
-        if let (Some(cursor), ReasonCode::Success) = (&self.cursor, reason) {
-            records.push(&Record::Released {
-                claim: cursor.claim,
-                packet_id,
-            });
-            cursor.hold(connection, before, records);
-        }
+        let reason = self.session.inbound.release(packet_id);
+        OutputHold::around(connection, records, |connection, records, hold| {
+            connection.wire().pubcomp(packet_id, reason);
+            if let (Some(cursor), ReasonCode::Success) = (&self.cursor, reason) {
+                hold.released(cursor, packet_id, records);
+            }
+        });
     }
 
     #[inline]

@@ -106,20 +106,17 @@ fn propose(
         packed_ids: &packed_ids,
         group: publication.target.map_or("", |target| target.group),
     };
-    Target {
+    let undirected = Publication {
+        target: None,
+        ..publication
+    };
+    let mut draft = records.draft(&undirected);
+    draft.add_target(Target {
         session,
         path: Path::Queue,
         options,
-    }
-    .append_to(&mut records.targets);
-    records.publish(
-        Source::Unchecked,
-        &Publication {
-            target: None,
-            ..publication
-        },
-        stored.kept_at_ms(),
-    );
+    });
+    draft.stage(Source::Unchecked, stored.kept_at_ms());
 }
 
 impl Deliverer<'_> {

@@ -5,6 +5,7 @@
 use super::{
     Deliverer,
     cursor::Cursor,
+    output_hold::OutputHold,
     retained::{Replay, passes_replay},
     send_queued::Dequeued,
     subscriber::unpacked,
@@ -30,6 +31,7 @@ struct Reading<'s> {
     replay: &'s mut Option<Box<Replay>>,
     read_filter: Option<&'s ReadFilter>,
     records: &'s mut RecordBuffer,
+    hold: &'s mut OutputHold,
     scratch: &'s mut Scratch,
     dequeued: &'s mut Dequeued,
     queues: &'s Queues,
@@ -91,29 +93,28 @@ impl Deliverer<'_> {
         let Some(queue) = queues.served(cursor.claim) else {
             return;
         };
-        let before = connection.out.len();
-        read(&mut Reading {
-            key,
-            cursor,
-            session: &mut entry.session,
-            connection,
-            replay: &mut entry.replay,
-            read_filter: entry.read_filter.as_deref(),
-            records: self.records,
-            scratch: self.fanout,
-            dequeued: &mut dequeued,
-            queues: &queues,
-            queue,
-            now_ms: self.clock.unix_ms(),
+        OutputHold::around(connection, self.records, |connection, records, hold| {
+            read(&mut Reading {
+                key,
+                cursor,
+                session: &mut entry.session,
+                connection,
+                replay: &mut entry.replay,
+                read_filter: entry.read_filter.as_deref(),
+                records,
+                hold,
+                scratch: self.fanout,
+                dequeued: &mut dequeued,
+                queues: &queues,
+                queue,
+                now_ms: self.clock.unix_ms(),
+            });
         });
         cursor.unread = match cursor.has_more {
             true => queue.after(cursor.read_upto).len(),
             false => 0,
         };
         drop(queues);
-        if dequeued.has_forgone {
-            cursor.hold(connection, before, self.records);
-        }
         self.end_dequeuing(key, dequeued);
     }
 }
@@ -141,7 +142,8 @@ impl Reading<'_> {
             self.now_ms,
             self.scratch,
             |pumped| {
-                self.cursor.record(self.key, pumped, self.records);
+                self.cursor
+                    .record(self.key, pumped, self.records, self.hold);
                 self.dequeued.add(pumped);
             },
         );
@@ -167,7 +169,8 @@ impl Reading<'_> {
             ),
             _ => (Pumped::Dropped(DropReason::Expired, &waiting), None),
         };
-        self.cursor.record(self.key, pumped, self.records);
+        self.cursor
+            .record(self.key, pumped, self.records, self.hold);
         self.dequeued.add(pumped);
         state
     }
@@ -178,8 +181,8 @@ impl Reading<'_> {
             self.cursor.done(waiting.number(), self.records);
             return None;
         }
-        self.cursor.forgo(self.key, waiting.number(), self.records);
-        self.dequeued.has_forgone = true;
+        self.cursor
+            .forgo(self.key, waiting.number(), self.records, self.hold);
         Some(InflightState::Released)
     }
 
@@ -189,7 +192,8 @@ impl Reading<'_> {
             self.now_ms,
             self.scratch,
             &mut |pumped| {
-                self.cursor.record(self.key, pumped, self.records);
+                self.cursor
+                    .record(self.key, pumped, self.records, self.hold);
                 self.dequeued.add(pumped);
             },
         );
@@ -221,7 +225,8 @@ impl Reading<'_> {
                 self.now_ms,
                 self.scratch,
                 |pumped| {
-                    self.cursor.record(self.key, pumped, self.records);
+                    self.cursor
+                        .record(self.key, pumped, self.records, self.hold);
                     self.dequeued.add(pumped);
                 },
             );

@@ -8,6 +8,7 @@
 //! | `send_queued` | sends queued messages when the client can take them |
 //! | `cursor` | a connection's progress in the replicated queue of its persistent session |
 //! | `from_queue` | sends from that queue |
+//! | `output_hold` | keeps PUBREL and PUBCOMP back until their record is applied |
 //! | `passed` | messages that came through the queues' log for sessions without a queue |
 //! | `retained` | retained messages for new subscriptions |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
@@ -16,6 +17,7 @@ pub(super) mod cursor;
 mod enqueue;
 pub(super) mod fan_out;
 mod from_queue;
+mod output_hold;
 mod passed;
 pub(super) mod retained;
 mod send_queued;
@@ -39,44 +41,70 @@ use share_group_leavers::LeftMembers;
 
 /// Delivers messages. It borrows only the parts below it, so it cannot route, answer a publisher or stage a command.
 pub(crate) struct Deliverer<'s> {
-    left_members: &'s mut LeftMembers,
-    reports: &'s mut Reports,
-    output: &'s mut Output,
-    records: &'s mut RecordBuffer,
-    sessions: &'s mut Sessions,
-    fanout: &'s mut Scratch,
-    id: ShardId,
-    engine: &'s Engine,
-    me: &'s Handle,
-    counters: &'s ShardCounters,
-    extensions: &'s Extensions,
-    clock: &'s CoarseClock,
+    pub(super) left_members: &'s mut LeftMembers,
+    pub(super) reports: &'s mut Reports,
+    pub(super) output: &'s mut Output,
+    pub(super) records: &'s mut RecordBuffer,
+    pub(super) sessions: &'s mut Sessions,
+    pub(super) fanout: &'s mut Scratch,
+    pub(super) id: ShardId,
+    pub(super) engine: &'s Engine,
+    pub(super) me: &'s Handle,
+    pub(super) counters: &'s ShardCounters,
+    pub(super) extensions: &'s Extensions,
+    pub(super) clock: &'s CoarseClock,
 }
 
 impl Deliverer<'_> {
     #[inline(always)]
-    fn reporter(&mut self) -> Reporter<'_> {
+    pub(super) fn reporter(&mut self) -> Reporter<'_> {
         self.reports
             .reporter(self.output, self.sessions, self.extensions, self.clock)
     }
+
+    /// Lends the same parts to another handler.
+    pub(super) fn reborrow(&mut self) -> Deliverer<'_> {
+        Deliverer {
+            left_members: self.left_members,
+            reports: self.reports,
+            output: self.output,
+            records: self.records,
+            sessions: self.sessions,
+            fanout: self.fanout,
+            id: self.id,
+            engine: self.engine,
+            me: self.me,
+            counters: self.counters,
+            extensions: self.extensions,
+            clock: self.clock,
+        }
+    }
 }
+
+/// Borrows the fields of a [`Deliverer`] from a shard. Unlike a method, it leaves the other fields free.
+macro_rules! borrow_deliverer {
+    ($shard:ident) => {
+        Deliverer {
+            left_members: &mut $shard.left_members,
+            reports: &mut $shard.reports,
+            output: &mut $shard.output,
+            records: &mut $shard.records,
+            sessions: &mut $shard.sessions,
+            fanout: &mut $shard.fanout,
+            id: $shard.id,
+            engine: &$shard.engine,
+            me: &$shard.me,
+            counters: &$shard.counters,
+            extensions: $shard.extensions.get(),
+            clock: &$shard.clock,
+        }
+    };
+}
+pub(super) use borrow_deliverer;
 
 impl Shard {
     #[inline(always)]
     pub(crate) fn deliverer(&mut self) -> Deliverer<'_> {
-        Deliverer {
-            left_members: &mut self.left_members,
-            reports: &mut self.reports,
-            output: &mut self.output,
-            records: &mut self.records,
-            sessions: &mut self.sessions,
-            fanout: &mut self.fanout,
-            id: self.id,
-            engine: &self.engine,
-            me: &self.me,
-            counters: &self.counters,
-            extensions: self.extensions.get(),
-            clock: &self.clock,
-        }
+        borrow_deliverer!(self)
     }
 }

@@ -21,8 +21,6 @@ pub(super) struct Dequeued {
     sent: [u32; Origin::ALL.len()],
     /// Indexed by `DropReason`.
     dropped: [u32; DropReason::ALL.len()],
-    /// Whether PUBREL was written in the place of a message.
-    pub has_forgone: bool,
     /// `None` if no plugin asks for them.
     notices: Option<Vec<DequeuedNotice>>,
 }
@@ -36,7 +34,6 @@ impl Dequeued {
             }
             Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, waiting) => {
                 self.dropped[reason as usize] += 1;
-                self.has_forgone |= matches!(pumped, Pumped::Forgone(..));
                 (0, waiting, Some(drop_name(reason)))
             }
         };

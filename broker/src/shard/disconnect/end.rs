@@ -1,9 +1,9 @@
 //! Ends connections and discards sessions: one at a time, or all when the node stops or is declared down.
 
+use super::Disconnector;
 use crate::{
     events::RefusedClient,
     shard::{
-        Shard,
         connection::state::Connection,
         report::{plugins::client_of, reasons},
         sessions::SessionKey,
@@ -68,7 +68,7 @@ pub(in crate::shard) async fn linger(stream: &Transport) {
     .await;
 }
 
-impl Shard {
+impl Disconnector<'_> {
     /// Ends a connection without sending anything more, usually because its socket failed or closed.
     pub(in crate::shard) fn lost(&mut self, key: SessionKey, why: &str) {
         self.end_connection(
@@ -98,14 +98,15 @@ impl Shard {
     /// Ends the connection and releases the session in the table.
     /// [MQTT-3.1.2-23], [MQTT-4.1.0-1]
     pub(in crate::shard) fn end_connection(&mut self, key: SessionKey, end: End) {
-        let Some(connection) = self.sessions.disconnect(key) else {
+        let Some(connection) = self.deliverer.sessions.disconnect(key) else {
             return;
         };
         self.counters.add(Metric::ClientDisconnected, 1);
         let broken = self.is_counted(&end);
         let (discard_will, expiry_seconds, reason) = match end {
             End::Lost { why } => {
-                self.reporter()
+                self.deliverer
+                    .reporter()
                     .report_disconnected(key, &connection, &why, None);
                 (false, None, why)
             }
@@ -114,14 +115,16 @@ impl Shard {
                 expiry_seconds,
             } => {
                 let why = "disconnected by the client".to_owned();
-                self.reporter()
+                self.deliverer
+                    .reporter()
                     .report_disconnected(key, &connection, &why, None);
                 self.finish(*connection);
                 (discard_will, expiry_seconds, why)
             }
             End::Broker { reason, why } => {
                 self.log_closed(key, &connection, reason, &why);
-                self.reporter()
+                self.deliverer
+                    .reporter()
                     .report_disconnected(key, &connection, &why, Some(reason));
                 self.disconnect_with_reason(*connection, reason, &why);
                 (false, None, why)
@@ -130,7 +133,8 @@ impl Shard {
                 let reason = ReasonCode::UseAnotherServer;
                 let why = reasons::of_end(reason);
                 self.log_closed(key, &connection, reason, why);
-                self.reporter()
+                self.deliverer
+                    .reporter()
                     .report_disconnected(key, &connection, why, Some(reason));
                 let server_reference = server_reference.as_deref();
                 self.say(
@@ -143,8 +147,8 @@ impl Shard {
                 (false, None, why.to_owned())
             }
         };
-        self.deliverer().end_exchanges(key);
-        let Some(entry) = self.sessions.get_mut(key) else {
+        self.deliverer.end_exchanges(key);
+        let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };
         entry.expiry_seconds = expiry_seconds.unwrap_or(entry.expiry_seconds);
@@ -160,7 +164,7 @@ impl Shard {
         };
         let (ends, is_claimed) = (entry.expiry_seconds == 0, entry.ownership.is_claiming());
         if ends && !is_claimed {
-            self.deliverer().leave_groups(key);
+            self.deliverer.leave_groups(key);
             self.discard(key);
         }
         self.release(&client_id, release);
@@ -168,7 +172,11 @@ impl Shard {
 
     fn log_closed(&self, key: SessionKey, connection: &Connection, code: ReasonCode, why: &str) {
         let refused_client = RefusedClient {
-            client_id: self.sessions.get(key).map_or("", |entry| &*entry.client_id),
+            client_id: self
+                .deliverer
+                .sessions
+                .get(key)
+                .map_or("", |entry| &*entry.client_id),
             username: connection.identity.user_name.as_deref(),
             address: connection.identity.peer,
             reason: why,
@@ -223,7 +231,7 @@ impl Shard {
     }
 
     fn say(&self, mut connection: Connection, goodbye: &Disconnect<'_>) {
-        connection.drop_held(self.records.applied());
+        connection.drop_held(self.deliverer.records.applied());
         let is_sent =
             self.engine.settings.disconnect_at_stop || !should_reconnect(goodbye.reason_code);
         if connection.version == Version::V5 && is_sent {
@@ -235,51 +243,35 @@ impl Shard {
 
     /// Sends the remaining output and closes the connection.
     fn finish(&self, mut connection: Connection) {
-        let _ = connection.write(self.records.applied());
+        let _ = connection.write(self.deliverer.records.applied());
         // The connection's task exits when it finds that the session entry no longer has this connection.
         connection.wake();
         let stream: Rc<Transport> = connection.stream;
         tokio::task::spawn_local(async move { linger(&stream).await });
     }
 
-    /// Closes all connections after the cluster declared this running node down, and discards the session
-    /// entries. Proposes nothing, because the cluster has already released the sessions.
-    pub(in crate::shard) fn lost_life(&mut self) {
-        for key in self.sessions.keys() {
-            self.drop_connection(key, ReasonCode::ServerBusy);
-            let Some(entry) = self.sessions.get(key) else {
-                continue;
-            };
-            if !entry.ownership.is_claiming() {
-                self.discard(key);
-            }
-        }
-        self.routes.forget_all();
-        self.reports.resume_disconnections();
-    }
-
     /// Removes the session's entry, and drops the messages in this shard's memory.
     pub(in crate::shard) fn discard(&mut self, key: SessionKey) {
-        if let Some(entry) = self.sessions.remove(key) {
-            self.deliverer()
+        if let Some(entry) = self.deliverer.sessions.remove(key) {
+            self.deliverer
                 .count_discarded(client_of(&entry), &entry.session);
         }
     }
 
     /// Ends a connection without proposing a release, because another command updates its session in the table.
     pub(in crate::shard) fn drop_connection(&mut self, key: SessionKey, reason: ReasonCode) {
-        let Some(connection) = self.sessions.disconnect(key) else {
+        let Some(connection) = self.deliverer.sessions.disconnect(key) else {
             return;
         };
         self.counters.add(Metric::ClientDisconnected, 1);
-        self.reporter().report_disconnected(
+        self.deliverer.reporter().report_disconnected(
             key,
             &connection,
             reasons::of_end(reason),
             Some(reason),
         );
         self.send_disconnect(*connection, reason);
-        self.deliverer().end_exchanges(key);
+        self.deliverer.end_exchanges(key);
     }
 
     /// Closes the connection from the broker's side, with a reason.

@@ -4,8 +4,8 @@
 //! connections. Nodes learn of them from the Raft log, which records the end of each connection anyway (see
 //! [`table_observer`](crate::table_observer)). Only the node where the connection broke proposes the ban.
 
-use super::end::End;
-use crate::{connect_request, plugin::BrokenOn, shard::Shard};
+use super::{Disconnector, end::End};
+use crate::{connect_request, plugin::BrokenOn};
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::table::{Ban, BanOf, Outcome};
 use std::{
@@ -13,10 +13,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-impl Shard {
+impl Disconnector<'_> {
     /// Whether the release should mark the connection as broken, for the flapping detector to count.
     pub(super) fn is_counted(&self, end: &End) -> bool {
-        self.extensions.get().flapping.is_some()
+        self.extensions.flapping.is_some()
             && match end {
                 End::Lost { .. } => true,
                 End::Broker { reason, .. } => is_caused_by_client(*reason),
@@ -26,7 +26,7 @@ impl Shard {
 
     /// Counts a broken connection of this client, on any node. Returns a duration if this node should ban the client.
     pub(crate) fn flaps(&self, client_id: &Arc<str>, on: BrokenOn) -> Option<Duration> {
-        let detector = self.extensions.get().flapping.as_ref()?;
+        let detector = self.extensions.flapping.as_ref()?;
         // Internal clients are never banned for flapping.
         if connect_request::is_reserved(client_id) {
             return None;

@@ -91,12 +91,14 @@ impl Shard {
                 let _ = reply.send(decision.unwrap_or(Err(ProposeError::Unknown)));
             }
             Continuation::Subscribe(request, _) => {
-                self.request_ended(request.key, request.connection);
-                self.subscribed(request, decision);
+                self.subscriptions()
+                    .request_ended(request.key, request.connection);
+                self.subscriptions().subscribed(request, decision);
             }
             Continuation::Unsubscribe(request) => {
-                self.request_ended(request.key, request.connection);
-                self.unsubscribed(request, decision);
+                self.subscriptions()
+                    .request_ended(request.key, request.connection);
+                self.subscriptions().unsubscribed(request, decision);
             }
             Continuation::Delay { waiting } => self.delay_decided(waiting, decision),
             Continuation::Retain { waiting, pledge } => {

@@ -9,7 +9,7 @@ use super::table_events::SessionEvent;
 use crate::{
     link::BatchGate,
     shard::{
-        Shard, ShardRef,
+        Shard, ShardRef, Turn,
         connect::handshake::{self, AcceptedSocket, HandedOver},
     },
 };
@@ -106,11 +106,11 @@ impl Mailbox {
     /// Runs `question` on the shard's thread and returns its answer; `None` when the shard is gone.
     pub async fn ask<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&mut Shard) -> T + Send + 'static,
+        question: impl FnOnce(&mut Turn<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let (answer, receiver) = tokio::sync::oneshot::channel();
         self.put(Mail::Run(Box::new(move |shard: &ShardRef| {
-            let _ = answer.send(question(&mut shard.borrow_mut()));
+            let _ = answer.send(question(&mut Shard::enter(shard)));
         })));
         receiver.await.ok()
     }
@@ -130,7 +130,8 @@ pub(in crate::shard) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox
             }
         })
         .await;
-        shard.borrow_mut().begin_turn();
+        // The whole batch shares one turn.
+        drop(Shard::enter(&shard));
         for mail in batch.drain(..) {
             mailbox
                 .waiting_bytes

@@ -26,8 +26,7 @@ pub(super) async fn await_outcomes(shard: ShardRef) {
             // The table's event goes first if it is in the mailbox, because it has the exact reason for the client.
             tokio::task::yield_now().await;
         }
-        let mut shard = shard.borrow_mut();
-        shard.begin_turn();
+        let mut shard = Shard::enter(&shard);
         match outcome {
             Ok(stale) => shard.proposal_applied(&stale),
             Err(_) => shard.proposals_lost(),
@@ -62,14 +61,15 @@ impl Shard {
                 .is_some_and(|cursor| stale.contains(&cursor.claim))
         });
         for key in affected.map(|(key, _)| key).collect::<Vec<_>>() {
-            self.drop_connection(key, ReasonCode::SessionTakenOver);
+            self.disconnector()
+                .drop_connection(key, ReasonCode::SessionTakenOver);
         }
     }
 
     /// The node's life has ended, and nobody knows which records count. So no client may get an answer.
     fn proposals_lost(&mut self) {
         for key in self.sessions.keys() {
-            self.close(
+            self.disconnector().close(
                 key,
                 ReasonCode::ServerBusy,
                 reasons::of_end(ReasonCode::ServerBusy),

@@ -55,7 +55,8 @@ impl Shard {
         let lost = entry.ownership.lose(epoch);
         if lost == LostEpoch::Current {
             self.reporter().report_taken_over(key, epoch, by);
-            self.drop_connection(key, ReasonCode::SessionTakenOver);
+            self.disconnector()
+                .drop_connection(key, ReasonCode::SessionTakenOver);
         }
     }
 
@@ -71,9 +72,10 @@ impl Shard {
             return;
         }
         self.reporter().report_taken_over(key, epoch, by);
-        self.drop_connection(key, ReasonCode::SessionTakenOver);
+        self.disconnector()
+            .drop_connection(key, ReasonCode::SessionTakenOver);
         self.deliverer().queue_replay(key);
-        self.remove_if_unused(key);
+        self.claimant().remove_if_unused(key);
     }
 
     fn replaced(&mut self, key: SessionKey, epoch: u64, by: ClaimName) {
@@ -94,7 +96,8 @@ impl Shard {
             .get(key)
             .is_some_and(|entry| entry.ownership.epoch() == epoch)
         {
-            self.drop_connection(key, ReasonCode::AdministrativeAction);
+            self.disconnector()
+                .drop_connection(key, ReasonCode::AdministrativeAction);
         }
     }
 
@@ -112,7 +115,7 @@ impl Shard {
             EndReason::NodeDown => ReasonCode::ServerBusy,
             EndReason::Expired | EndReason::CleanStart => ReasonCode::SessionTakenOver,
         };
-        self.drop_connection(key, reason);
+        self.disconnector().drop_connection(key, reason);
         // A claim in flight finds out itself that the session has ended.
         if self
             .sessions
@@ -121,6 +124,6 @@ impl Shard {
         {
             self.deliverer().reassign_undelivered(key);
         }
-        self.remove_if_unused(key);
+        self.claimant().remove_if_unused(key);
     }
 }

@@ -114,7 +114,7 @@ impl Shard {
             return;
         }
         for key in self.sessions.connected_keys() {
-            self.close(
+            self.disconnector().close(
                 key,
                 ReasonCode::ServerBusy,
                 "this node has no contact with a majority of the cluster",
@@ -146,12 +146,14 @@ impl Shard {
             if connection.authentication.as_deref().is_some_and(is_overdue) {
                 let why =
                     "the client did not complete its re-authentication in time [MQTT-4.12.1-2]";
-                self.close(key, ReasonCode::NotAuthorized, why);
+                self.disconnector()
+                    .close(key, ReasonCode::NotAuthorized, why);
                 continue;
             }
             if connection.identity.is_over(wall) {
                 let why = "the login of the client has expired";
-                self.close(key, ReasonCode::NotAuthorized, why);
+                self.disconnector()
+                    .close(key, ReasonCode::NotAuthorized, why);
                 continue;
             }
             if self
@@ -185,7 +187,8 @@ impl Shard {
     }
 
     fn close_for_keep_alive(&mut self, key: SessionKey) {
-        self.close(key, ReasonCode::KeepAliveTimeout, "keep alive timeout");
+        self.disconnector()
+            .close(key, ReasonCode::KeepAliveTimeout, "keep alive timeout");
     }
 
     fn resume_paused(&mut self) {

@@ -23,15 +23,15 @@ use crate::{
 
 /// The rules for one client. It sees no other session, changes only counters, and returns decisions.
 pub(super) struct Policy<'s> {
-    entry: Option<&'s SessionEntry>,
-    engine: &'s Engine,
-    extensions: &'s Extensions,
-    counters: &'s ShardCounters,
-    listeners_differ: bool,
+    pub entry: Option<&'s SessionEntry>,
+    pub engine: &'s Engine,
+    pub extensions: &'s Extensions,
+    pub counters: &'s ShardCounters,
+    pub listeners_differ: bool,
 }
 
-impl Policy<'_> {
-    fn settings(&self) -> &EngineSettings {
+impl<'s> Policy<'s> {
+    pub fn settings(&self) -> &'s EngineSettings {
         let connection = self.entry.and_then(|entry| entry.connection.as_deref());
         connection.map_or(&self.engine.settings, |c| &c.listener.settings)
     }

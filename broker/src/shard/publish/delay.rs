@@ -108,7 +108,9 @@ impl Shard {
             return self.delayed(waiting, Condition::Failed);
         }
         if let Some((publisher, waiting)) = publisher.zip(waiting) {
-            self.park(publisher, publication, waiting, Gate::Table);
+            let draft = self.records.draft(publication);
+            let record = draft.into_record(publisher.source(), self.clock.unix_ms());
+            self.park(publisher, record, waiting, Gate::Table);
         }
         let due_ms = self
             .clock
@@ -168,11 +170,10 @@ impl Shard {
             let _ = answer.send(crate::shard::PublishOutcome::Kept);
             return;
         }
-        let pledge = publication.retain.then(|| self.pledge());
-        let route = self.route(publication.topic);
+        let route = self.pledged_route(&publication);
         self.reporter().notify_publish_of(&publication);
-        let from = self.publisher_session(&publication, &route);
-        self.publish(&publication, &route, from, ReplyTo::Delayed(answer), pledge);
+        let from = self.publisher_session(&publication, route.get());
+        self.publish(&publication, route, from, ReplyTo::Delayed(answer));
     }
 }
 

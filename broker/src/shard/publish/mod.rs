@@ -6,6 +6,7 @@
 //! | `packet_id` | tells a new packet identifier from one in flight |
 //! | `pending_acks` | PUBACK and PUBREC that wait for links, the queues or the table |
 //! | `route` | the cached destinations of a topic |
+//! | `pledged_route` | makes the pledge of a retained message before its route is looked up |
 //! | `replicate` | the records of a message for persistent sessions, or with QoS 2 from one |
 //! | `parked` | QoS 2 records that wait for the table |
 //! | `share_group` | chooses the member of a share group |
@@ -20,6 +21,7 @@ mod forwarded;
 mod packet_id;
 pub(super) mod parked;
 pub(super) mod pending_acks;
+mod pledged_route;
 pub(super) mod read_barrier;
 mod replicate;
 pub(super) mod retain;

@@ -9,7 +9,6 @@ use super::{
     replicate::Publisher,
 };
 use crate::shard::{Shard, records::Wait, sessions::SessionKey};
-use raftmq_mqtt::publication::Publication;
 use raftmq_store::queues::Records;
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
@@ -99,21 +98,14 @@ impl Parked {
 }
 
 impl Shard {
-    /// Parks the record for the collected targets.
+    /// Parks a record, as one more condition of the pending acknowledgement `waiting`.
     pub(super) fn park(
         &mut self,
         publisher: Publisher,
-        publication: &Publication<'_>,
+        record: Records,
         waiting: AckId,
         gate: Gate,
     ) {
-        let mut record = Records::default();
-        self.records.publish_into(
-            &mut record,
-            publisher.source(),
-            publication,
-            self.clock.unix_ms(),
-        );
         self.pending_acks.add_condition(waiting);
         self.parked.push(
             publisher.key,

@@ -236,7 +236,7 @@ impl Shard {
             // discard a refused message.
             if connection.listener.is_internal || connection.version != Version::V5 {
                 let why = "a message could not be stored by all nodes of its subscribers";
-                return self.close(key, reason, why);
+                return self.disconnector().close(key, reason, why);
             }
         }
         inbound.complete(ticket, reason, &mut connection.wire());

@@ -106,15 +106,16 @@ impl Shard {
             self.propose_for_everybody(publisher, publication, route, waiting);
         } else if let Some(queued) = queued {
             let source = publisher.map_or(Source::Unchecked, Publisher::source);
+            let mut draft = self.records.draft(publication);
             for subscriber in queued.subscribers.iter().filter(|_| !is_delayed) {
-                subscriber.append_target(publication, &mut self.records.targets);
+                draft.add_subscriber(subscriber);
             }
-            if !self.records.targets.is_empty() {
-                self.propose_message(source, publication, queued.is_awaited.then_some(waiting));
+            if draft.stage_if_addressed(source, self.clock.unix_ms()) && queued.is_awaited {
+                self.defer_to_queues(waiting);
             }
             self.deliverer()
                 .deliver_local(publication, &route.own, from);
-            self.stage(publication, &queued.lanes, Some(waiting));
+            self.stage_for_lanes(publication, &queued.lanes, Some(waiting));
             self.publish_to_groups(publication, route, source, Some(waiting));
         }
         if publication.retain {
@@ -131,37 +132,27 @@ impl Shard {
         waiting: AckId,
     ) {
         let mut is_awaited = publisher.durability == Durability::Disk;
+        let chooser = self.chooser(publication);
+        let mut draft = self.records.draft(publication);
         for subscriber in route.everybody(&self.engine, self.extensions.get(), publication.topic) {
             is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
-            subscriber.append_target(publication, &mut self.records.targets);
+            draft.add_subscriber(subscriber);
         }
-        for (group, member) in route.chosen_members(self.chooser(publication)) {
+        for (group, member) in route.chosen_members(chooser) {
             is_awaited |= member.is_queued() && !member.recipient.in_memory;
-            member.append_target(&group.name, publication, &mut self.records.targets);
+            draft.add_member(&group.name, member);
         }
-        if publication.retain {
-            self.park(publisher, publication, waiting, Gate::Table);
-        } else if self.parked.has_any(publisher.key) {
-            self.park(publisher, publication, waiting, Gate::Open);
-        } else {
-            self.propose_message(
-                publisher.source(),
-                publication,
-                is_awaited.then_some(waiting),
-            );
+        let (source, now_ms) = (publisher.source(), self.clock.unix_ms());
+        if publication.retain || self.parked.has_any(publisher.key) {
+            let gate = match publication.retain {
+                true => Gate::Table,
+                false => Gate::Open,
+            };
+            let record = draft.into_record(source, now_ms);
+            return self.park(publisher, record, waiting, gate);
         }
-    }
-
-    /// Stages the record for the collected targets. It becomes a condition of the pending acknowledgement `waiting`.
-    pub(super) fn propose_message(
-        &mut self,
-        source: Source,
-        publication: &Publication<'_>,
-        waiting: Option<AckId>,
-    ) {
-        self.records
-            .publish(source, publication, self.clock.unix_ms());
-        if let Some(waiting) = waiting {
+        draft.stage(source, now_ms);
+        if is_awaited {
             self.defer_to_queues(waiting);
         }
     }

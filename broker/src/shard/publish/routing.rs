@@ -3,6 +3,7 @@
 use super::{
     packet_id::PacketIdUse,
     pending_acks::{AckId, OpenAck, ReplyTo},
+    pledged_route::PledgedRoute,
     read_barrier::NotPublished,
     route::{Lanes, Route},
 };
@@ -26,7 +27,7 @@ use raftmq_mqtt::{
     publication::{Expiry, Origin, Publication, Target},
     topic,
 };
-use raftmq_store::{Pledge, queues::Source};
+use raftmq_store::queues::Source;
 use std::{rc::Rc, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -50,13 +51,7 @@ impl Shard {
         if self.limits_levels && !self.settings_of(key).allows_levels(publish.topic) {
             return Err(ReasonCode::TopicNameInvalid.into());
         }
-        let pledge = publish.retain.then(|| self.pledge());
-        let route = match self.routes.cached(publish.topic) {
-            Some(route) if !route.is_empty() => route,
-            _ if self.needs_read_barrier(key) => return Err(NotPublished::NeedsReadBarrier),
-            Some(route) => route,
-            None => self.first_route(publish.topic)?,
-        };
+        let route = self.pledged_route_of_packet(key, publish)?;
         self.check_publish(key, publish)?;
         let Some(entry) = self.sessions.get(key) else {
             return Ok(());
@@ -111,7 +106,7 @@ impl Shard {
             return Ok(());
         }
         self.reporter().notify_publish(key, publish, &publication);
-        self.publish(&publication, &route, Some(key), reply_to, pledge);
+        self.publish(&publication, route, Some(key), reply_to);
         Ok(())
     }
 
@@ -164,11 +159,12 @@ impl Shard {
     pub(in crate::shard) fn publish(
         &mut self,
         publication: &Publication<'_>,
-        route: &Route,
+        route: PledgedRoute,
         from: Option<SessionKey>,
         reply_to: ReplyTo,
-        pledge: Option<Rc<Pledge>>,
     ) {
+        let (route, pledge) = route.into_parts();
+        let route = &*route;
         self.counters
             .add(counters::published(publication.origin), 1);
         let reason = match route.is_empty() {
@@ -196,7 +192,7 @@ impl Shard {
             self.deliverer()
                 .deliver_local(publication, &route.own, from);
         }
-        self.stage(publication, &route.lanes, waiting);
+        self.stage_for_lanes(publication, &route.lanes, waiting);
         if !route.others.groups.is_empty() {
             self.publish_to_groups(publication, route, Source::Unchecked, waiting);
         }
@@ -212,7 +208,7 @@ impl Shard {
 
     /// Stages a publication for other shards and nodes.
     #[inline]
-    pub(super) fn stage(
+    pub(super) fn stage_for_lanes(
         &mut self,
         publication: &Publication<'_>,
         lanes: &Lanes,
@@ -247,12 +243,13 @@ impl Shard {
         waiting: Option<AckId>,
     ) {
         if member.is_queued() && publication.qos != QoS::AtMostOnce {
-            member.append_target(group, publication, &mut self.records.targets);
-            return self.propose_message(
-                source,
-                publication,
-                waiting.filter(|_| !member.recipient.in_memory),
-            );
+            let mut draft = self.records.draft(publication);
+            draft.add_member(group, member);
+            draft.stage(source, self.clock.unix_ms());
+            if let Some(waiting) = waiting.filter(|_| !member.recipient.in_memory) {
+                self.defer_to_queues(waiting);
+            }
+            return;
         }
         let packed_ids = [member.subscription_id.to_le_bytes()];
         let target = Target {
@@ -281,7 +278,7 @@ impl Shard {
 
     /// Validates a topic name that is not in the cache, and looks up its route.
     /// [MQTT-3.3.2-2]
-    fn first_route(&mut self, topic: &str) -> Result<Arc<Route>, ReasonCode> {
+    pub(super) fn first_route(&mut self, topic: &str) -> Result<Arc<Route>, ReasonCode> {
         if topic::validate_name(topic).is_err() {
             return Err(ReasonCode::TopicNameInvalid);
         }
@@ -313,10 +310,9 @@ impl Shard {
             self.delay(&publication, delay_seconds, ReplyTo::Admin(answer));
             return;
         }
-        let pledge = publication.retain.then(|| self.pledge());
-        let route = self.route(publication.topic);
+        let route = self.pledged_route(&publication);
         self.reporter().notify_publish_of(&publication);
-        self.publish(&publication, &route, None, ReplyTo::Admin(answer), pledge);
+        self.publish(&publication, route, None, ReplyTo::Admin(answer));
     }
 
     #[inline]

@@ -8,7 +8,7 @@
 use super::Reporter;
 use crate::{
     events::{Notice, NoticeKind, What},
-    shard::{Shard, ShardRef},
+    shard::{Shard, ShardRef, Turn},
 };
 use raftmq_api::event::{Event, EventClient, EventKind};
 use std::{
@@ -121,17 +121,16 @@ async fn report_all(shard: ShardRef) {
             tokio::time::sleep(SPACE_POLL).await;
             continue;
         }
-        if !shard.borrow_mut().report_next_batch() {
+        if !Shard::enter(&shard).report_next_batch() {
             return;
         }
         tokio::task::yield_now().await;
     }
 }
 
-impl Shard {
+impl Turn<'_> {
     /// Queues these clients, and starts to report them.
     pub(crate) fn take_lost_clients(&mut self, lost: Vec<LostClient>) {
-        self.begin_turn();
         if self.reporter().queue_lost(lost) {
             self.me.spawn(report_all);
         }
@@ -139,7 +138,6 @@ impl Shard {
 
     /// Reports the next batch. Returns whether any clients remain.
     fn report_next_batch(&mut self) -> bool {
-        self.begin_turn();
         for _ in 0..PIECE {
             let Some((client_id, lost)) = self.reports.lost_clients.pop_first() else {
                 return false;
@@ -151,7 +149,9 @@ impl Shard {
         }
         !self.reports.lost_clients.is_empty()
     }
+}
 
+impl Shard {
     /// Whether the client's new connection was already reported, so that a late disconnection would make it look
     /// offline. For this node the table is not enough: it shows a client as connected before the connection is
     /// established and reported.

@@ -3,7 +3,7 @@
 pub(super) mod ownership;
 
 use super::{
-    connection::state::Connection,
+    connection::state::{Connection, ConnectionId},
     deliver::{cursor::Cursor, retained::Replay},
     report::gauges::{self, Held, Load},
 };
@@ -134,6 +134,13 @@ impl Sessions {
         }
         cell.mark(key.index, &mut self.marked);
         cell.entry.as_deref_mut()
+    }
+
+    /// The session's connection, unless connection `id` has ended or was replaced.
+    #[inline(always)]
+    pub fn connection_of(&mut self, key: SessionKey, id: ConnectionId) -> Option<&mut Connection> {
+        let connection = self.get_mut(key)?.connection.as_deref_mut()?;
+        (connection.id == id).then_some(connection)
     }
 
     /// The message counts of all sessions together. Recounts only the marked sessions.

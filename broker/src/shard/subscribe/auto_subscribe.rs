@@ -1,11 +1,14 @@
 //! Automatic subscriptions, which the operator configures and every client gets when it connects.
 
-use super::flow::{CheckedFilter, Source};
-use crate::shard::{Shard, sessions::SessionKey};
+use super::{
+    Subscriptions,
+    flow::{CheckedFilter, Source},
+};
+use crate::shard::sessions::SessionKey;
 use raftmq_mqtt::{codec::SubscriptionOptions, topic};
 use raftmq_proto::v1;
 
-impl Shard {
+impl Subscriptions<'_> {
     /// Proposes the automatic subscriptions in the background, because CONNACK does not guarantee them.
     pub(in crate::shard) fn auto_subscribe(&mut self, key: SessionKey) {
         let Some(wanted) = self.configured_filters(key).filter(|all| !all.is_empty()) else {
@@ -22,7 +25,7 @@ impl Shard {
         let (engine, me) = (self.engine.clone(), self.me.clone());
         tokio::task::spawn_local(async move {
             if let Some(each) = request.propose(&engine, op).await {
-                me.enter(|shard| _ = shard.finish_subscribe(request, &each));
+                me.enter(|shard| _ = shard.subscriptions().finish_subscribe(request, &each));
             }
         });
     }
@@ -40,9 +43,9 @@ impl Shard {
 
     /// The configured filters, with the placeholders filled in for a connected client.
     fn configured_filters(&self, key: SessionKey) -> Option<Vec<(String, SubscriptionOptions)>> {
-        let entry = self.sessions.get(key)?;
+        let entry = self.deliverer.sessions.get(key)?;
         let user_name = entry.connection.as_ref()?.identity.user_name.as_deref();
-        let all = self.extensions.get().auto_subscriptions.iter();
+        let all = self.extensions.auto_subscriptions.iter();
         let filled = all.filter_map(|wanted| {
             let filter = wanted.filter_for(&entry.client_id, user_name)?;
             Some((filter, wanted.options))
@@ -57,7 +60,7 @@ impl Shard {
         filter: &str,
         options: SubscriptionOptions,
     ) -> Option<CheckedFilter> {
-        let connection = self.sessions.get(key)?.connection.as_deref()?;
+        let connection = self.deliverer.sessions.get(key)?.connection.as_deref()?;
         let parsed = topic::SharedFilter::parse(filter).ok()?;
         if parsed.limit > 0 && !self.engine.settings.limited_subscriptions {
             return None;

@@ -1,14 +1,13 @@
 //! The steps that all new subscriptions take, whatever their source.
 //!
-//! 1. [`Shard::begin_subscribe`] checks the filters and builds the command. A limit on subscriptions belongs here.
+//! 1. [`Subscriptions::begin_subscribe`] checks the filters and builds the command. A limit on subscriptions belongs here.
 //! 2. The table decides. Commands of clients go with the batch of their turn, the others through [`Request::propose`].
-//! 3. [`Shard::finish_subscribe`] consumes the request: it counts, reports, answers, and replays retained messages.
+//! 3. [`Subscriptions::finish_subscribe`] consumes the request: it counts, reports, answers, and replays retained messages.
 
-use super::suback;
+use super::{Subscriptions, suback};
 use crate::{
     engine::Engine,
     shard::{
-        Shard,
         connection::state::ConnectionId,
         deliver::retained::{LiveMark, RetainedRequest},
         sessions::SessionKey,
@@ -116,7 +115,7 @@ impl Request {
     }
 }
 
-impl Shard {
+impl Subscriptions<'_> {
     /// Returns the request, and its command if any filter is granted. Returns `None` if the client is not connected.
     pub(in crate::shard) fn begin_subscribe<'f>(
         &mut self,
@@ -132,14 +131,14 @@ impl Shard {
                 entries.extend(self.automatic_filter(key, filter, options));
                 continue;
             }
-            self.reporter()
+            self.deliverer
+                .reporter()
                 .notify_subscribe(key, filter, options, identifier);
             self.counters.add(Metric::ClientSubscribe, 1);
             entries.push(self.checked_filter(key, filter, options, identifier));
         }
-        let live_since =
-            matches!(source, Source::Client(_)).then(|| self.deliverer().live_mark(key));
-        let entry = self.sessions.get(key)?;
+        let live_since = matches!(source, Source::Client(_)).then(|| self.deliverer.live_mark(key));
+        let entry = self.deliverer.sessions.get(key)?;
         let connection = entry.connection.as_deref()?;
         let max = match source {
             Source::Client(_) | Source::Api => connection.listener.settings.max_subscriptions,
@@ -168,7 +167,11 @@ impl Shard {
         let existed = suback::settle(&mut request.entries, each);
         let codes: Vec<_> = request.entries.iter().map(suback::reason_code).collect();
         let failed = codes.iter().filter(|code| code.is_failure()).count();
-        let is_connected = self.connection_of(key, request.connection).is_some();
+        let is_connected = self
+            .deliverer
+            .sessions
+            .connection_of(key, request.connection)
+            .is_some();
         if source != Source::Automatic {
             self.counters
                 .add(Metric::ClientSubscribeError, failed as u64);
@@ -178,7 +181,9 @@ impl Shard {
                 .add(Metric::SessionSubscribed, (codes.len() - failed) as u64);
         }
         for subscription in request.entries.iter().flat_map(|e| &e.subscription) {
-            self.reporter().report_subscribed(key, subscription);
+            self.deliverer
+                .reporter()
+                .report_subscribed(key, subscription);
         }
         let replays = match source {
             Source::Client(packet_id) => self.send_suback(&request, packet_id, &codes),
@@ -186,7 +191,7 @@ impl Shard {
             Source::Automatic => is_connected,
         };
         if replays {
-            self.deliverer()
+            self.deliverer
                 .replay_retained(key, request.retained_requests(&existed));
             self.mark_dirty(key);
         }
@@ -208,10 +213,10 @@ impl Shard {
         options: SubscriptionOptions,
         identifier: Option<SubscriptionIdentifier>,
     ) -> CheckedFilter {
-        let entry = self.sessions.get(key);
+        let entry = self.deliverer.sessions.get(key);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         let mut granted = connection.map_or(options, |c| c.options_of(filter, options));
-        granted.qos = options.qos.min(self.settings_of(key).max_qos);
+        granted.qos = options.qos.min(self.policy(key).settings().max_qos);
         let subscription = self.checked(key, filter).and_then(|parsed| {
             let filter = self.policy(key).rewritten_filter(parsed.filter);
             // A mount point can make a filter too long, or end directly before its wildcard.
@@ -248,7 +253,7 @@ impl Shard {
         key: SessionKey,
         filter: &'f str,
     ) -> Result<topic::SharedFilter<'f>, ReasonCode> {
-        let settings = self.settings_of(key);
+        let settings = self.policy(key).settings();
         let parsed =
             topic::SharedFilter::parse(filter).map_err(|_| ReasonCode::TopicFilterInvalid)?;
         let has_place = parsed.limit == 0 || settings.limited_subscriptions;

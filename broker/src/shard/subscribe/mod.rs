@@ -11,10 +11,87 @@
 //! | `auto_subscribe` | subscriptions that every client gets |
 //! | `revoke` | removes subscriptions that the access rules no longer allow |
 //! | `flow` | the steps that all new subscriptions take |
+//! | `removal` | the steps that all removals take |
 
 mod auto_subscribe;
 pub(super) mod flow;
+pub(super) mod removal;
 pub(super) mod request;
 mod revoke;
 pub(super) mod suback;
 pub(super) mod unsubscribe;
+
+use super::{
+    Shard,
+    deliver::{Deliverer, borrow_deliverer},
+    disconnect::{Disconnector, releases::Releases},
+    handle::Handle,
+    policy::Policy,
+    proposals::{Continuation, Proposals},
+    sessions::SessionKey,
+};
+use crate::{
+    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters, plugin::Extensions,
+};
+use raftmq_proto::v1;
+use std::sync::Arc;
+
+/// Adds and removes subscriptions. It cannot route or answer a publisher.
+pub(super) struct Subscriptions<'s> {
+    proposals: &'s mut Proposals,
+    releases: &'s Releases,
+    deliverer: Deliverer<'s>,
+    engine: &'s Arc<Engine>,
+    me: &'s Handle,
+    counters: &'s ShardCounters,
+    extensions: &'s Extensions,
+    clock: &'s CoarseClock,
+    listeners_differ: bool,
+}
+
+impl Subscriptions<'_> {
+    fn disconnector(&mut self) -> Disconnector<'_> {
+        Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
+    }
+
+    fn policy(&self, key: SessionKey) -> Policy<'_> {
+        Policy {
+            entry: self.deliverer.sessions.get(key),
+            engine: self.engine,
+            extensions: self.extensions,
+            counters: self.counters,
+            listeners_differ: self.listeners_differ,
+        }
+    }
+
+    /// Proposes the command at the end of this turn.
+    fn propose(&mut self, op: Option<v1::Op>, continuation: Continuation) {
+        self.proposals
+            .submit(op, continuation, self.engine, self.me);
+        self.deliverer.output.wake();
+    }
+
+    fn mark_dirty(&mut self, key: SessionKey) {
+        self.deliverer
+            .output
+            .mark_dirty(self.deliverer.sessions, key);
+    }
+}
+
+impl Shard {
+    /// Not inlined, which keeps the dispatch of packets small.
+    #[inline(never)]
+    pub(super) fn subscriptions(&mut self) -> Subscriptions<'_> {
+        Subscriptions {
+            proposals: &mut self.proposals,
+            releases: &self.releases,
+            deliverer: borrow_deliverer!(self),
+            engine: &self.engine,
+            me: &self.me,
+            counters: &self.counters,
+            extensions: self.extensions.get(),
+            clock: &self.clock,
+            listeners_differ: self.listeners_differ,
+        }
+    }
+}

@@ -2,13 +2,13 @@
 //! Publications from this node reach the subscriber as soon as the SUBSCRIBE is read (`router/pending`).
 
 use super::{
+    Subscriptions,
     flow::{Request, Source},
     suback,
 };
 use crate::{
     log_limit::LogLimit,
     shard::{
-        Shard,
         connection::{packets::Next, state::ConnectionId},
         proposals::Continuation,
         sessions::SessionKey,
@@ -19,13 +19,13 @@ use raftmq_store::{ProposeError, table::Outcome};
 
 static TOO_LARGE: LogLimit = LogLimit::new(10);
 
-impl Shard {
+impl Subscriptions<'_> {
     pub(in crate::shard) fn subscribe_packet(
         &mut self,
         key: SessionKey,
         subscribe: &Subscribe<'_>,
     ) -> Next {
-        let Some(entry) = self.sessions.get(key) else {
+        let Some(entry) = self.deliverer.sessions.get(key) else {
             return Next::More;
         };
         let Some(connection) = entry.connection.as_deref() else {
@@ -65,6 +65,7 @@ impl Shard {
 
     pub(super) fn request_begun(&mut self, key: SessionKey) {
         if let Some(connection) = self
+            .deliverer
             .sessions
             .get_mut(key)
             .and_then(|s| s.connection.as_deref_mut())
@@ -76,7 +77,7 @@ impl Shard {
     /// Ends a SUBSCRIBE or UNSUBSCRIBE that the table has decided. Resumes a paused connection after its last request.
     pub(in crate::shard) fn request_ended(&mut self, key: SessionKey, id: ConnectionId) {
         self.proposals.request_ended();
-        let Some(connection) = self.connection_of(key, id) else {
+        let Some(connection) = self.deliverer.sessions.connection_of(key, id) else {
             return;
         };
         connection.requests -= 1;
@@ -98,6 +99,7 @@ impl Shard {
             Some(Err(ProposeError::TooLarge { bytes, limit })) => {
                 if let Some(left_out) = TOO_LARGE.admit(self.clock.now) {
                     let client_id = self
+                        .deliverer
                         .sessions
                         .get(request.key)
                         .map(|entry| &*entry.client_id);
@@ -126,11 +128,14 @@ impl Shard {
     fn refuse_subscribe(&mut self, request: &Request) {
         self.count_unsettled(request);
         if self
+            .deliverer
+            .sessions
             .connection_of(request.key, request.connection)
             .is_some()
         {
             let why = "the cluster could not store the subscriptions";
-            self.close(request.key, ReasonCode::ServerBusy, why);
+            self.disconnector()
+                .close(request.key, ReasonCode::ServerBusy, why);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Access rules can change during the lifetime of a session. When a client resumes its session, the shard removes the
 //! subscriptions that the rules now deny.
 
-use super::unsubscribe::unsubscribe_op;
-use crate::shard::{Shard, sessions::SessionKey};
+use super::{Subscriptions, removal::Cause};
+use crate::shard::sessions::SessionKey;
 use raftmq_mqtt::codec::QoS;
 use raftmq_proto::v1;
 use raftmq_store::table::Outcome;
@@ -11,17 +11,18 @@ use std::sync::Arc;
 /// The QoS in the options of a subscription.
 const QOS_BITS: u8 = 0b11;
 
-impl Shard {
+impl Subscriptions<'_> {
     /// Removes the subscriptions that the access rules deny to the client that has just connected. Automatic
     /// subscriptions are exempt.
     pub(in crate::shard) fn end_denied_subscriptions(&mut self, key: SessionKey) {
         if !self.policy(key).has_rules() {
             return;
         }
-        let Some((client_id, epoch)) = self
+        let Some(client_id) = self
+            .deliverer
             .sessions
             .get(key)
-            .map(|entry| (entry.client_id.clone(), entry.ownership.epoch()))
+            .map(|entry| entry.client_id.clone())
         else {
             return;
         };
@@ -33,22 +34,16 @@ impl Shard {
             count = denied.len(),
             "subscriptions ended: access rules deny them to their client now"
         );
-        let told = self.reporter().to_report(&denied);
-        let filters: Vec<_> = denied.iter().map(|s| s.filter.clone()).collect();
-        let op = unsubscribe_op(&client_id, epoch, denied);
+        let Some((removal, op)) = self.begin_removal(key, denied, Cause::Denied) else {
+            return;
+        };
         let (engine, me) = (self.engine.clone(), self.me.clone());
         tokio::task::spawn_local(async move {
             let outcome = engine.propose(op).await;
             let Ok(Outcome::Unsubscribed { existed }) = outcome else {
                 return;
             };
-            me.enter(|shard| {
-                shard
-                    .deliverer()
-                    .stop_replaying(key, filters.iter().map(String::as_str));
-                shard.reporter().report_unsubscribed(key, told, &existed);
-                shard.count_unsubscribed(&existed);
-            });
+            me.enter(|shard| shard.subscriptions().finish_removal(removal, &existed));
         });
     }
 

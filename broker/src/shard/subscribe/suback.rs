@@ -1,8 +1,10 @@
 //! SUBACK (MQTT 5 §3.9): the reason code for each filter, and the errors that close the connection instead.
 
-use super::flow::{CheckedFilter, Request};
+use super::{
+    Subscriptions,
+    flow::{CheckedFilter, Request},
+};
 use crate::shard::{
-    Shard,
     connection::{packets::Next, state::Connection},
     sessions::SessionKey,
 };
@@ -53,7 +55,7 @@ pub(in crate::shard) fn settle(entries: &mut [CheckedFilter], each: &[Subscribed
     existed
 }
 
-impl Shard {
+impl Subscriptions<'_> {
     /// The reason code for a SUBSCRIBE that uses a feature which CONNACK declared unavailable. In MQTT 5 this is a
     /// protocol error (§3.2.2.3.11 to §3.2.2.3.13).
     pub(super) fn not_offered(&self, subscribe: &Subscribe<'_>) -> Option<ReasonCode> {
@@ -72,7 +74,8 @@ impl Shard {
     /// would wait forever.
     pub(super) fn cannot_acknowledge(&mut self, key: SessionKey) {
         let why = "the acknowledgement exceeds the client's Maximum Packet Size";
-        self.close(key, ReasonCode::PacketTooLarge, why);
+        self.disconnector()
+            .close(key, ReasonCode::PacketTooLarge, why);
     }
 
     /// Returns `false` if the connection has ended, or ends because SUBACK is too large.
@@ -82,7 +85,11 @@ impl Shard {
         packet_id: PacketId,
         codes: &[ReasonCode],
     ) -> bool {
-        let Some(connection) = self.connection_of(request.key, request.connection) else {
+        let Some(connection) = self
+            .deliverer
+            .sessions
+            .connection_of(request.key, request.connection)
+        else {
             return false;
         };
         let suback = SubAck {

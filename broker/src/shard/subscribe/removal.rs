@@ -1,0 +1,108 @@
+//! The steps that remove subscriptions, for a client, the HTTP API and the access rules alike.
+//!
+//! 1. [`Subscriptions::begin_removal`] builds the command.
+//! 2. The table decides.
+//! 3. [`Subscriptions::finish_removal`] consumes the [`Removal`]: it stops retained messages, reports and counts.
+
+use super::Subscriptions;
+use crate::shard::sessions::SessionKey;
+use raftmq_api::counters::Metric;
+use raftmq_mqtt::topic;
+use raftmq_proto::v1;
+
+/// Why subscriptions are removed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// A request of the client or the HTTP API. Leaving a share group does not stop retained messages.
+    Requested,
+    /// The access rules deny the filters.
+    Denied,
+}
+
+/// A removal that waits for the table.
+#[must_use]
+pub(in crate::shard) struct Removal {
+    key: SessionKey,
+    /// The filters whose retained messages stop.
+    replayed: Vec<String>,
+    /// Empty if nobody listens.
+    reported: Vec<v1::Subscription>,
+}
+
+impl Subscriptions<'_> {
+    /// Begins a removal for filters as a client writes them.
+    pub(in crate::shard) fn begin_unsubscribe<'f>(
+        &mut self,
+        key: SessionKey,
+        filters: impl IntoIterator<Item = &'f str>,
+    ) -> Option<(Removal, v1::Op)> {
+        let subscriptions = Vec::from_iter(filters.into_iter().map(|filter| {
+            self.deliverer.reporter().notify_unsubscribe(key, filter);
+            self.unsubscription(key, filter)
+        }));
+        self.counters
+            .add(Metric::ClientUnsubscribe, subscriptions.len() as u64);
+        self.begin_removal(key, subscriptions, Cause::Requested)
+    }
+
+    /// Returns the removal and its command, or `None` if the session is gone.
+    pub(super) fn begin_removal(
+        &mut self,
+        key: SessionKey,
+        subscriptions: Vec<v1::Subscription>,
+        cause: Cause,
+    ) -> Option<(Removal, v1::Op)> {
+        let replayed = subscriptions
+            .iter()
+            .filter(|s| cause == Cause::Denied || s.share.is_empty());
+        let removal = Removal {
+            key,
+            replayed: replayed.map(|s| s.filter.clone()).collect(),
+            reported: self.deliverer.reporter().to_report(&subscriptions),
+        };
+        let entry = self.deliverer.sessions.get(key)?;
+        let op = unsubscribe_op(&entry.client_id, entry.ownership.epoch(), subscriptions);
+        Some((removal, op))
+    }
+
+    /// Applies the table's outcome, which says for each subscription whether it existed.
+    pub(in crate::shard) fn finish_removal(&mut self, removal: Removal, existed: &[bool]) {
+        self.deliverer
+            .stop_replaying(removal.key, removal.replayed.iter().map(String::as_str));
+        self.deliverer
+            .reporter()
+            .report_unsubscribed(removal.key, removal.reported, existed);
+        let gone = existed.iter().filter(|had| **had).count() as u64;
+        self.counters.add(Metric::SessionUnsubscribed, gone);
+    }
+
+    /// The subscription to remove for a filter. An invalid filter is passed on, and the table reports that it did not
+    /// exist.
+    fn unsubscription(&self, key: SessionKey, filter: &str) -> v1::Subscription {
+        let (share, filter) = match topic::SharedFilter::parse(filter) {
+            Ok(parsed) => (parsed.share.unwrap_or_default(), parsed.filter),
+            Err(_) => ("", filter),
+        };
+        v1::Subscription {
+            filter: self.policy(key).rewritten_filter(filter).into_owned(),
+            share: share.to_owned(),
+            ..Default::default()
+        }
+    }
+}
+
+/// Builds the command that removes subscriptions of one client.
+pub(in crate::shard) fn unsubscribe_op(
+    client_id: &str,
+    epoch: u64,
+    subscriptions: Vec<v1::Subscription>,
+) -> v1::Op {
+    let unsubscribe = v1::Unsubscribe {
+        client_id: client_id.to_owned(),
+        epoch,
+        subscriptions,
+    };
+    v1::Op {
+        kind: Some(v1::op::Kind::Unsubscribe(unsubscribe)),
+    }
+}

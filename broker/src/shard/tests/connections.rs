@@ -1,0 +1,120 @@
+//! The beginning and the end of connections, and the tasks of a shard.
+
+use super::rig::*;
+use crate::shard::{
+    event_loop::{
+        mailbox::Mail,
+        table_events::{SessionChange, SessionEvent},
+    },
+    handle::Handle,
+    records::{RecordBuffer, RecordSender},
+    testing::{Wakes, limits},
+};
+use raftmq_mqtt::codec::ReasonCode;
+use raftmq_store::{queues::Record, table::EndReason};
+use std::{
+    rc::Weak,
+    task::Context,
+    time::{Duration, Instant},
+};
+
+#[test]
+fn a_claim_without_an_answer_keeps_the_offline_session_and_leaves_no_new_one() {
+    let rig = Rig::start();
+    let client = rig.persistent_client("old");
+    client.turn(|shard, key| {
+        shard.disconnector().lost(key, "closed by the client");
+        for (client_id, stays) in [("old", true), ("new", false)] {
+            let claim = shard.sessions.begin_claim(client_id, 9, limits());
+            shard.claimant().abandon_claim(claim);
+            assert_eq!(shard.sessions.find(client_id).is_some(), stays);
+        }
+    });
+}
+
+#[test]
+fn disconnect_is_sent_although_an_earlier_packet_waits_for_its_record() {
+    let rig = Rig::start();
+    let client = rig.persistent_client("a");
+    client.begin_qos_2();
+    client.turn(|shard, key| {
+        feed(shard, key, &packet(PUBREL, &[PACKET_ID]));
+        shard
+            .disconnector()
+            .close(key, ReasonCode::ProtocolError, "a broken rule");
+    });
+    assert_eq!(client.receive(DISCONNECT)[0], 0x82, "Protocol error");
+}
+
+#[test]
+fn a_client_of_a_node_that_was_declared_down_is_not_told_of_a_takeover() {
+    let rig = Rig::start();
+    let client = rig.client("a");
+    let epoch = client.turn(|shard, key| {
+        shard
+            .sessions
+            .get(key)
+            .expect("a session")
+            .ownership
+            .epoch()
+    });
+    client.mail(Mail::Session(SessionEvent {
+        client_id: "a".into(),
+        epoch,
+        change: SessionChange::Ended {
+            reason: EndReason::NodeDown,
+        },
+    }));
+    assert_eq!(client.receive(DISCONNECT)[0], 0x89, "Server busy");
+}
+
+#[test]
+fn the_sender_of_a_record_learns_that_its_connection_was_taken_over() {
+    let rig = Rig::start();
+    let old = rig.persistent_client("a");
+    let claim = old
+        .turn(|shard, key| Some(shard.sessions.get(key)?.cursor.as_ref()?.claim))
+        .expect("a queue");
+    let new = rig.persistent_client("a");
+    assert_eq!(old.receive(DISCONNECT)[0], 0x8E, "Session taken over");
+    let stale = new.task(move |shard| async move {
+        let mut sender = RecordSender::new(&shard.borrow().engine);
+        let (mut records, (wakes, waker)) = (RecordBuffer::default(), Wakes::with_waker());
+        assert!(
+            sender
+                .poll_outcome(&mut Context::from_waker(&waker))
+                .is_pending()
+        );
+        sender.send(&mut records);
+        assert_eq!(wakes.count(), 0, "an empty turn proposes nothing");
+        records.push(&Record::Released {
+            claim,
+            packet_id: 1,
+        });
+        sender.send(&mut records);
+        assert_eq!(wakes.count(), 1);
+        std::future::poll_fn(|cx| sender.poll_outcome(cx)).await
+    });
+    assert_eq!(stale, Ok(vec![claim]));
+}
+
+#[test]
+fn a_task_that_comes_back_sees_the_present_time_and_schedules_the_flusher() {
+    let rig = Rig::start();
+    let client = rig.client("a");
+    client.task(|shard| async move {
+        let (me, before) = (shard.borrow().me.clone(), Instant::now());
+        let (wakes, waker) = Wakes::with_waker();
+        // The real flusher registers itself again when it runs.
+        shard.borrow_mut().output.wake();
+        shard.borrow_mut().output.set_flusher(&waker);
+        shard.borrow_mut().clock.now -= Duration::from_secs(1);
+        me.enter(|shard| assert!(shard.clock.now >= before));
+        assert_eq!(wakes.count(), 1);
+    });
+}
+
+#[test]
+fn a_task_that_outlives_its_shard_does_nothing() {
+    Handle::new(Weak::new()).enter(|_| panic!("there is no shard"));
+}

@@ -1,0 +1,153 @@
+//! The way of a message: policy, route, delivery and acknowledgements.
+
+use super::rig::*;
+use crate::{
+    ids::shard_of,
+    shard::{connection::state::Written, policy::access::PublishDecision, testing::publication},
+};
+use raftmq_mqtt::{
+    codec::{self, Packet, Publish, QoS, ReasonCode, Version},
+    publication::Publication,
+};
+use std::rc::Rc;
+
+#[test]
+fn a_message_reaches_the_subscribers_of_three_shards_once_and_in_order() {
+    let rig = Rig::with(|mqtt| mqtt.shards = 3);
+    let clients = [0, 1, 2].map(|shard| {
+        let id = (0..1_000)
+            .map(|n| n.to_string())
+            .find(|id| shard_of(id, 3).index() == shard);
+        let client = rig.client(&id.expect("an identifier for each shard"));
+        client.subscribe("#");
+        client
+    });
+    clients[0].send(&[publish("first"), publish("second")].concat());
+    for client in &clients {
+        for topic in ["first", "second"] {
+            assert!(client.receive(PUBLISH).starts_with(&string(topic)));
+        }
+    }
+}
+
+#[test]
+fn members_of_a_share_group_take_turns_although_no_topic_is_used_twice() {
+    let rig = Rig::start();
+    let members = ["a", "b"].map(|id| rig.client(id));
+    for member in &members {
+        member.subscribe("$share/g/#");
+    }
+    members[0].turn(|shard, key| {
+        for (turn, topic) in ["x", "y"].into_iter().enumerate() {
+            assert_eq!(shard.routes.next_turn(topic), turn);
+            feed(shard, key, &publish(topic));
+        }
+    });
+    for member in &members {
+        member.receive(PUBLISH);
+    }
+}
+
+#[test]
+fn only_retained_messages_get_a_pledge_and_those_of_a_turn_share_it() {
+    let rig = Rig::start();
+    let client = rig.client("a");
+    client.turn(|shard, _| {
+        let [first, plain, second] = [true, false, true].map(|retain| {
+            let message = Publication {
+                retain,
+                ..publication(QoS::AtMostOnce)
+            };
+            shard.pledged_route(&message).into_parts().1
+        });
+        assert!(plain.is_none());
+        assert!(Rc::ptr_eq(
+            &first.expect("a pledge"),
+            &second.expect("a pledge")
+        ));
+    });
+}
+
+#[test]
+fn a_message_that_is_older_than_a_connection_is_not_delivered_to_it() {
+    let rig = Rig::start();
+    let client = rig.client("a");
+    client.subscribe("t");
+    client.turn(|shard, key| {
+        let epoch = shard
+            .sessions
+            .get(key)
+            .expect("a session")
+            .ownership
+            .epoch();
+        let route = shard.route("t");
+        for (payload, epoch_max) in [(b"old", epoch - 1), (b"new", epoch)] {
+            let message = Publication {
+                payload,
+                ..publication(QoS::AtMostOnce)
+            };
+            shard
+                .deliverer()
+                .deliver_upto(&message, &route.own, None, epoch_max);
+        }
+    });
+    assert!(client.receive(PUBLISH).ends_with(b"new"));
+}
+
+#[test]
+fn pubrel_and_pubcomp_wait_for_their_records() {
+    let rig = Rig::start();
+    let [publisher, subscriber] = ["a", "b"].map(|id| rig.persistent_client(id));
+    subscriber.subscribe("t");
+    publisher.begin_qos_2();
+    let delivery = subscriber.receive(PUBLISH_QOS_2);
+    let packet_id = &delivery[string("t").len()..][..2];
+    for (client, request, answer) in [
+        (&subscriber, packet(PUBREC, &[packet_id]), PUBREL),
+        (&publisher, packet(PUBREL, &[PACKET_ID]), PUBCOMP),
+    ] {
+        let written = client.turn(move |shard, key| {
+            feed(shard, key, &request);
+            let applied = shard.records.applied();
+            connection(shard, key).write(applied).ok()
+        });
+        assert_eq!(written, Some(Written::Held));
+        client.receive(answer);
+    }
+}
+
+#[test]
+fn a_message_that_is_too_large_to_retain_is_not_acknowledged_as_retained() {
+    let rig = Rig::start();
+    let client = rig.client("a");
+    client.turn(|shard, key| {
+        let bytes = publish("t");
+        let frame = codec::frame(&bytes, u32::MAX)
+            .expect("valid")
+            .expect("whole");
+        let Ok(Packet::Publish(plain)) = codec::decode(Version::V5, &frame) else {
+            panic!("no PUBLISH");
+        };
+        let large = vec![0; shard.engine.store.op_bytes_max()];
+        let decide = |bytes: usize, qos| {
+            shard.policy(key).admit_publish(&Publish {
+                payload: &large[..bytes],
+                qos,
+                retain: true,
+                ..plain
+            })
+        };
+        assert!(matches!(
+            decide(200 << 10, QoS::AtLeastOnce),
+            PublishDecision::Accepted
+        ));
+        assert!(matches!(
+            decide(large.len(), QoS::AtLeastOnce),
+            PublishDecision::Refused(ReasonCode::QuotaExceeded)
+        ));
+        assert!(matches!(
+            decide(large.len(), QoS::AtMostOnce),
+            PublishDecision::WithoutRetaining
+        ));
+    });
+}

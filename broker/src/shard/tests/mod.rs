@@ -1,0 +1,9 @@
+//! Tests of whole shards in this process.
+//!
+//! No other task of a shard runs during a turn. So a test can put events into an exact order, which real processes
+//! reach only by chance.
+
+mod connections;
+mod messages;
+mod rig;
+mod subscriptions;

@@ -1,0 +1,229 @@
+//! A node of its own cluster in this process, and MQTT 5 clients whose shard a test can enter.
+
+use crate::{
+    config::{self, MqttConfig, Sources},
+    engine::Engine,
+    node::Node,
+    shard::{
+        Shard, ShardRef,
+        connection::{packets::Next, state::Connection},
+        event_loop::mailbox::Mail,
+        sessions::SessionKey,
+    },
+};
+use raftmq_store::Readiness;
+use std::{
+    io::{Read, Write},
+    net::{SocketAddr, TcpStream},
+    sync::{Arc, mpsc},
+    time::{Duration, Instant},
+};
+use tempfile::TempDir;
+use tokio::runtime::{Builder, Runtime};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+// The first bytes of packets.
+const CONNECT: u8 = 0x10;
+const CONNACK: u8 = 0x20;
+pub(super) const PUBLISH: u8 = 0x30;
+pub(super) const PUBLISH_QOS_2: u8 = 0x34;
+pub(super) const PUBREC: u8 = 0x50;
+pub(super) const PUBREL: u8 = 0x62;
+pub(super) const PUBCOMP: u8 = 0x70;
+const SUBSCRIBE: u8 = 0x82;
+const SUBACK: u8 = 0x90;
+pub(super) const UNSUBSCRIBE: u8 = 0xA2;
+pub(super) const UNSUBACK: u8 = 0xB0;
+pub(super) const DISCONNECT: u8 = 0xE0;
+
+pub(super) const PACKET_ID: &[u8] = &[0, 1];
+pub(super) const NO_PROPERTIES: &[u8] = &[0];
+
+pub(super) fn packet(first_byte: u8, fields: &[&[u8]]) -> Vec<u8> {
+    let body = fields.concat();
+    assert!(body.len() < 128, "the length has one byte");
+    [vec![first_byte, body.len() as u8], body].concat()
+}
+
+pub(super) fn string(text: &str) -> Vec<u8> {
+    [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
+}
+
+pub(super) fn publish(topic: &str) -> Vec<u8> {
+    packet(PUBLISH, &[&string(topic), NO_PROPERTIES, b"payload"])
+}
+
+/// Asks for QoS 2.
+pub(super) fn subscribe(filter: &str) -> Vec<u8> {
+    packet(
+        SUBSCRIBE,
+        &[PACKET_ID, NO_PROPERTIES, &string(filter), &[2]],
+    )
+}
+
+pub(super) fn connection(shard: &mut Shard, key: SessionKey) -> &mut Connection {
+    let entry = shard.sessions.get_mut(key).expect("a session");
+    entry.connection.as_deref_mut().expect("a connection")
+}
+
+/// Handles bytes as one read from the client's socket. Returns the number of bytes consumed, and the next step.
+pub(super) fn feed(shard: &mut Shard, key: SessionKey, bytes: &[u8]) -> (usize, Next) {
+    let id = connection(shard, key).id;
+    shard.packets(key, id, bytes)
+}
+
+/// Stops its node when it is dropped.
+pub(super) struct Rig {
+    node: Option<Node>,
+    runtime: Runtime,
+    _data_dir: TempDir,
+}
+
+impl Rig {
+    /// A node with one shard.
+    pub(super) fn start() -> Rig {
+        Rig::with(|_| {})
+    }
+
+    pub(super) fn with(change: impl FnOnce(&mut MqttConfig)) -> Rig {
+        let data_dir = tempfile::tempdir().expect("a directory");
+        let mut loaded = config::load(&Sources::default()).expect("valid defaults");
+        let (config, local) = (&mut loaded.config, SocketAddr::from(([127, 0, 0, 1], 0)));
+        config.node.data_dir = data_dir.path().join("data");
+        (config.mqtt.addr, config.http.addr, config.rpc.addr) = (local, local, local);
+        config.mqtt.shards = 1;
+        change(&mut config.mqtt);
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()
+            .expect("a runtime");
+        let node = runtime.block_on(Node::start(&loaded)).expect("a node");
+        let started = Instant::now();
+        while !matches!(node.readiness(), Readiness::Ready)
+            || node.engine().store.queues().is_behind()
+        {
+            assert!(started.elapsed() < DEADLINE, "the node is not ready");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Rig {
+            node: Some(node),
+            runtime,
+            _data_dir: data_dir,
+        }
+    }
+
+    /// A client whose session ends with its connection.
+    pub(super) fn client(&self, id: &str) -> Client {
+        self.connect(id, 0)
+    }
+
+    pub(super) fn persistent_client(&self, id: &str) -> Client {
+        self.connect(id, 200)
+    }
+
+    fn connect(&self, id: &str, expiry_seconds: u8) -> Client {
+        let node = self.node.as_ref().expect("a running node");
+        let socket =
+            TcpStream::connect(node.addresses().mqtt.expect("a listener")).expect("a socket");
+        socket.set_read_timeout(Some(DEADLINE)).expect("a timeout");
+        let client = Client {
+            id: id.to_owned(),
+            socket,
+            engine: node.engine().clone(),
+        };
+        // Version 5, no flags, no keep alive.
+        let header = [5, 0, 0, 0];
+        let properties = [5, 0x11, 0, 0, 0, expiry_seconds];
+        client.send(&packet(
+            CONNECT,
+            &[&string("MQTT"), &header, &properties, &string(id)],
+        ));
+        assert_eq!(client.receive(CONNACK)[1], 0);
+        client
+    }
+}
+
+impl Drop for Rig {
+    fn drop(&mut self) {
+        if let Some(node) = self.node.take() {
+            self.runtime.block_on(node.stop());
+        }
+    }
+}
+
+pub(super) struct Client {
+    id: String,
+    socket: TcpStream,
+    engine: Arc<Engine>,
+}
+
+impl Client {
+    pub(super) fn send(&self, bytes: &[u8]) {
+        (&self.socket).write_all(bytes).expect("an open socket");
+    }
+
+    /// The body of the next packet, which must begin with `first_byte`.
+    #[track_caller]
+    pub(super) fn receive(&self, first_byte: u8) -> Vec<u8> {
+        let read = |count| {
+            let mut bytes = vec![0; count];
+            (&self.socket).read_exact(&mut bytes).expect("a packet");
+            bytes
+        };
+        let header = read(2);
+        assert_eq!(header[0], first_byte);
+        match usize::from(header[1]) {
+            short @ ..128 => read(short),
+            low => read(low - 128 + 128 * usize::from(read(1)[0])),
+        }
+    }
+
+    pub(super) fn subscribe(&self, filter: &str) {
+        self.send(&subscribe(filter));
+        assert_eq!(self.receive(SUBACK).last(), Some(&2));
+    }
+
+    /// Publishes to `t` with QoS 2, up to PUBREC.
+    pub(super) fn begin_qos_2(&self) {
+        self.send(&packet(
+            PUBLISH_QOS_2,
+            &[&string("t"), PACKET_ID, NO_PROPERTIES],
+        ));
+        self.receive(PUBREC);
+    }
+
+    pub(super) fn mail(&self, mail: Mail) {
+        self.engine.mailbox_of(&self.id).put(mail);
+    }
+
+    /// Runs a task on the client's shard.
+    pub(super) fn task<F>(&self, task: impl FnOnce(ShardRef) -> F + Send + 'static) -> F::Output
+    where
+        F: Future<Output: Send + 'static> + 'static,
+    {
+        let (answer, answered) = mpsc::channel();
+        self.mail(Mail::Run(Box::new(move |shard| {
+            let task = task(shard.clone());
+            tokio::task::spawn_local(async move { answer.send(task.await).ok() });
+        })));
+        answered.recv_timeout(DEADLINE).expect("the task succeeds")
+    }
+
+    /// Runs `work` in one turn of the client's shard, at a moment when the node serves.
+    pub(super) fn turn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Shard, SessionKey) -> T + Send + 'static,
+    ) -> T {
+        let (id, engine) = (self.id.clone(), self.engine.clone());
+        self.task(|shard| async move {
+            while !engine.lease.is_held() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            let mut shard = Shard::enter(&shard);
+            let key = shard.sessions.find(&id).expect("a session");
+            work(&mut shard, key)
+        })
+    }
+}
