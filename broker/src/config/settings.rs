@@ -134,7 +134,7 @@ settings! {
         /// Number of this node in the cluster. Required when `cluster.peers` names more than one node; the list must
         /// contain it.
         id: u64 = 1, 1 => 65_535;
-        /// Name of this node in the HTTP API. Without this setting it is `<id>@<address>`.
+        /// Name of this node in log lines. Without this setting it is `<id>@<address>`.
         name: Option<String> = None, 1 => 64;
         /// Directory for everything that this node stores. The node creates it if it is missing. Each node needs a
         /// directory of its own.
