@@ -73,6 +73,11 @@ impl RecordBuffer {
         self.staged.push(record);
     }
 
+    /// Keeps the staged records from waiting for others.
+    pub fn hurry(&mut self) {
+        self.urgency = Urgency::Awaited;
+    }
+
     pub fn append(&mut self, records: &Records) {
         self.urgency = Urgency::Awaited;
         self.staged.append(records);

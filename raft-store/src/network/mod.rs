@@ -14,6 +14,7 @@
 
 pub(crate) mod admission;
 mod append_size;
+mod append_stream;
 pub(crate) mod cause;
 pub(crate) mod dialer;
 pub(crate) mod peer_channel;

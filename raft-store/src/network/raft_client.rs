@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use super::append_size::AppendSize;
+use super::append_stream::AppendStream;
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
 use super::{purpose_of, snapshot_stream};
@@ -58,6 +59,7 @@ pub(crate) struct PeerClient {
     raft_id: u64,
     member: Member,
     append_size: AppendSize,
+    stream: Option<AppendStream>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -69,6 +71,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             raft_id: target,
             member: node.clone(),
             append_size: AppendSize::new(&self.timing),
+            stream: None,
         }
     }
 }
@@ -100,6 +103,23 @@ impl PeerClient {
         }
     }
 
+    async fn append(
+        &mut self,
+        request: proto::AppendRequest,
+    ) -> Result<proto::AppendReply, tonic::Status> {
+        let (stream, reply) = match (self.stream.take(), purpose_of(self.network.group)) {
+            (Some(stream), _) => stream.exchange(request).await?,
+            (None, Purpose::Queues) => {
+                AppendStream::open(self.client(Purpose::Queues)?, request).await?
+            }
+            (None, purpose) => {
+                return Ok(self.client(purpose)?.append(request).await?.into_inner());
+            }
+        };
+        self.stream = Some(stream);
+        Ok(reply)
+    }
+
     fn header(&self) -> Option<proto::RaftHeader> {
         let local = &self.network.local;
         Some(proto::RaftHeader {
@@ -120,20 +140,17 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let bytes = self.append_size.cut(&mut rpc.entries);
         let count = rpc.entries.len();
         let last = rpc.entries.last().map(|entry| entry.log_id);
-        let request = tonic::Request::new(proto::AppendRequest {
+        let request = proto::AppendRequest {
             header: self.header(),
             vote: Some(rpc.vote.to_wire()),
             previous: rpc.prev_log_id.map(ToWire::to_wire),
             entries: rpc.entries.into_iter().map(ToWire::to_wire).collect(),
             leader_commit: rpc.leader_commit.map(ToWire::to_wire),
-        });
+        };
         // No gRPC timeout: it could fire first and look like any other error. Dropping the call cancels it at the peer.
         let limit = self.network.timing.answer();
-        let mut client = self
-            .client(purpose_of(self.network.group))
-            .map_err(unreachable)?;
         let sent = Moment::now();
-        let Ok(reply) = tokio::time::timeout(limit, client.append(request)).await else {
+        let Ok(reply) = tokio::time::timeout(limit, self.append(request)).await else {
             self.network.process_exits.may_run(self.member.node_id);
             return Err(match self.append_size.timed_out(bytes) && count > 1 {
                 true => PayloadTooLarge::new_entries_hint(count as u64 / 2).into(),
@@ -145,7 +162,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             process_exits.failed(self.member.node_id, &status);
             unreachable(status)
         });
-        let response = append_response(reply?.into_inner())?;
+        let response = append_response(reply?)?;
         self.network.process_exits.may_run(self.member.node_id);
         // A peer that rejects the entries does not flush, so its answer is not comparable.
         if matches!(response, AppendEntriesResponse::Success) {

@@ -1,15 +1,13 @@
 //! The handlers for RPCs from other nodes.
 
-use std::pin::Pin;
+mod grpc;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use raftmq_proto::v1 as proto;
-use raftmq_proto::v1::raft_server::Raft as RaftRpc;
-use tokio_stream::wrappers::WatchStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::admission::Admission;
 use super::snapshot_stream;
@@ -371,129 +369,4 @@ fn required<T>(part: Option<T>, name: &str) -> Result<T, Status> {
 
 fn unavailable(error: &dyn std::error::Error) -> Status {
     Status::unavailable(error.to_string())
-}
-
-#[tonic::async_trait]
-impl RaftRpc for RaftService {
-    async fn append(
-        &self,
-        request: Request<proto::AppendRequest>,
-    ) -> Result<Response<proto::AppendReply>, Status> {
-        self.parts
-            .append(request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn vote(
-        &self,
-        request: Request<proto::VoteRequest>,
-    ) -> Result<Response<proto::VoteReply>, Status> {
-        let parts = Arc::clone(&self.parts);
-        let voting = tokio::spawn(async move { parts.vote(request.into_inner()).await });
-        let reply = voting.await.map_err(|error| unavailable(&error))?;
-        reply.map(Response::new)
-    }
-
-    async fn install_snapshot(
-        &self,
-        request: Request<Streaming<proto::SnapshotPart>>,
-    ) -> Result<Response<proto::SnapshotReply>, Status> {
-        self.parts
-            .install(request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn hello(
-        &self,
-        request: Request<proto::HelloRequest>,
-    ) -> Result<Response<proto::HelloReply>, Status> {
-        self.parts.hello(request.into_inner()).map(Response::new)
-    }
-
-    async fn forward(
-        &self,
-        request: Request<proto::ForwardRequest>,
-    ) -> Result<Response<proto::ForwardReply>, Status> {
-        self.parts
-            .forward(request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    type ProgressStream = Pin<Box<dyn Stream<Item = Result<proto::ProgressReport, Status>> + Send>>;
-
-    async fn progress(
-        &self,
-        request: Request<proto::ProgressRequest>,
-    ) -> Result<Response<Self::ProgressStream>, Status> {
-        self.parts.admission.member(request.into_inner().header)?;
-        // Each report is the newest index: a slow peer gets fewer reports, not old ones.
-        let reports = WatchStream::new(self.parts.settled.follow_own());
-        Ok(Response::new(Box::pin(reports.map(|own| {
-            Ok(proto::ProgressReport {
-                applied_index: own.applied,
-                settled_index: own.settled,
-                large: own.large,
-            })
-        }))))
-    }
-
-    async fn lease(
-        &self,
-        request: Request<proto::LeaseRequest>,
-    ) -> Result<Response<proto::LeaseReply>, Status> {
-        self.parts.lease(request.into_inner()).map(Response::new)
-    }
-
-    async fn read_index(
-        &self,
-        request: Request<proto::ReadIndexRequest>,
-    ) -> Result<Response<proto::ReadIndexReply>, Status> {
-        self.parts
-            .read_index(request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn change_membership(
-        &self,
-        request: Request<proto::MembershipRequest>,
-    ) -> Result<Response<proto::MembershipReply>, Status> {
-        self.parts
-            .change_membership(request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn leave(
-        &self,
-        request: Request<proto::LeaveRequest>,
-    ) -> Result<Response<proto::LeaveReply>, Status> {
-        self.parts
-            .leave(request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn campaign(
-        &self,
-        request: Request<proto::CampaignRequest>,
-    ) -> Result<Response<proto::CampaignReply>, Status> {
-        self.parts
-            .campaign(request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn probe(
-        &self,
-        request: Request<proto::ProbeRequest>,
-    ) -> Result<Response<proto::ProbeReply>, Status> {
-        self.parts
-            .probe(request.into_inner())
-            .await
-            .map(Response::new)
-    }
 }

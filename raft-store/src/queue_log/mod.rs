@@ -11,6 +11,7 @@
 //! The group's members are changed in `membership`, and its log is shortened in `compaction`.
 
 mod candidates;
+mod gathering;
 pub(crate) mod health;
 pub(crate) mod leadership;
 pub(crate) mod proposals;

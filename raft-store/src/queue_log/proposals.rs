@@ -26,7 +26,7 @@ const BATCH_PROPOSALS_MAX: usize = 16_384;
 pub enum Urgency {
     /// The records go with the next batch.
     Awaited,
-    /// The records may wait about 2 ms for others.
+    /// The records may wait about 20 ms for others.
     Lazy,
 }
 
@@ -94,7 +94,9 @@ impl Proposer {
             return outcome;
         };
         let bytes = records.as_ref().map_or(0, Bytes::len) as u64;
-        proposals.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let had = proposals.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let is_enough =
+            (had + 1..=had + bytes).contains(&proposals.wanted_bytes.load(Ordering::Relaxed));
         proposals
             .allowance_bytes
             .fetch_sub(bytes as i64, Ordering::Relaxed);
@@ -109,7 +111,7 @@ impl Proposer {
             },
         ));
         life.is_awaited |= urgency == Urgency::Awaited;
-        let is_news = life.urgency() != before;
+        let is_news = is_enough || life.urgency() != before;
         drop(guard);
         if is_news {
             proposals.more_urgent.notify_one();
@@ -193,6 +195,8 @@ pub(crate) struct Proposals {
     /// The bytes that may be proposed before the disks are measured again.
     allowance_bytes: AtomicI64,
     more_urgent: Notify,
+    /// The value of `waiting_bytes` that the sender waits for.
+    wanted_bytes: AtomicU64,
 }
 
 impl Proposals {
@@ -256,6 +260,19 @@ impl Proposals {
             if urgency == Some(Urgency::Awaited) || urgency == Some(least) {
                 return;
             }
+            self.more_urgent.notified().await;
+        }
+    }
+
+    /// Waits until `bytes` more have been proposed. Only the task that calls `wait_for` may call it.
+    pub(super) async fn wait_for_more(&self, bytes: u64) {
+        let wanted = {
+            let _no_proposal = self.life.lock();
+            let wanted = self.waiting_bytes() + bytes;
+            self.wanted_bytes.store(wanted, Ordering::Relaxed);
+            wanted
+        };
+        while self.waiting_bytes() < wanted {
             self.more_urgent.notified().await;
         }
     }

@@ -1,18 +1,19 @@
 //! Sends this node's batches to the leader, and repeats each one until it is committed.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use raftmq_proto::v1::QueueEntry;
 
+use super::gathering::Gathering;
 use super::proposals::{Proposals, Urgency};
 use crate::batcher::EncodedBatch;
 use crate::leader::LeaderLink;
 use crate::lease::Lease;
 
 /// How long lazy proposals wait for an awaited one.
-const LINGER: Duration = Duration::from_millis(2);
+const LINGER: Duration = Duration::from_millis(20);
 /// The pause after a refusal, unless the leader changes sooner.
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -24,22 +25,28 @@ pub(crate) struct Sender {
 
 impl Sender {
     pub(crate) async fn run(self) {
+        let mut gathering = Gathering::default();
         loop {
             self.proposals.wait_for(Urgency::Lazy).await;
             let _ = tokio::time::timeout(LINGER, self.proposals.wait_for(Urgency::Awaited)).await;
             let Some((batch, mut over)) = self.proposals.next_batch() else {
                 continue;
             };
+            let (bytes, sent) = (batch.encoded_len() as u64, Instant::now());
             let entry = QueueEntry {
                 batches: vec![batch],
             }
             .encode_to_vec()
             .into();
             tokio::select! {
-                _ = &mut over => continue,
-                () = self.commit(EncodedBatch { entry, ops: 1 }) => {}
+                _ = &mut over => {}
+                () = self.commit(EncodedBatch { entry, ops: 1 }) => drop(over.await),
             }
-            let _ = over.await;
+            if let Some((more, limit)) = gathering.plan(bytes, sent.elapsed()) {
+                let begun = Instant::now();
+                let _ = tokio::time::timeout(limit, self.proposals.wait_for_more(more)).await;
+                gathering.waited(begun.elapsed(), limit);
+            }
         }
     }
 

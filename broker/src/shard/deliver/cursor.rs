@@ -19,6 +19,7 @@ use raftmq_mqtt::{
     session::{Pumped, Waiting},
 };
 use raftmq_store::queues::{Claim, Record};
+use std::cell::Cell;
 
 /// The shard's state of a persistent session. Each claim gets a new one.
 pub(crate) struct Cursor {
@@ -35,6 +36,7 @@ pub(crate) struct Cursor {
     pub(super) qos_0_upto: u64,
     /// The position of the proposal that rule 2 waits for.
     stalled_until: u64,
+    has_completed_any: Cell<bool>,
 }
 
 impl Cursor {
@@ -47,6 +49,7 @@ impl Cursor {
             unread: 0,
             qos_0_upto: 0,
             stalled_until: 0,
+            has_completed_any: Cell::new(false),
         })
     }
 
@@ -66,6 +69,10 @@ impl Cursor {
             first: number,
             last: number,
         });
+        // The queue accepts bursts only when it knows that the client acknowledges.
+        if !self.has_completed_any.replace(true) {
+            records.hurry();
+        }
     }
 
     /// Records a delivery that is not sent, or that the client refused. Applies rule 2.

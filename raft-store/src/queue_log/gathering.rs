@@ -1,0 +1,65 @@
+//! Decides whether the sender waits for the clients that it has just answered.
+//!
+//! Publishers with a full window send their next messages as soon as a batch is answered. Without a wait those just
+//! miss the next batch, and the node pays for two half-filled commits. For publishers with a steady rate the wait only
+//! adds latency. Their messages take longer than a commit to arrive, so the sender then tries less and less often.
+
+use std::ops::Range;
+use std::time::Duration;
+
+/// A smaller batch shows a node that is not busy. A larger one already spreads the cost of its commit.
+const BATCH_BYTES: Range<u64> = 2 << 10..128 << 10;
+
+const WAIT_MAX: Duration = Duration::from_millis(3);
+
+/// The most batches between two attempts.
+const BACKOFF_MAX: u32 = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct Gathering {
+    backoff: u32,
+    skips_left: u32,
+}
+
+impl Gathering {
+    /// After a batch of `bytes` whose commit took `commit`: the bytes to wait for, and the longest wait.
+    pub(super) fn plan(&mut self, bytes: u64, commit: Duration) -> Option<(u64, Duration)> {
+        let is_due = self.skips_left == 0;
+        self.skips_left = self.skips_left.saturating_sub(1);
+        (is_due && BATCH_BYTES.contains(&bytes)).then(|| (bytes - bytes / 8, commit.min(WAIT_MAX)))
+    }
+
+    /// Reports how long a planned wait took.
+    pub(super) fn waited(&mut self, took: Duration, limit: Duration) {
+        if took < limit {
+            self.backoff = self.backoff * 3 / 4;
+        } else {
+            self.skips_left = self.backoff;
+            self.backoff = (self.backoff * 2 + 2).min(BACKOFF_MAX);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of waits in 1,000 batches whose commits take 2 ms.
+    fn waits(bytes: u64, arrival_ms: u64) -> usize {
+        let mut gathering = Gathering::default();
+        let waited = (0..1_000).filter_map(|_| {
+            let (_, limit) = gathering.plan(bytes, Duration::from_millis(2))?;
+            gathering.waited(Duration::from_millis(arrival_ms), limit);
+            Some(())
+        });
+        waited.count()
+    }
+
+    #[test]
+    fn only_busy_clients_that_answer_within_a_commit_are_waited_for() {
+        assert_eq!(waits(10_000, 1), 1_000);
+        assert!((1..25).contains(&waits(10_000, 3)));
+        assert_eq!(waits(200, 1), 0);
+        assert_eq!(waits(500_000, 1), 0);
+    }
+}
