@@ -88,6 +88,13 @@ fn numbers(count: u32) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_die_in_the_middle_of_the_import_lose_and_repeat_nothing() {
     let mut cluster = unpacked(3, "in-turn");
+    // sled writes beyond the limits below when it opens the old Raft log. A node alone converts that log, and imports nothing.
+    for id in 1..=3 {
+        cluster.node_mut(id).start();
+        let old_log = cluster.node(id).data_dir().join("log");
+        until("the Raft log is converted", || !old_log.exists()).await;
+        cluster.node_mut(id).kill9();
+    }
     // The kernel kills a node inside the write that takes its Raft log beyond 3 MiB, then 6 MiB. The journals have 9 MiB.
     for blocks in [6_144, 12_288] {
         let script = format!(r#"ulimit -c 0; ulimit -f {blocks}; exec "$0" "$@""#);
