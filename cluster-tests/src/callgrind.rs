@@ -62,6 +62,8 @@ impl CountedNode {
         let launcher = [
             "valgrind",
             "--tool=callgrind",
+            // sled's threads spin while they wait for each other, and would keep valgrind's default lock for minutes.
+            "--fair-sched=yes",
             "--separate-threads=yes",
             "--collect-systime=yes",
             &output,
