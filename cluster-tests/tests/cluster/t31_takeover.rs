@@ -249,7 +249,8 @@ async fn both_change_nodes(manner: Manner, messages: u64) {
         .set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "100000")
         .start()
         .await;
-    let mut subscriber = connect_anywhere(&cluster, &mut seed, "subscriber", manner).await;
+    // An abandoned CONNECT on another node could take the session over before the SUBACK.
+    let mut subscriber = connect_anywhere(&cluster, &mut seed, "subscriber", Manner::Patient).await;
     let subscribe = packet::subscribe(4, 1, "roams", 2);
     subscriber.send(&subscribe).await;
     subscriber.next_frame(SOON).await.expect("a SUBACK");
