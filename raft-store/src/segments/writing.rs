@@ -18,7 +18,7 @@ use super::{
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 /// A buffer with a larger capacity is freed after the write.
 const BUFFER_KEPT_BYTES: usize = 4 << 20;
-/// How far [`SegmentLog::preallocating`] extends a file at once.
+/// The most that [`SegmentLog::preallocating`] extends a file at once.
 const PREALLOCATED_BYTES: u64 = 256 << 10;
 /// Preallocation writes each byte twice, which pays only for batches up to this size.
 const SMALL_BATCH_BYTES: usize = 16 << 10;
@@ -49,6 +49,9 @@ pub struct SegmentLog {
     is_preallocating: bool,
     /// The end of the zeros in the active segment.
     preallocated: u64,
+    /// The size of the next extension. It starts small after a large batch, because the next large one would use up
+    /// the zeros, and doubles while small batches follow.
+    extension_bytes: u64,
 }
 
 impl SegmentLog {
@@ -77,6 +80,7 @@ impl SegmentLog {
             buffer: vec![0; batch::HEADER_BYTES],
             is_preallocating: false,
             preallocated: 0,
+            extension_bytes: PREALLOCATED_BYTES,
         })
     }
 
@@ -109,11 +113,11 @@ impl SegmentLog {
         let path = header::path_of(&self.dir, *number);
         files::write_at(&self.file, &path, *length, &self.buffer)?;
         let end = *length + self.buffer.len() as u64;
-        if self.is_preallocating
-            && end > self.preallocated
-            && self.buffer.len() <= SMALL_BATCH_BYTES
-        {
-            self.preallocated = (end + PREALLOCATED_BYTES).min(SEGMENT_BYTES);
+        if self.buffer.len() > SMALL_BATCH_BYTES {
+            self.extension_bytes = ZEROS.len() as u64;
+        } else if self.is_preallocating && end > self.preallocated {
+            self.preallocated = (end + self.extension_bytes).min(SEGMENT_BYTES);
+            self.extension_bytes = (self.extension_bytes * 2).min(PREALLOCATED_BYTES);
             write_zeros(&self.file, &path, end..self.preallocated)?;
         }
         files::sync(&self.file, &path)?;
