@@ -180,7 +180,7 @@ impl Table {
             }
             kind::PARTS => {
                 let part = TablePart::decode(record).map_err(damaged)?;
-                let kept = self.parts.keep(NodeId(part.node_id), part.content);
+                let kept = self.parts.keep(NodeId(part.node_id), &part.content);
                 kept.map_err(|_| RestoreError::Record("too many parts of a command".into()))?;
             }
             kind::OUTBOX => {

@@ -8,9 +8,7 @@ use super::Run;
 
 impl Run<'_> {
     pub(super) fn keep_part(&mut self, proposer: NodeId, op: &v1::Part) -> Outcome {
-        // Copy the content, because a slice would keep the whole entry in memory.
-        let content = Bytes::copy_from_slice(&op.content);
-        match self.table.parts.keep(proposer, content) {
+        match self.table.parts.keep(proposer, &op.content) {
             Ok(()) => Outcome::PartKept,
             Err(refusal) => Outcome::Refused(refusal),
         }
