@@ -55,10 +55,9 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
     let config = &serve.loaded.config;
     logging::start(&config.log)?;
     config::raise_open_files();
-    // Raft and links share two threads, even on one core, because a late heartbeat causes an election. Clients and HTTP
-    // API queries have their own threads.
+    // For signals, reloads and the node's periodic work. Clients, Raft and HTTP have their own threads.
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
+        .worker_threads(1)
         .enable_all()
         .build()?;
     runtime.block_on(async {

@@ -67,7 +67,10 @@ impl LifeCycle {
     async fn announce(&self, known: Option<Life>) -> std::io::Result<()> {
         // Declared down, or the directory was restored from an old copy.
         if let Some(life) = known.filter(|life| life.incarnation >= self.local.incarnation()) {
-            let incarnation = self.local.begin_life(life.incarnation)?;
+            // The new incarnation is flushed, and a slow disk must not delay this thread's heartbeats.
+            let local = Arc::clone(&self.local);
+            let begun = tokio::task::spawn_blocking(move || local.begin_life(life.incarnation));
+            let incarnation = begun.await??;
             tracing::debug!(incarnation, "this node begins a new life");
         }
         let announced = self

@@ -6,6 +6,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
@@ -21,6 +22,9 @@ use crate::raft_types::{
 };
 use crate::replicated::Replicated;
 use crate::snapshot::{self, DurableSnapshot, SnapshotFile};
+
+/// A node that catches up applies many entries at once. After this time it lets its thread send and answer heartbeats.
+const APPLY_SLICE: Duration = Duration::from_millis(2);
 
 type CurrentSnapshot = Arc<Mutex<Option<(SnapshotMeta, SnapshotFile)>>>;
 
@@ -153,7 +157,12 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
         I::IntoIter: OptionalSend,
     {
         let mut answers = Vec::new();
+        let mut working_since = Instant::now();
         for entry in entries {
+            if working_since.elapsed() > APPLY_SLICE {
+                tokio::task::yield_now().await;
+                working_since = Instant::now();
+            }
             self.apply_entry(entry)?;
             answers.push(());
         }

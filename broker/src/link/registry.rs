@@ -68,10 +68,10 @@ impl Links {
     }
 
     /// Starts the streams of all current and future links.
-    pub fn run(&self, engine: &Arc<Engine>) {
+    pub fn run(&self, engine: &Arc<Engine>, runtime: &Handle) {
         // Hold the lock, so that a link created meanwhile is not left unstarted.
         let list = self.list.write();
-        let tasks = (Handle::current(), Arc::downgrade(engine));
+        let tasks = (runtime.clone(), Arc::downgrade(engine));
         if self.tasks.set(tasks).is_ok() {
             list.iter().for_each(|link| self.start(link));
         }

@@ -2,6 +2,7 @@
 //! the parts is here.
 
 mod bans;
+mod cluster_threads;
 mod cluster_watch;
 mod data_dir;
 mod drain;
@@ -46,6 +47,7 @@ pub struct Node {
     servers: Vec<JoinHandle<()>>,
     /// The threads that serve the HTTP API, including the queries that other nodes send for it.
     questions: query_threads::QuestionThreads,
+    _cluster: cluster_threads::ClusterThreads,
     stop_timeout: std::time::Duration,
 }
 

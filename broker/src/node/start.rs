@@ -1,7 +1,9 @@
 //! Starts a node. All ports are opened right after the checks, so that a port in use is the first error reported.
 
 use super::{
-    Addresses, Node, Switches, cluster_watch, data_dir, history,
+    Addresses, Node, Switches,
+    cluster_threads::ClusterThreads,
+    cluster_watch, data_dir, history,
     http::{self, Http},
     local::LocalNode,
     preparation::{Preparation, store_config},
@@ -114,7 +116,8 @@ impl Node {
         };
         data_dir::create(&config.node.data_dir)?;
         let store = store_config(config, addresses.rpc, cluster_port.dialer());
-        let store = Store::open(store, observer).await?;
+        let cluster = ClusterThreads::start(mailboxes.len()).map_err(StartError::Thread)?;
+        let store = cluster.run(Store::open(store, observer)).await?;
         plugins.forget_overruled().map_err(StartError::Plugins)?;
         let journal = upgrade::load(&config.node.data_dir, store.identity()).await?;
         let engine = Arc::new(Engine {
@@ -173,6 +176,7 @@ impl Node {
             ports.rpc,
             phase_seen,
             questions.handle(),
+            cluster.handle(),
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
         servers.push(tokio::spawn(import));
@@ -186,6 +190,7 @@ impl Node {
             switches,
             servers,
             questions,
+            _cluster: cluster,
             stop_timeout,
         })
     }
@@ -318,6 +323,7 @@ fn servers(
     rpc: TcpListener,
     phase: watch::Receiver<Phase>,
     questions: Handle,
+    cluster: &Handle,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
     let sampler = Arc::new(Sampler::new(engine.clone()));
@@ -347,7 +353,7 @@ fn servers(
         ));
     let mut ended = engine.ended.clone();
     let served_engine = engine.clone();
-    let mut servers = vec![tokio::spawn(async move {
+    let mut servers = vec![cluster.spawn(async move {
         let port = &served_engine.cluster_port;
         let serving = port.serve(router, rpc);
         let following = port.follow(|| served_engine.store.members());
@@ -388,7 +394,7 @@ fn servers(
     )?;
     http.control.runs(api.clone());
     servers.push(questions.spawn(http::serve(api, http, engine.clone())));
-    engine.links.run(engine);
+    engine.links.run(engine, cluster);
     servers.push(tokio::spawn(link::follow_members(engine.clone())));
     Ok(servers)
 }

@@ -151,7 +151,7 @@ impl Replicated for Replica {
 
     /// A node that is up has missed the messages for its connected clients, and the outcomes of its proposals. So it
     /// stops renewing its lease, and the leader declares it down.
-    fn replace(&self, state: State, _is_start: bool) {
+    fn replace(&self, state: State, is_start: bool) {
         self.measure(&state.queues);
         self.frozen_bytes
             .store(self.snapshot_bytes(), Ordering::Relaxed);
@@ -164,7 +164,11 @@ impl Replicated for Replica {
             self.local.give_up(incarnation);
             self.lease.revoke();
         }
-        let _outdated = std::mem::replace(&mut *current, state);
+        let outdated = std::mem::replace(&mut *current, state);
         drop(current);
+        if !is_start {
+            // Freeing millions of messages would delay heartbeats.
+            tokio::task::spawn_blocking(move || drop(outdated));
+        }
     }
 }

@@ -139,16 +139,17 @@ impl SharedTable {
         self.note(table.applied_index(), changed);
     }
 
-    /// Replaces the whole table.
-    pub fn replace(&self, table: Table) {
+    /// Replaces the whole table. Returns the old one, which can take long to free.
+    pub fn replace(&self, table: Table) -> Table {
         let mut current = self.table.write();
         let index = table.applied_index();
-        *current = table;
+        let outdated = std::mem::replace(&mut *current, table);
         let everything = Changed {
             filters: Vec::new(),
             everything: true,
         };
         self.note(index, everything);
+        outdated
     }
 
     /// A point-in-time view, for a snapshot.
