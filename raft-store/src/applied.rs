@@ -95,6 +95,8 @@ impl Followers {
                 };
                 self.fence
                     .hold(index, self.in_flight.complete(id, outcomes));
+            } else {
+                self.progress.proposed_by(batch.node_id);
             }
         }
         let mut ops = entry.batches.iter().flat_map(|batch| &batch.ops);
@@ -239,8 +241,10 @@ impl Replicated for Followers {
     }
 
     fn replace(&self, state: Table, is_start: bool) {
-        self.table.replace(state);
+        let outdated = self.table.replace(state);
         if !is_start {
+            // Freeing millions of subscriptions would delay heartbeats.
+            tokio::task::spawn_blocking(move || drop(outdated));
             self.table_replaced();
         }
     }

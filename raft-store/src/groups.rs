@@ -67,6 +67,7 @@ impl Group {
             pool: network.pool,
             merger: Merger::start(raft.clone(), limits),
             raft,
+            forwards: Arc::default(),
         };
         Ok(Self {
             read_index: ReadIndex::start(leader.clone(), storage.log.clone()),

@@ -8,13 +8,16 @@ use std::time::Duration;
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
 use tonic::transport::Channel;
+use tonic::{Status, Streaming};
 
 use crate::batcher::EncodedBatch;
 use crate::batcher::merger::{Merger, SubmitError};
 use crate::clock::Moment;
 use crate::local::LocalNode;
+use crate::network::exchanges::Exchanges;
 use crate::network::pool::PeerPool;
 use crate::network::purpose_of;
+use crate::queue_log::Urgency;
 use crate::raft_types::{LogId, Member, Raft, StoredMembership, Vote};
 
 /// A forwarded batch that is neither committed nor refused within this time is resent.
@@ -28,6 +31,15 @@ pub(crate) struct LeaderLink {
     pub(crate) raft: Raft,
     pub(crate) pool: Arc<PeerPool>,
     pub(crate) merger: Merger,
+    pub(crate) forwards: Arc<tokio::sync::Mutex<Option<Forwards>>>,
+}
+
+/// The stream that carries this node's batches to one leader.
+pub(crate) struct Forwards {
+    /// The leader's Raft id and the term. A new term gets a new stream, so that no batch waits behind one that the old
+    /// leadership cannot commit.
+    to: (u64, u64),
+    stream: Exchanges<proto::ForwardRequest, Streaming<proto::ForwardReply>>,
 }
 
 /// The current leader.
@@ -205,14 +217,12 @@ impl LeaderLink {
         member: &Member,
         batch: EncodedBatch,
     ) -> Result<u64, SubmitError> {
-        let (mut client, header) = self.client(id, member).map_err(|_| SubmitError::Busy)?;
-        let mut request = tonic::Request::new(proto::ForwardRequest {
-            header: Some(header),
-            entry: batch.entry,
-            ops: batch.ops as u32,
-        });
-        request.set_timeout(FORWARD_TIMEOUT);
-        let reply = client.forward(request).await.map_err(|status| {
+        let mut forwards = self.forwards.lock().await;
+        let exchange = self.exchange(&mut forwards, id, member, batch);
+        let reply = tokio::time::timeout(FORWARD_TIMEOUT, exchange).await;
+        let reply = reply.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+        let reply = reply.map_err(|status| {
+            *forwards = None;
             tracing::debug!(
                 to = member.name,
                 reason = status.message(),
@@ -221,13 +231,39 @@ impl LeaderLink {
             SubmitError::Busy
         })?;
         use proto::forward_reply::Result as Reply;
-        match reply.into_inner().result {
+        match reply.result {
             Some(Reply::CommittedIndex(index)) => Ok(index),
             Some(Reply::NotLeader(proto::NotLeader { leader_id })) => Err(SubmitError::NotLeader(
                 (leader_id != 0).then_some(leader_id),
             )),
             Some(Reply::Busy(proto::ForwardBusy {})) | None => Err(SubmitError::Busy),
         }
+    }
+
+    /// A follower often applies its batch before the leader answers, and cancels this call. The stream stays open then.
+    async fn exchange(
+        &self,
+        forwards: &mut Option<Forwards>,
+        id: u64,
+        member: &Member,
+        batch: EncodedBatch,
+    ) -> Result<proto::ForwardReply, Status> {
+        let (mut client, header) = self.client(id, member)?;
+        let to = (id, self.vote().leader_id.term);
+        let open = match forwards.take().filter(|open| open.to == to) {
+            Some(open) => open,
+            None => {
+                let stream = Exchanges::open(|requests| client.forward(requests)).await?;
+                Forwards { to, stream }
+            }
+        };
+        let request = proto::ForwardRequest {
+            header: Some(header),
+            entry: batch.entry,
+            ops: batch.ops as u32,
+            is_lazy: batch.urgency == Urgency::Lazy,
+        };
+        forwards.insert(open).stream.ask(request).await
     }
 
     /// Waits at most `wait` for Raft's role, term or leader to change.

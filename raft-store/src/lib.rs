@@ -36,6 +36,7 @@ mod membership;
 mod network;
 mod progress;
 mod progress_links;
+mod progress_reports;
 mod queue_log;
 pub mod queues;
 mod raft_runtime;

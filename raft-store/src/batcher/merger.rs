@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use openraft::error::{ClientWriteError, Fatal, RaftError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::Instant;
 
 use super::EncodedBatch;
 use crate::config::Limits;
+use crate::queue_log::Urgency;
 use crate::raft_types::{Command, Raft};
 
 /// Capacity of the merge queue. Each node has one batch in flight, but may have resent it.
@@ -17,6 +19,9 @@ const WAITING_MAX: usize = 64;
 const ENTRIES_UNDER_WAY: usize = 2;
 /// Raft may leave a write unanswered when leadership changes at the wrong moment.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A lazy batch waits for an awaited one until this long after the previous awaited one. On a busy leader the next one
+/// comes sooner, and both share a commit. On an idle leader nothing waits.
+const LAZY_WAIT: Duration = Duration::from_millis(4);
 
 /// Why the leader did not confirm a batch. The batch may still commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,11 +55,8 @@ impl Merger {
         let (queue, receiver) = mpsc::channel(WAITING_MAX);
         let worker = Worker {
             raft,
-            receiver,
-            waiting: None,
+            submissions: Submissions::new(receiver, limits),
             under_way: Arc::new(Semaphore::new(ENTRIES_UNDER_WAY)),
-            entry_ops: limits.entry_ops,
-            entry_bytes: limits.entry_bytes,
         };
         let under_way = Arc::clone(&worker.under_way);
         tokio::spawn(worker.run());
@@ -106,29 +108,18 @@ impl Merger {
 
 struct Worker {
     raft: Raft,
-    receiver: mpsc::Receiver<Submission>,
-    /// Taken from the queue but too large for the last entry.
-    waiting: Option<Submission>,
+    submissions: Submissions,
     under_way: Arc<Semaphore>,
-    entry_ops: usize,
-    entry_bytes: usize,
 }
 
 impl Worker {
     async fn run(mut self) {
         let mut metrics = self.raft.metrics();
-        loop {
-            let first = match self.waiting.take() {
-                Some(first) => first,
-                None => match self.receiver.recv().await {
-                    Some(first) => first,
-                    None => return,
-                },
-            };
+        while let Some(first) = self.submissions.next().await {
             let Ok(permit) = Arc::clone(&self.under_way).acquire_owned().await else {
                 return;
             };
-            let merged = self.gather(first);
+            let merged = self.submissions.gather(first).await;
             let raft = self.raft.clone();
             let before = metrics.borrow().last_log_index;
             let writing = tokio::spawn(async move {
@@ -143,25 +134,71 @@ impl Worker {
             }
         }
     }
+}
+
+/// The batches that wait for an entry.
+struct Submissions {
+    receiver: mpsc::Receiver<Submission>,
+    /// Taken from the queue but too large for the last entry.
+    left_over: Option<Submission>,
+    entry_ops: usize,
+    entry_bytes: usize,
+    /// See [`LAZY_WAIT`].
+    lazy_until: Instant,
+}
+
+impl Submissions {
+    fn new(receiver: mpsc::Receiver<Submission>, limits: &Limits) -> Self {
+        Self {
+            receiver,
+            left_over: None,
+            entry_ops: limits.entry_ops,
+            entry_bytes: limits.entry_bytes,
+            lazy_until: Instant::now(),
+        }
+    }
+
+    async fn next(&mut self) -> Option<Submission> {
+        match self.left_over.take() {
+            Some(first) => Some(first),
+            None => self.receiver.recv().await,
+        }
+    }
 
     /// Collects the queued batches that fit into one entry. A batch that is bound to a term gets its own entry.
-    fn gather(&mut self, first: Submission) -> Vec<Submission> {
+    async fn gather(&mut self, first: Submission) -> Vec<Submission> {
         let (mut ops, mut bytes) = (first.batch.ops, first.batch.entry.len());
         let bound = first.only_in_term != 0;
         let mut merged = vec![first];
-        if bound {
-            return merged;
-        }
-        while let Ok(next) = self.receiver.try_recv() {
+        while !bound && let Some(next) = self.companion(urgency_of(&merged)).await {
             ops += next.batch.ops;
             bytes += next.batch.entry.len();
             if next.only_in_term != 0 || ops > self.entry_ops || bytes > self.entry_bytes {
-                self.waiting = Some(next);
+                self.left_over = Some(next);
                 break;
             }
             merged.push(next);
         }
+        if urgency_of(&merged) == Urgency::Awaited {
+            self.lazy_until = Instant::now() + LAZY_WAIT;
+        }
         merged
+    }
+
+    /// Another batch for an entry with this urgency.
+    async fn companion(&mut self, urgency: Urgency) -> Option<Submission> {
+        if urgency == Urgency::Awaited || self.lazy_until <= Instant::now() {
+            return self.receiver.try_recv().ok();
+        }
+        let next = tokio::time::timeout_at(self.lazy_until, self.receiver.recv());
+        next.await.ok().flatten()
+    }
+}
+
+fn urgency_of(merged: &[Submission]) -> Urgency {
+    match merged.iter().all(|one| one.batch.urgency == Urgency::Lazy) {
+        true => Urgency::Lazy,
+        false => Urgency::Awaited,
     }
 }
 
@@ -202,5 +239,42 @@ async fn write_entry(raft: &Raft, command: Command) -> Committed {
             Err(SubmitError::Busy)
         }
         Err(_) => Err(SubmitError::Busy),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn submission(urgency: Urgency) -> Submission {
+        Submission {
+            batch: EncodedBatch {
+                entry: Bytes::new(),
+                ops: 1,
+                urgency,
+            },
+            only_in_term: 0,
+            reply: oneshot::channel().0,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lazy_batch_waits_for_an_awaited_one_only_on_a_busy_leader() {
+        let (queue, receiver) = mpsc::channel(WAITING_MAX);
+        let mut submissions = Submissions::new(receiver, &Limits::default());
+        let idle = submissions.lazy_until;
+        for urgency in [Urgency::Lazy, Urgency::Awaited] {
+            let alone = submissions.gather(submission(urgency)).now_or_never();
+            assert_eq!(alone.map(|merged| merged.len()), Some(1));
+        }
+        assert!(submissions.lazy_until >= idle + LAZY_WAIT);
+        submissions.lazy_until += Duration::from_secs(60);
+        let mut merged = std::pin::pin!(submissions.gather(submission(Urgency::Lazy)));
+        assert!(merged.as_mut().now_or_never().is_none());
+        queue.try_send(submission(Urgency::Awaited)).expect("room");
+        assert_eq!(merged.now_or_never().map(|merged| merged.len()), Some(2));
     }
 }

@@ -6,7 +6,7 @@
 //! entry (`merger`). The next batch grows while the previous one is in flight. Only a busy node waits for more (`linger`).
 //!
 //! Commands that are proposed together are encoded once, by their proposer, and answered together. A large command is
-//! sent in parts (`parts`), so that it does not delay small commands.
+//! sent in parts (`parts`, `pace`), so that it does not delay small commands.
 //!
 //! A command's outcome is produced when the proposing node applies it (`InFlight`), and then waits at the `fence`.
 
@@ -15,6 +15,7 @@ pub(crate) mod in_flight;
 mod linger;
 pub(crate) mod merger;
 mod order;
+mod pace;
 mod parts;
 mod queue;
 pub(crate) mod sender;

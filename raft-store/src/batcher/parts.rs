@@ -1,4 +1,4 @@
-//! Splits large commands into parts. Each batch carries one part of the oldest one, after the small commands.
+//! Splits large commands into parts. A batch carries at most one part of the oldest one, after the small commands.
 
 use std::collections::VecDeque;
 
@@ -10,9 +10,6 @@ use super::order::client_of;
 use super::queue::Queued;
 use super::{Answer, encoding};
 use crate::error::ProposeError;
-
-/// Size of a part: small enough not to delay the small commands that wait for the next batch.
-const PART_BYTES: usize = 64 << 10;
 
 /// This node's pending large commands.
 #[derive(Debug, Default)]
@@ -32,7 +29,8 @@ struct Large {
     client_id: Option<String>,
     incarnation: u64,
     rest: Bytes,
-    checksum: u32,
+    /// Covers the parts taken so far.
+    checksum: crc32fast::Hasher,
     /// Number of parts taken so far.
     parts: u32,
     answer: Answer,
@@ -61,7 +59,7 @@ impl LargeCommands {
         self.waiting.push_back(Large {
             client_id: client_id.map(str::to_owned),
             incarnation: queued.incarnation,
-            checksum: crc32fast::hash(&content),
+            checksum: crc32fast::Hasher::new(),
             rest: content,
             parts: 0,
             answer: queued.answer,
@@ -96,8 +94,8 @@ impl LargeCommands {
         }
     }
 
-    /// The next part of the oldest command of this life. Fails commands from earlier lives.
-    pub(super) fn next(&mut self, incarnation: u64) -> Option<NextPart> {
+    /// The next part of the oldest command of this life, with up to `bytes`. Fails commands from earlier lives.
+    pub(super) fn next(&mut self, incarnation: u64, bytes: usize) -> Option<NextPart> {
         while self.begins_with(|first| first.incarnation != incarnation)
             && let Some(old) = self.waiting.pop_front()
         {
@@ -114,8 +112,9 @@ impl LargeCommands {
             return Some(NextPart { op, answer });
         }
         first.parts += 1;
-        if first.rest.len() > PART_BYTES {
-            let content = first.rest.split_to(PART_BYTES);
+        let content = first.rest.split_to(bytes.min(first.rest.len()));
+        first.checksum.update(&content);
+        if !first.rest.is_empty() {
             let kind = Some(Kind::Part(Part { content }));
             let (op, answer) = (Op { kind }, None);
             return Some(NextPart { op, answer });
@@ -123,8 +122,8 @@ impl LargeCommands {
         let last = self.waiting.pop_front()?;
         self.may_release = true;
         let kind = Some(Kind::LastPart(LastPart {
-            content: last.rest,
-            checksum: last.checksum,
+            content,
+            checksum: last.checksum.finalize(),
             parts: last.parts,
         }));
         Some(NextPart {
@@ -165,6 +164,7 @@ mod tests {
 
     use super::*;
     use crate::batcher::ProposalQueue;
+    use crate::batcher::pace::PART_BYTES_MAX;
     use crate::batcher::queue::Taker;
     use crate::config::Limits;
 
@@ -194,7 +194,7 @@ mod tests {
         large.add(taker.try_take().expect("proposed"));
         let mut whole = Vec::new();
         for number in 1.. {
-            let next = large.next(1).expect("a part");
+            let next = large.next(1, PART_BYTES_MAX).expect("a part");
             match next.op.kind.expect("a kind") {
                 Kind::Part(part) => whole.extend_from_slice(&part.content),
                 Kind::LastPart(last) => {
@@ -208,7 +208,7 @@ mod tests {
             }
         }
         assert_eq!(Op::decode(&whole[..]), Ok(op));
-        assert!(large.next(1).is_none());
+        assert!(large.next(1, PART_BYTES_MAX).is_none());
     }
 
     #[test]
@@ -224,7 +224,7 @@ mod tests {
         assert!(large.hold_back(taken("a", 1)).is_none());
         assert!(large.hold_back(taken("b", 1)).is_some());
         assert!(large.release().is_empty(), "it has not ended");
-        while large.next(1).is_some() {}
+        while large.next(1, PART_BYTES_MAX).is_some() {}
         let last = large.hold_back(taken("a", 1));
         assert!(last.is_none(), "it came after one that waits");
         assert_eq!(large.release().len(), 2);
@@ -239,14 +239,15 @@ mod tests {
         let _second = queue.propose(retained("b", 300_000), 1);
         large.add(taker.try_take().expect("proposed"));
         large.add(taker.try_take().expect("proposed"));
-        assert!(large.next(1).is_some());
+        assert!(large.next(1, PART_BYTES_MAX).is_some());
         large.failed(&ProposeError::TimedOut);
         assert_eq!(first.await, Err(ProposeError::TimedOut));
-        let kinds = [large.next(1), large.next(1)].map(|next| next.and_then(|next| next.op.kind));
+        let kinds = [large.next(1, PART_BYTES_MAX), large.next(1, PART_BYTES_MAX)]
+            .map(|next| next.and_then(|next| next.op.kind));
         assert!(
             matches!(kinds, [Some(Kind::DropParts(_)), Some(Kind::Part(_))]),
             "{kinds:?}"
         );
-        assert!(large.next(2).is_none(), "another life");
+        assert!(large.next(2, PART_BYTES_MAX).is_none(), "another life");
     }
 }

@@ -10,12 +10,14 @@ use super::encoding::{self, BatchId, EncodedBatch};
 use super::in_flight::{InFlight, Waiting};
 use super::linger;
 use super::merger::SubmitError;
+use super::pace::{Load, Pace};
 use super::parts::LargeCommands;
 use super::queue::{Queued, Taker};
 use crate::config::Limits;
 use crate::error::ProposeError;
 use crate::leader::LeaderLink;
 use crate::local::LocalNode;
+use crate::queue_log::Urgency;
 
 /// This node normally applies a committed batch within about a heartbeat. After this time it resends the batch, in case
 /// a leader change lost the commit notification.
@@ -34,6 +36,7 @@ pub(crate) struct Sender {
     /// Dequeued commands that did not fit into the last batch, or were held back behind a large command.
     waiting: VecDeque<Queued>,
     large: LargeCommands,
+    pace: Pace,
     /// The life that `next_seq` belongs to.
     incarnation: u64,
     next_seq: u64,
@@ -66,6 +69,7 @@ impl Sender {
             limits,
             waiting: VecDeque::new(),
             large: LargeCommands::default(),
+            pace: Pace::default(),
             incarnation: 0,
             next_seq: 1,
         }
@@ -80,14 +84,27 @@ impl Sender {
             let batch = self.gather();
             let (ops, begun) = (batch.ops.len(), Instant::now());
             if ops > 0 {
+                let load = batch.load();
                 self.carry_out(batch).await;
+                self.pace.committed(load, begun.elapsed());
             }
-            if self.waiting.is_empty()
-                && self.large.is_empty()
-                && let Some(limit) = linger::limit(ops, begun.elapsed())
-            {
+            if self.waiting.is_empty() {
+                self.await_companions(ops, begun.elapsed()).await;
+            }
+        }
+    }
+
+    /// After a batch of `ops` commands, waits briefly for the next commands of the clients that it answers.
+    async fn await_companions(&mut self, ops: usize, commit: Duration) {
+        if self.large.is_empty() {
+            if let Some(limit) = linger::limit(ops, commit) {
                 let more = linger::await_more(ops, &mut self.queue, &mut self.waiting);
                 let _ = tokio::time::timeout(limit, more).await;
+            }
+        } else if let Some(limit) = self.pace.wait() {
+            match tokio::time::timeout(limit, self.queue.take()).await {
+                Ok(next) => self.waiting.push_back(next),
+                Err(_) => self.pace.waited_in_vain(),
             }
         }
     }
@@ -123,7 +140,8 @@ impl Sender {
             batch.add(queued);
         }
         if batch.only_in_term == 0
-            && let Some(part) = self.large.next(incarnation)
+            && let Some(bytes) = self.pace.part_bytes(batch.ops.len())
+            && let Some(part) = self.large.next(incarnation, bytes)
         {
             batch.encoded.push(part.encoded());
             batch.ops.push(part.op);
@@ -149,6 +167,7 @@ impl Sender {
         let encoded = EncodedBatch {
             entry: encoding::entry(id, &batch.encoded),
             ops: batch.ops.len(),
+            urgency: Urgency::Awaited,
         };
         let (only_in_term, has_part) = (batch.only_in_term, batch.has_part);
         let entry = encoded.entry.clone();
@@ -195,6 +214,14 @@ impl Sender {
 }
 
 impl Batch {
+    fn load(&self) -> Load {
+        match (self.has_part, self.ops.len()) {
+            (false, _) => Load::Small,
+            (true, 1) => Load::Part,
+            (true, _) => Load::Both,
+        }
+    }
+
     fn has_room(&self, queued: &Queued, limits: &Limits) -> bool {
         self.ops.is_empty()
             || (self.ops.len() + queued.ops.len() <= limits.batch_ops

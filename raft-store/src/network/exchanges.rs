@@ -1,49 +1,89 @@
-//! AppendEntries over one long-lived stream, which saves the headers and the task of a call for each request.
-//!
-//! Only the queues' group uses it. The table's group tells an ended process from a silent one by the errors of its calls.
+//! Requests and their replies over one long-lived stream, which saves the headers and the tasks of a call for each.
 
-use raftmq_proto::v1::raft_client::RaftClient;
-use raftmq_proto::v1::{AppendReply, AppendRequest};
+use futures::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
-use tonic::{Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
-/// A stream without an unanswered request. Each exchange consumes it, so a late reply cannot answer a later request.
-pub(super) struct AppendStream {
-    requests: mpsc::Sender<AppendRequest>,
-    replies: Streaming<AppendReply>,
+/// Requests that the transport has not taken yet: at most a notice and a question.
+const REQUESTS_AHEAD: usize = 2;
+
+/// A stream whose peer answers each question once, in order. It is unusable after an error.
+pub(crate) struct Exchanges<Request, Replies> {
+    requests: mpsc::Sender<Request>,
+    replies: Replies,
+    /// The questions whose reply has not been read.
+    unanswered: usize,
 }
 
-impl AppendStream {
-    /// Opens a stream with its first request.
-    pub(super) async fn open(
-        mut client: RaftClient<Channel>,
-        first: AppendRequest,
-    ) -> Result<(Self, AppendReply), Status> {
-        let (requests, receiver) = mpsc::channel(1);
-        requests.try_send(first).map_err(|_| ended())?;
-        let replies = client
-            .appends(ReceiverStream::new(receiver))
-            .await?
-            .into_inner();
-        Self { requests, replies }.reply().await
+impl<Request, Reply> Exchanges<Request, Streaming<Reply>> {
+    /// `call` starts the RPC with the stream of requests.
+    pub(crate) async fn open<Call>(
+        call: impl FnOnce(ReceiverStream<Request>) -> Call,
+    ) -> Result<Self, Status>
+    where
+        Call: Future<Output = Result<Response<Streaming<Reply>>, Status>>,
+    {
+        let (requests, receiver) = mpsc::channel(REQUESTS_AHEAD);
+        let replies = call(ReceiverStream::new(receiver)).await?.into_inner();
+        Ok(Self {
+            requests,
+            replies,
+            unanswered: 0,
+        })
+    }
+}
+
+impl<Request, Reply, Replies> Exchanges<Request, Replies>
+where
+    Replies: Stream<Item = Result<Reply, Status>> + Unpin,
+{
+    /// Sends a request that gets no reply. Fails if the transport cannot take it at once.
+    pub(crate) fn tell(&self, request: Request) -> Result<(), Status> {
+        let sent = self.requests.try_send(request);
+        sent.map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    pub(super) async fn exchange(
-        self,
-        request: AppendRequest,
-    ) -> Result<(Self, AppendReply), Status> {
-        self.requests.try_send(request).map_err(|_| ended())?;
-        self.reply().await
-    }
-
-    async fn reply(mut self) -> Result<(Self, AppendReply), Status> {
-        let reply = self.replies.message().await?.ok_or_else(ended)?;
-        Ok((self, reply))
+    /// Sends a request and waits for its reply. It may be cancelled: a later call skips the late reply.
+    pub(crate) async fn ask(&mut self, request: Request) -> Result<Reply, Status> {
+        self.requests.send(request).await.map_err(|_| ended())?;
+        self.unanswered += 1;
+        loop {
+            let reply = self.replies.next().await.ok_or_else(ended)??;
+            self.unanswered -= 1;
+            if self.unanswered == 0 {
+                return Ok(reply);
+            }
+        }
     }
 }
 
 fn ended() -> Status {
     Status::unavailable("the stream has ended")
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_late_reply_to_a_cancelled_question_does_not_answer_the_next_one() {
+        let (requests, _received) = mpsc::channel(4);
+        let (peer, replies) = mpsc::channel(4);
+        let mut exchanges = Exchanges {
+            requests,
+            replies: ReceiverStream::new(replies),
+            unanswered: 0,
+        };
+        assert!(exchanges.ask("cancelled").now_or_never().is_none());
+        exchanges.tell("notice").expect("an open stream");
+        for reply in ["late", "own"] {
+            peer.try_send(Ok(reply)).expect("room");
+        }
+        assert_eq!(exchanges.ask("next").await.ok(), Some("own"));
+        drop(peer);
+        assert!(exchanges.ask("last").await.is_err());
+    }
 }

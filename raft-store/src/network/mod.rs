@@ -4,7 +4,9 @@
 //!   heartbeats never queue behind a gigabyte.
 //! * `dialer`: plain TCP, or the transport that the program supplies.
 //! * `peer_channel`: connects anew when an outdated name may have led to the wrong node.
-//! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries.
+//! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries; `commit_notice`: which
+//!   requests need no reply.
+//! * `exchanges`: requests and replies over a long-lived stream.
 //! * `snapshot_stream`: a snapshot file as a stream, both ends.
 //! * `service`: the RPC handlers.
 //! * `admission`: checks of the request headers.
@@ -14,9 +16,10 @@
 
 pub(crate) mod admission;
 mod append_size;
-mod append_stream;
 pub(crate) mod cause;
+mod commit_notice;
 pub(crate) mod dialer;
+pub(crate) mod exchanges;
 pub(crate) mod peer_channel;
 pub(crate) mod peer_versions;
 pub(crate) mod pool;

@@ -17,10 +17,12 @@ use openraft::{AnyError, OptionalSend};
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
 use tokio::sync::watch;
+use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::append_size::AppendSize;
-use super::append_stream::AppendStream;
+use super::commit_notice::Confirmed;
+use super::exchanges::Exchanges;
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
 use super::{purpose_of, snapshot_stream};
@@ -59,7 +61,19 @@ pub(crate) struct PeerClient {
     raft_id: u64,
     member: Member,
     append_size: AppendSize,
-    stream: Option<AppendStream>,
+    way: Way,
+    confirmed: Option<Confirmed>,
+}
+
+/// How the next AppendEntries request travels. Only the errors of a call tell an ended process from a silent one, so
+/// every failure leads back to calls.
+#[derive(Default)]
+enum Way {
+    #[default]
+    Call,
+    /// The last call was answered. A client for a single request, as reads use it, never opens the stream.
+    NewStream,
+    Stream(Box<Exchanges<proto::AppendRequest, Streaming<proto::AppendReply>>>),
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -71,7 +85,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             raft_id: target,
             member: node.clone(),
             append_size: AppendSize::new(&self.timing),
-            stream: None,
+            way: Way::Call,
+            confirmed: None,
         }
     }
 }
@@ -107,17 +122,54 @@ impl PeerClient {
         &mut self,
         request: proto::AppendRequest,
     ) -> Result<proto::AppendReply, tonic::Status> {
-        let (stream, reply) = match (self.stream.take(), purpose_of(self.network.group)) {
-            (Some(stream), _) => stream.exchange(request).await?,
-            (None, Purpose::Queues) => {
-                AppendStream::open(self.client(Purpose::Queues)?, request).await?
+        let stream = match std::mem::take(&mut self.way) {
+            Way::Call => None,
+            Way::NewStream => {
+                let mut client = self.client(purpose_of(self.network.group))?;
+                let opening = Exchanges::open(|requests| client.appends(requests));
+                opening.await.ok().map(Box::new)
             }
-            (None, purpose) => {
-                return Ok(self.client(purpose)?.append(request).await?.into_inner());
-            }
+            Way::Stream(stream) => Some(stream),
         };
-        self.stream = Some(stream);
+        if let Some(mut stream) = stream
+            && let Ok(reply) = stream.ask(request.clone()).await
+        {
+            self.way = Way::Stream(stream);
+            return Ok(reply);
+        }
+        let mut client = self.client(purpose_of(self.network.group))?;
+        let reply = client.append(request).await?.into_inner();
+        self.way = Way::NewStream;
         Ok(reply)
+    }
+
+    /// Sends the request without waiting for a reply, if it only announces a commit. Returns whether it did.
+    fn announce(&mut self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let (previous, commit) = (rpc.prev_log_id, rpc.leader_commit);
+        let is_notice = |known: Confirmed| known.is_notice(previous, commit, Moment::now());
+        if !rpc.entries.is_empty() || !self.confirmed.is_some_and(is_notice) {
+            return false;
+        }
+        let notice = proto::AppendRequest {
+            is_notice: true,
+            ..self.request(rpc.clone())
+        };
+        let (Way::Stream(stream), Some(confirmed)) = (&mut self.way, &mut self.confirmed) else {
+            return false;
+        };
+        confirmed.commit = commit;
+        stream.tell(notice).is_ok()
+    }
+
+    fn request(&self, rpc: AppendEntriesRequest<TypeConfig>) -> proto::AppendRequest {
+        proto::AppendRequest {
+            header: self.header(),
+            vote: Some(rpc.vote.to_wire()),
+            previous: rpc.prev_log_id.map(ToWire::to_wire),
+            entries: rpc.entries.into_iter().map(ToWire::to_wire).collect(),
+            leader_commit: rpc.leader_commit.map(ToWire::to_wire),
+            is_notice: false,
+        }
     }
 
     fn header(&self) -> Option<proto::RaftHeader> {
@@ -135,18 +187,17 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, ClientError> {
+        if self.announce(&rpc) {
+            return Ok(AppendEntriesResponse::Success);
+        }
+        self.confirmed = None;
         let term = rpc.vote.leader_id.term;
         let wanted = rpc.entries.len();
         let bytes = self.append_size.cut(&mut rpc.entries);
         let count = rpc.entries.len();
         let last = rpc.entries.last().map(|entry| entry.log_id);
-        let request = proto::AppendRequest {
-            header: self.header(),
-            vote: Some(rpc.vote.to_wire()),
-            previous: rpc.prev_log_id.map(ToWire::to_wire),
-            entries: rpc.entries.into_iter().map(ToWire::to_wire).collect(),
-            leader_commit: rpc.leader_commit.map(ToWire::to_wire),
-        };
+        let (matching, commit) = (last.or(rpc.prev_log_id), rpc.leader_commit);
+        let request = self.request(rpc);
         // No gRPC timeout: it could fire first and look like any other error. Dropping the call cancels it at the peer.
         let limit = self.network.timing.answer();
         let sent = Moment::now();
@@ -168,6 +219,11 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         if matches!(response, AppendEntriesResponse::Success) {
             let took = Moment::now().since(sent);
             self.append_size.answered(count, bytes, took);
+            self.confirmed = Some(Confirmed {
+                matching,
+                commit,
+                sent,
+            });
         }
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             self.network.contact.acknowledged(self.raft_id, term, sent);

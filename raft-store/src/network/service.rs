@@ -23,7 +23,7 @@ use crate::local::LocalNode;
 use crate::log::LogStore;
 use crate::membership::{Members, Mode, request};
 use crate::progress::Progress;
-use crate::queue_log::{self, health::Health};
+use crate::queue_log::{self, Urgency, health::Health};
 use crate::raft_types::{LogEntry, LogId, Raft, TABLE_GROUP, Vote};
 use crate::read_index::Scope;
 use crate::settled::Settled;
@@ -188,6 +188,10 @@ impl ServiceParts {
         let batch = EncodedBatch {
             entry: request.entry,
             ops: request.ops as usize,
+            urgency: match request.is_lazy {
+                true => Urgency::Lazy,
+                false => Urgency::Awaited,
+            },
         };
         let result = match group.leader.merger.submit(batch, 0).await {
             Ok(index) => Reply::CommittedIndex(index),

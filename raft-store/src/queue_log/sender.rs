@@ -28,7 +28,8 @@ impl Sender {
         let mut gathering = Gathering::default();
         loop {
             self.proposals.wait_for(Urgency::Lazy).await;
-            let _ = tokio::time::timeout(LINGER, self.proposals.wait_for(Urgency::Awaited)).await;
+            let awaited = tokio::time::timeout(LINGER, self.proposals.wait_for(Urgency::Awaited));
+            let urgency = awaited.await.map_or(Urgency::Lazy, |()| Urgency::Awaited);
             let Some((batch, mut over)) = self.proposals.next_batch() else {
                 continue;
             };
@@ -40,7 +41,7 @@ impl Sender {
             .into();
             tokio::select! {
                 _ = &mut over => {}
-                () = self.commit(EncodedBatch { entry, ops: 1 }) => drop(over.await),
+                () = self.commit(EncodedBatch { entry, ops: 1, urgency }) => drop(over.await),
             }
             if let Some((more, limit)) = gathering.plan(bytes, sent.elapsed()) {
                 let begun = Instant::now();
@@ -55,12 +56,8 @@ impl Sender {
         let mut metrics = self.leader.raft.server_metrics();
         while metrics.has_changed().is_ok() {
             metrics.borrow_and_update();
-            let (leader, batch) = (self.leader.clone(), batch.clone());
-            // A follower often applies its batch before the leader answers. The task keeps the request alive then,
-            // because HTTP/2 closes a connection with many cancelled requests.
-            let submitted = tokio::spawn(async move { leader.submit(batch).await });
             tokio::select! {
-                submitted = submitted => if matches!(submitted, Ok(Ok(_))) { return },
+                submitted = self.leader.submit(batch.clone()) => if submitted.is_ok() { return },
                 _ = metrics.changed() => continue,
             }
             // Without the lease as a condition, a leader that is cut off would fill its disk with copies.

@@ -352,13 +352,15 @@ async fn expire_late_answers(followers: Arc<Followers>) {
 
 /// When the storage has failed, or Raft has stopped by itself, the node stops serving for good.
 async fn stop_on_failure(failure: Failure, followers: Arc<Followers>, raft: Raft) {
-    let mut metrics = raft.metrics();
+    // Unlike the full metrics, these do not change with every entry. Their channel closes when Raft ends.
+    let mut metrics = raft.server_metrics();
+    let ended = async { while metrics.changed().await.is_ok() {} };
     tokio::select! {
         _ = failure.failed() => {}
-        stopped = metrics.wait_for(|metrics| metrics.running_state.is_err()) => {
-            let reason = stopped.map_or_else(|_| "gone".to_owned(), |m| format!("{:?}", m.running_state.as_ref().err()));
+        () = ended => {
             if !followers.local.is_leaving() {
-                failure.set(&format!("Raft has stopped: {reason}"));
+                let reason = raft.metrics().borrow().running_state.clone().err();
+                failure.set(&format!("Raft has stopped: {reason:?}"));
             }
         }
     }

@@ -1,14 +1,14 @@
 //! Maps the methods of the gRPC service to their handlers.
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_server::Raft as RaftRpc;
 use std::pin::Pin;
 use std::sync::Arc;
-use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{RaftService, unavailable};
+use crate::progress_reports;
 
 #[tonic::async_trait]
 impl RaftRpc for RaftService {
@@ -29,9 +29,9 @@ impl RaftRpc for RaftService {
         requests: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendsStream>, Status> {
         let parts = Arc::clone(&self.parts);
-        let replies = requests.into_inner().then(move |request| {
-            let parts = Arc::clone(&parts);
-            async move { parts.append(request?).await }
+        let replies = requests.into_inner().try_filter_map(move |request| {
+            let (parts, is_answered) = (Arc::clone(&parts), !request.is_notice);
+            async move { Ok(Some(parts.append(request).await?).filter(|_| is_answered)) }
         });
         Ok(Response::new(Box::pin(replies)))
     }
@@ -63,14 +63,18 @@ impl RaftRpc for RaftService {
         self.parts.hello(request.into_inner()).map(Response::new)
     }
 
+    type ForwardStream = Pin<Box<dyn Stream<Item = Result<proto::ForwardReply, Status>> + Send>>;
+
     async fn forward(
         &self,
-        request: Request<proto::ForwardRequest>,
-    ) -> Result<Response<proto::ForwardReply>, Status> {
-        self.parts
-            .forward(request.into_inner())
-            .await
-            .map(Response::new)
+        requests: Request<Streaming<proto::ForwardRequest>>,
+    ) -> Result<Response<Self::ForwardStream>, Status> {
+        let parts = Arc::clone(&self.parts);
+        let replies = requests.into_inner().and_then(move |request| {
+            let parts = Arc::clone(&parts);
+            async move { parts.forward(request).await }
+        });
+        Ok(Response::new(Box::pin(replies)))
     }
 
     type ProgressStream = Pin<Box<dyn Stream<Item = Result<proto::ProgressReport, Status>> + Send>>;
@@ -79,9 +83,11 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::ProgressRequest>,
     ) -> Result<Response<Self::ProgressStream>, Status> {
-        self.parts.admission.member(request.into_inner().header)?;
-        // Each report is the newest index: a slow peer gets fewer reports, not old ones.
-        let reports = WatchStream::new(self.parts.settled.follow_own());
+        let header = self.parts.admission.member(request.into_inner().header)?;
+        let peer = header.speaker.map_or(0, |speaker| speaker.node_id);
+        let progress = Arc::clone(&self.parts.progress);
+        let own = self.parts.settled.follow_own();
+        let reports = progress_reports::paced(own, move || progress.has_just_proposed(peer));
         Ok(Response::new(Box::pin(reports.map(|own| {
             Ok(proto::ProgressReport {
                 applied_index: own.applied,
