@@ -9,6 +9,7 @@
 //! | [`outbox`] | unsent and unacknowledged batches for a peer |
 //! | [`sender`] | the stream to a peer |
 //! | [`receiver`] | the streams from peers, into the shards |
+//! | [`progress`] | which batches of a peer have arrived, and when they are acknowledged |
 //! | [`requests`] | requests to a peer |
 //! | [`registry`] | the set of links |
 //! | [`vitals`] | the health of a link |
@@ -16,6 +17,7 @@
 
 mod cluster_log;
 mod outbox;
+mod progress;
 mod receiver;
 mod registry;
 mod requests;
@@ -23,7 +25,8 @@ mod sender;
 mod vitals;
 
 pub use outbox::{Chunk, Link};
-pub use receiver::{BatchGate, LinkService};
+pub use progress::BatchGate;
+pub use receiver::LinkService;
 pub use registry::{
     CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkList, Links, STREAM_WINDOW,
     endpoint, follow_members,

@@ -1,25 +1,20 @@
 //! The streams from peers: distributes batches to the shards that have subscribers, and sends acknowledgements back.
 
+use super::progress::{BatchGate, Progress};
 use crate::{
     engine::Engine,
-    ids::shard_of,
+    ids::{ShardId, shard_of},
     router::{ShardSet, TopicCache},
     shard::{event_loop::mailbox::Mail, finish_old_connection},
 };
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
-use raftmq_mqtt::publication::{FRAME_VERSION, Publication};
-use raftmq_proto::v1::{self, link_reply, link_request, link_server};
-use std::{
-    collections::{BTreeSet, HashMap},
-    pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+use raftmq_mqtt::{
+    codec::QoS,
+    publication::{FRAME_VERSION, Publication},
 };
-use tokio::sync::watch;
-use tokio_stream::wrappers::WatchStream;
+use raftmq_proto::v1::{self, link_reply, link_request, link_server};
+use std::{collections::HashMap, pin::Pin, sync::Arc};
 use tonic::{Request, Response, Status, Streaming};
 
 /// A peer's node id and incarnation.
@@ -37,82 +32,6 @@ pub struct LinkService {
     engine: Arc<Engine>,
     /// The receive progress for each peer's current process.
     progress: Arc<Mutex<HashMap<Sender, Arc<Progress>>>>,
-}
-
-/// The receive progress for one process of a peer.
-struct Progress {
-    /// Highest sequence number put into mailboxes. Locked while a batch is put in, so that two
-    /// streams of one sender (an old one that lingers, and its successor) cannot mix.
-    received: tokio::sync::Mutex<u64>,
-    taken: Mutex<Taken>,
-    /// The highest sequence number up to which the shards have accepted all batches.
-    acked: watch::Sender<u64>,
-}
-
-/// The shards accept batches in any order, but acknowledgements follow the sequence numbers.
-#[derive(Default)]
-struct Taken {
-    upto: u64,
-    ahead: BTreeSet<u64>,
-}
-
-/// Waits for all shards that got a part of a batch.
-pub struct BatchGate {
-    seq: u64,
-    parts: AtomicUsize,
-    progress: Arc<Progress>,
-}
-
-impl BatchGate {
-    /// Reports that one shard's sessions have accepted its part.
-    pub fn taken(&self) {
-        if self.parts.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.progress.batch_taken(self.seq);
-        }
-    }
-}
-
-impl Progress {
-    fn new() -> Progress {
-        Progress {
-            received: tokio::sync::Mutex::new(0),
-            taken: Mutex::default(),
-            acked: watch::Sender::new(0),
-        }
-    }
-
-    fn batch_taken(&self, seq: u64) {
-        let upto = {
-            let mut taken = self.taken.lock();
-            // The sender may have given the batch up meanwhile.
-            if seq > taken.upto {
-                taken.ahead.insert(seq);
-            }
-            while let Some(next) = taken
-                .ahead
-                .first()
-                .copied()
-                .filter(|next| *next == taken.upto + 1)
-            {
-                taken.ahead.remove(&next);
-                taken.upto = next;
-            }
-            taken.upto
-        };
-        self.acked
-            .send_if_modified(|acked| upto > std::mem::replace(acked, upto.max(*acked)));
-    }
-
-    /// Skips to `seq`: the sender will send no earlier batch.
-    fn begin_at(&self, received: &mut u64, seq: u64) {
-        if seq <= *received + 1 {
-            return;
-        }
-        *received = seq - 1;
-        let mut taken = self.taken.lock();
-        taken.upto = taken.upto.max(seq - 1);
-        taken.ahead.retain(|ahead| *ahead >= seq);
-    }
 }
 
 impl LinkService {
@@ -221,17 +140,14 @@ impl LinkService {
         progress: &Arc<Progress>,
         topics: &mut TopicCache<ShardSet>,
     ) -> Result<(), Status> {
-        let parts = self.sort(batch, topics)?;
+        let (parts, qos) = self.sort(batch, topics)?;
+        progress.arrived(batch.seq, batch.frames.len(), qos);
         let count = parts.iter().filter(|part| !part.is_empty()).count();
         if count == 0 {
             progress.batch_taken(batch.seq);
             return Ok(());
         }
-        let gate = Arc::new(BatchGate {
-            seq: batch.seq,
-            parts: AtomicUsize::new(count),
-            progress: progress.clone(),
-        });
+        let gate = BatchGate::new(progress, batch.seq, count);
         for (mailbox, frames) in self.engine.mailboxes.iter().zip(parts) {
             if !frames.is_empty() {
                 mailbox.put(Mail::Publications {
@@ -244,22 +160,31 @@ impl LinkService {
         Ok(())
     }
 
+    /// The frames for each shard, and their highest QoS.
     fn sort(
         &self,
         batch: &v1::LinkBatch,
         topics: &mut TopicCache<ShardSet>,
-    ) -> Result<Vec<Vec<u8>>, Status> {
+    ) -> Result<(Vec<Vec<u8>>, QoS), Status> {
         let shards = self.engine.mailboxes.len();
         let resolver = self.engine.resolver();
-        let mut parts = vec![Vec::new(); shards];
+        let mut parts = vec![Vec::<u8>::new(); shards];
+        let mut qos = QoS::AtMostOnce;
+        let mut append = |shard: ShardId, frame: &[u8]| {
+            let part = &mut parts[shard.index()];
+            if part.is_empty() {
+                part.reserve(frame.len().max(batch.frames.len() / shards));
+            }
+            part.extend_from_slice(frame);
+        };
         let mut rest = &batch.frames[..];
         while !rest.is_empty() {
             let (publication, behind) = Publication::parse(rest)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;
             let frame = &rest[..rest.len() - behind.len()];
-            rest = behind;
+            (rest, qos) = (behind, qos.max(publication.qos));
             if let Some(target) = publication.target {
-                parts[shard_of(target.client_id, shards).index()].extend_from_slice(frame);
+                append(shard_of(target.client_id, shards), frame);
                 continue;
             }
             let topic = publication.topic;
@@ -268,10 +193,10 @@ impl LinkService {
                 None => topics.resolve(topic, |table| resolver.local_shards(table, topic)),
             };
             for shard in wanted.iter() {
-                parts[shard.index()].extend_from_slice(frame);
+                append(shard, frame);
             }
         }
-        Ok(parts)
+        Ok((parts, qos))
     }
 }
 
@@ -298,7 +223,7 @@ impl link_server::Link for LinkService {
             progress.begin_at(&mut received, hello.first_seq);
             *received
         };
-        let acked = progress.acked.subscribe();
+        let acked = progress.clone().acks();
         let receiving = self.clone().receive(sender, progress, requests);
         let welcome = v1::LinkWelcome {
             last_seq,
@@ -322,12 +247,12 @@ impl link_server::Link for LinkService {
 /// to the welcome's `last_seq` have been received, but may not be delivered yet.
 fn replies(
     welcome: v1::LinkWelcome,
-    acked: watch::Receiver<u64>,
+    acked: impl Stream<Item = u64> + Send + 'static,
     receiving: impl Future<Output = Result<(), Status>> + Send + 'static,
 ) -> Replies {
     let reply = |kind| Ok(v1::LinkReply { kind: Some(kind) });
     let welcome = futures::stream::once(async move { reply(link_reply::Kind::Welcome(welcome)) });
-    let acks = WatchStream::new(acked).map(move |seq| reply(link_reply::Kind::AckedSeq(seq)));
+    let acks = acked.map(move |seq| reply(link_reply::Kind::AckedSeq(seq)));
     let (end, ended) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
         let _ = end.send(receiving.await);
@@ -352,28 +277,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_new_stream_acknowledges_accepted_batches_and_not_merely_received_ones() {
-        let progress = Progress::new();
+        let progress = Arc::new(Progress::new());
         (1..=3).for_each(|seq| progress.batch_taken(seq));
         let receiving = std::future::pending();
         let welcome = v1::LinkWelcome {
             last_seq: 5,
             speaker: None,
         };
-        let acked = progress.acked.subscribe();
+        let acked = progress.clone().acks();
         let mut replies = replies(welcome.clone(), acked, receiving);
         assert_eq!(next(&mut replies).await, link_reply::Kind::Welcome(welcome));
         assert_eq!(next(&mut replies).await, link_reply::Kind::AckedSeq(3));
         progress.batch_taken(5);
         progress.batch_taken(4);
         assert_eq!(next(&mut replies).await, link_reply::Kind::AckedSeq(5));
-    }
-
-    #[test]
-    fn a_batch_abandoned_by_its_sender_does_not_block_later_ones() {
-        let progress = Progress::new();
-        progress.begin_at(&mut 3, 6);
-        progress.batch_taken(3);
-        progress.batch_taken(6);
-        assert_eq!(*progress.acked.borrow(), 6);
     }
 }
