@@ -138,7 +138,9 @@ fn submit_later(
     let (answer, answered) = oneshot::channel();
     engine.mailbox_of(by).put(Mail::Run(Box::new(move |shard| {
         let mut shard = shard.borrow_mut();
-        shard.publish_for_admin(&frame, delay_seconds, answer);
+        shard
+            .publishing()
+            .publish_for_admin(&frame, delay_seconds, answer);
     })));
     answered
 }

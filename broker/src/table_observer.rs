@@ -231,7 +231,7 @@ impl TableObserver {
         }
         for (mailbox, clients) in self.mailboxes.iter().zip(by_shard) {
             mailbox.put(Mail::Run(Box::new(move |shard| {
-                crate::shard::Shard::enter(shard).take_lost_clients(clients);
+                crate::shard::report_lost_clients(shard, clients);
             })));
         }
     }
@@ -300,7 +300,7 @@ impl TableObserver {
                 let message = message.clone();
                 let mailbox = self.mailbox_of(&message.client_id);
                 mailbox.put(Mail::Run(Box::new(move |shard| {
-                    shard.borrow_mut().count_will(&message);
+                    shard.borrow_mut().forwarded().count_will(&message);
                 })));
             }
         }

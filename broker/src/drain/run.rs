@@ -126,8 +126,12 @@ async fn disconnect_for_drain(engine: &Engine, count: usize) -> usize {
     let (mut sent, mut left) = (0, 0);
     for mailbox in &engine.mailboxes {
         let more = count - sent;
-        let asked =
-            mailbox.ask(move |shard| (shard.disconnect_for_drain(more), shard.connections()));
+        let asked = mailbox.ask(move |shard| {
+            (
+                shard.disconnector().disconnect_for_drain(more),
+                shard.inspector().connections(),
+            )
+        });
         let (gone, still_there) = asked.await.unwrap_or_default();
         sent += gone;
         left += still_there;

@@ -12,7 +12,7 @@ use raftmq_store::table::{Outcome, Refusal};
 /// This node's clients and sessions, and the progress of its drain.
 pub(super) async fn reply(engine: &Engine) -> DrainReply {
     let shards = engine.mailboxes.iter();
-    let asked = shards.map(|mailbox| mailbox.ask(|shard| shard.drain_load()));
+    let asked = shards.map(|mailbox| mailbox.ask(|shard| shard.inspector().drain_load()));
     let loads = join_all(asked).await.into_iter().flatten();
     let load = loads.fold(DrainLoad::default(), |sum, load| sum + load);
     let offline = engine
@@ -34,7 +34,7 @@ pub(super) async fn reply(engine: &Engine) -> DrainReply {
 /// Clients connected now.
 pub(super) async fn clients(engine: &Engine) -> u64 {
     let shards = engine.mailboxes.iter();
-    let asked = shards.map(|mailbox| mailbox.ask(|shard| shard.connections()));
+    let asked = shards.map(|mailbox| mailbox.ask(|shard| shard.inspector().connections()));
     let counts = join_all(asked).await.into_iter().flatten();
     counts.sum::<usize>() as u64
 }

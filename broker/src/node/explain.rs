@@ -30,7 +30,9 @@ impl LocalNode {
         let topic: Arc<str> = question.topic.as_str().into();
         let asked = topic.clone();
         let turn = engine.mailbox_of(&question.publisher);
-        let turn = turn.ask(move |shard| shard.turn(&asked)).await;
+        let turn = turn
+            .ask(move |shard| shard.inspector().round_robin_counter(&asked))
+            .await;
         let publisher = self.publish_decision(&question).await;
         let extensions = engine.extensions.current();
         let explanation = {
@@ -81,7 +83,7 @@ impl LocalNode {
         };
         let (publisher, asked) = (question.publisher.clone(), name.to_owned());
         let mailbox = self.engine.mailbox_of(&publisher);
-        let known = mailbox.ask(move |shard| shard.published_name(&publisher, &asked));
+        let known = mailbox.ask(move |shard| shard.inspector().published_name(&publisher, &asked));
         if let Some(topic) = known.await.flatten() {
             return Ok((topic, delay_seconds));
         }
@@ -97,7 +99,7 @@ impl LocalNode {
         let (publisher, topic) = (question.publisher.clone(), question.topic.clone());
         let shard = shard_of(&publisher, self.engine.mailboxes.len());
         let asked = self.engine.mailboxes[shard.index()]
-            .ask(move |shard| shard.publish_decision(&publisher, &topic));
+            .ask(move |shard| shard.inspector().publish_decision(&publisher, &topic));
         asked.await.flatten()
     }
 
@@ -145,7 +147,7 @@ impl LocalNode {
             .filter(|(_, clients)| !clients.is_empty())
             .map(|(mailbox, clients)| {
                 let topic = topic.to_owned();
-                mailbox.ask(move |shard| shard.receiver_states(clients, &topic))
+                mailbox.ask(move |shard| shard.inspector().receiver_states(clients, &topic))
             });
         let limits = engine.settings.outbound_limits;
         let answers = join_all(asked).await.into_iter().flatten().flatten();

@@ -137,7 +137,7 @@ impl Node for LocalNode {
                 .engine
                 .mailboxes
                 .iter()
-                .map(|mailbox| mailbox.ask(|shard| shard.connections()));
+                .map(|mailbox| mailbox.ask(|shard| shard.inspector().connections()));
             let connections = join_all(asked).await.into_iter().flatten().sum::<usize>();
             let data_dir = self.data_dir.clone();
             let machine = tokio::task::spawn_blocking(move || machine::read(&data_dir)).await;

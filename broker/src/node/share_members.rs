@@ -14,7 +14,8 @@ const SESSIONS_MAX: usize = 256;
 /// This node's members with the longest queues, at most [`MEMBERS_TOLD`].
 pub(super) async fn longest_queues(engine: &Engine) -> Vec<ShareMemberState> {
     let mailboxes = engine.mailboxes.iter();
-    let asked = mailboxes.map(|mailbox| mailbox.ask(|shard| shard.longest_queues(SESSIONS_MAX)));
+    let asked = mailboxes
+        .map(|mailbox| mailbox.ask(|shard| shard.inspector().longest_queues(SESSIONS_MAX)));
     let answers = join_all(asked).await.into_iter().flatten().flatten();
     let mut sessions: Vec<_> = answers.collect();
     sessions.sort_by_key(|session| Reverse(session.queue));

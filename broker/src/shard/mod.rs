@@ -9,8 +9,9 @@
 //! The first of these tasks wakes the flusher, which runs after all ready tasks and writes each buffer once. So all
 //! messages of a turn share the cost of a system call, a lock or a wake-up.
 //!
-//! Each part keeps its state in types of its own. Their methods return the work that others must do, and a handler that
-//! borrows only the parts below passes it on. In `publish` and `connection`, methods of `Shard` do that.
+//! Each part keeps its state in types of its own. Their methods return the work that others must do. A handler passes
+//! it on: it borrows the state of its own part and the parts below that it changes, for one call. Only `event_loop`
+//! works on the whole shard.
 //!
 //! A part calls only the parts below it in this table. The test `tidy` checks this, and lists the exceptions.
 //!
@@ -55,12 +56,11 @@ mod testing;
 mod tests;
 
 use crate::{
-    clock::CoarseClock, engine::Engine, engine_settings::EngineSettings, ids::ShardId,
-    metrics::counters::ShardCounters, plugin::ExtensionsView,
+    clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
+    plugin::ExtensionsView,
 };
-use connection::state::{Connection, ConnectionId};
 use raftmq_mqtt::fanout::Scratch;
-use sessions::{SessionKey, Sessions};
+use sessions::Sessions;
 use std::{
     cell::{RefCell, RefMut},
     ops::{Deref, DerefMut},
@@ -73,16 +73,15 @@ pub(crate) use admin::live_sessions::{
 };
 pub use admin::{
     explain::ReceiverState,
-    live_sessions::{LiveSession, SubscribeRefusal},
+    live_sessions::{DrainLoad, LiveSession, SubscribeRefusal},
 };
 pub(crate) use connect::{handshake::AcceptedSocket, old_connection::finish_old_connection};
-pub use connection::drain::DrainLoad;
 pub(crate) use deliver::retained::publication_of;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
 pub use policy::retain_limits::NotRetained;
 pub(crate) use policy::retain_limits::{Candidate, fits_table, may_retain};
 pub use publish::pending_acks::PublishOutcome;
-pub(crate) use report::dead_node_clients::LostClient;
+pub(crate) use report::dead_node_clients::{LostClient, report_lost_clients};
 
 /// The handle that all tasks of a shard share. Never borrow it across an await.
 pub(crate) type ShardRef = Rc<RefCell<Shard>>;
@@ -93,7 +92,7 @@ pub struct Shard {
     timers: event_loop::timers::Timers,
     arrivals: connect::old_connection::Arrivals,
     paused: connection::back_pressure::PausedConnections,
-    read_barrier: publish::read_barrier::ReadBarrier,
+    read_barrier: connection::read_barrier::ReadBarrier,
     routes: publish::route::Routes,
     pending_acks: publish::pending_acks::PendingAcks,
     parked: publish::parked::Parked,
@@ -152,7 +151,7 @@ impl Shard {
             timers: event_loop::timers::Timers::default(),
             arrivals: connect::old_connection::Arrivals::default(),
             paused: connection::back_pressure::PausedConnections::default(),
-            read_barrier: publish::read_barrier::ReadBarrier::default(),
+            read_barrier: connection::read_barrier::ReadBarrier::default(),
             routes: publish::route::Routes::new(id, &engine),
             pending_acks: publish::pending_acks::PendingAcks::default(),
             parked: publish::parked::Parked::default(),
@@ -178,18 +177,6 @@ impl Shard {
         }
     }
 
-    /// The settings that apply to a client: its listener's, or the `mqtt` settings while it is offline.
-    fn settings_of(&self, key: SessionKey) -> &EngineSettings {
-        let entry = self.sessions.get(key);
-        let connection = entry.and_then(|entry| entry.connection.as_deref());
-        connection.map_or(&self.engine.settings, |c| &c.listener.settings)
-    }
-
-    /// See [`Sessions::connection_of`].
-    fn connection_of(&mut self, key: SessionKey, id: ConnectionId) -> Option<&mut Connection> {
-        self.sessions.connection_of(key, id)
-    }
-
     /// Borrows the shard for a task. Refreshes the clock, the plugins and the links, and schedules the flusher.
     pub(crate) fn enter(shard: &ShardRef) -> Turn<'_> {
         let mut shard = shard.borrow_mut();
@@ -198,33 +185,29 @@ impl Shard {
             // Collected notices go to the old set of plugins, which asked for them.
             shard.reporter().hand_over_notices();
             shard.extensions.refresh();
-            shard.renew_read_filters();
+            shard.plugins_changed();
         }
-        shard.refresh_links();
+        let Shard { output, engine, .. } = &mut *shard;
+        output.refresh_links(&engine.links);
         // The flusher also updates the gauges, so it must run even if there is nothing to write.
-        shard.output.wake();
+        output.wake();
         Turn(shard)
     }
 
-    /// Picks up links that were created since the last call.
-    fn refresh_links(&mut self) {
-        if self.output.links().len() < self.engine.links.count() {
-            self.output.set_links(self.engine.links.list());
-            self.pending_acks.grow(self.output.links().len());
+    /// Applies changed access rules to the cached routes and to all sessions.
+    #[cold]
+    fn plugins_changed(&mut self) {
+        self.routes.forget_all();
+        for key in self.sessions.keys() {
+            if let Some(entry) = self.sessions.get_mut(key) {
+                entry.renew_read_filter(self.extensions.get());
+            }
         }
     }
 
-    /// The index of the link to a node. Creates the link if there is none.
-    fn link_index(&mut self, node: u64) -> usize {
-        let known = self
-            .output
-            .links()
-            .iter()
-            .position(|link| link.peer() == node);
-        known.unwrap_or_else(|| {
-            let place = self.engine.links.place_of(node);
-            self.refresh_links();
-            place
-        })
+    /// Resolves when all records so far are applied, and fails if one is lost.
+    pub(crate) fn records_applied(&mut self) -> tokio::sync::oneshot::Receiver<()> {
+        self.output.wake();
+        self.records.barrier()
     }
 }

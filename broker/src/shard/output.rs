@@ -2,13 +2,12 @@
 //! once.
 
 use super::{
-    Shard,
     event_loop::mailbox::{Mail, Mailbox},
     sessions::{SessionKey, Sessions},
 };
 use crate::{
     ids::ShardId,
-    link::{Chunk, Link, LinkList},
+    link::{Chunk, Link, LinkList, Links},
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use std::{sync::Arc, task::Waker};
@@ -84,10 +83,23 @@ impl Output {
         &self.peers
     }
 
-    /// Replaces the list of links, which only ever grows.
-    pub fn set_links(&mut self, links: LinkList) {
-        self.links.resize_with(links.len(), Staged::default);
-        self.peers = links;
+    /// Picks up the links that were created since the last call. Their list only ever grows.
+    #[inline]
+    pub fn refresh_links(&mut self, all: &Links) {
+        if self.peers.len() < all.count() {
+            self.peers = all.list();
+            self.links.resize_with(self.peers.len(), Staged::default);
+        }
+    }
+
+    /// The index of the link to a node. Creates the link if there is none.
+    pub fn link_to(&mut self, node: u64, all: &Links) -> usize {
+        let known = self.peers.iter().position(|link| link.peer() == node);
+        known.unwrap_or_else(|| {
+            let place = all.place_of(node);
+            self.refresh_links(all);
+            place
+        })
     }
 
     /// The connections that the caller must write.
@@ -188,20 +200,6 @@ impl Output {
         if !connection.out.is_empty() && !std::mem::replace(&mut connection.dirty, true) {
             self.add(key);
         }
-    }
-}
-
-impl Shard {
-    /// See [`Output::mark_dirty`].
-    #[inline(always)]
-    pub(super) fn mark_dirty(&mut self, key: SessionKey) {
-        self.output.mark_dirty(&mut self.sessions, key);
-    }
-
-    /// Resolves when all records so far are applied, and fails if one is lost.
-    pub(crate) fn records_applied(&mut self) -> tokio::sync::oneshot::Receiver<()> {
-        self.output.wake();
-        self.records.barrier()
     }
 }
 

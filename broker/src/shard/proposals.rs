@@ -4,7 +4,7 @@
 //! for open pledges of other nodes, and one write for each connection.
 
 use super::{
-    Shard, ShardRef,
+    ShardRef,
     event_loop::decisions::propose_group,
     handle::Handle,
     publish::pending_acks::AckId,
@@ -33,13 +33,13 @@ pub(super) enum Continuation {
     Unsubscribe(unsubscribe::Request),
     Retain {
         /// The pending acknowledgement that waits for the table.
-        waiting: Option<AckId>,
+        ack: Option<AckId>,
         /// Held until the table has decided.
         pledge: Option<Rc<Pledge>>,
     },
     Delay {
         /// The pending acknowledgement that waits for the table.
-        waiting: Option<AckId>,
+        ack: Option<AckId>,
     },
     /// Sends the outcome to a waiting task.
     Reply(oneshot::Sender<Result<Outcome, ProposeError>>),
@@ -100,6 +100,22 @@ impl Proposals {
         for group in self.stage(op, continuation) {
             group.send(engine, me);
         }
+    }
+
+    /// Proposes the staged commands now.
+    pub fn submit_staged(&mut self, engine: &Arc<Engine>, me: &Handle) {
+        if let Some(group) = self.take_staged() {
+            group.send(engine, me);
+        }
+    }
+
+    /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.
+    pub fn pledge(&mut self, engine: &Engine) -> Rc<Pledge> {
+        self.pledge.upgrade().unwrap_or_else(|| {
+            let pledge = Rc::new(engine.store.pledge());
+            self.pledge = Rc::downgrade(&pledge);
+            pledge
+        })
     }
 
     /// Whether the store will hold this command back until a large command of the same client is applied.
@@ -175,37 +191,17 @@ impl Proposals {
     }
 }
 
-impl Shard {
-    /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.
-    pub(super) fn pledge(&mut self) -> Rc<Pledge> {
-        self.proposals.pledge.upgrade().unwrap_or_else(|| {
-            let pledge = Rc::new(self.engine.store.pledge());
-            self.proposals.pledge = Rc::downgrade(&pledge);
-            pledge
-        })
-    }
-
-    /// Proposes the command at the end of this turn.
-    pub(super) fn propose(&mut self, op: Option<v1::Op>, continuation: Continuation) {
-        self.proposals
-            .submit(op, continuation, &self.engine, &self.me);
-        self.output.wake();
-    }
-
-    /// Proposes the staged commands now.
-    pub(super) fn propose_staged(&mut self) {
-        if let Some(group) = self.proposals.take_staged() {
-            group.send(&self.engine, &self.me);
-        }
-    }
-}
-
 /// Proposes a command with the other commands of this turn, and waits for its outcome.
 pub(super) async fn ask(shard: &ShardRef, op: v1::Op) -> Result<Outcome, ProposeError> {
     let (reply, decided) = oneshot::channel();
-    shard
-        .borrow_mut()
-        .propose(Some(op), Continuation::Reply(reply));
+    {
+        let shard = &mut *shard.borrow_mut();
+        let continuation = Continuation::Reply(reply);
+        shard
+            .proposals
+            .submit(Some(op), continuation, &shard.engine, &shard.me);
+        shard.output.wake();
+    }
     decided.await.unwrap_or(Err(ProposeError::Stopped))
 }
 
@@ -225,7 +221,7 @@ mod tests {
             ..Default::default()
         };
         let op = unsubscribe_op(client_id, 1, vec![subscription]);
-        let due = proposals.stage(Some(op), Continuation::Delay { waiting: None });
+        let due = proposals.stage(Some(op), Continuation::Delay { ack: None });
         due.iter().map(|group| group.ops.len()).collect()
     }
 

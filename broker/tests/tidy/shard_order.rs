@@ -1,7 +1,8 @@
 //! The order of the parts in `broker/src/shard`: a part calls only the parts below it.
 //!
-//! The compiler cannot check this for the methods of `Shard`, which join the parts. The test finds these and the
-//! free functions of each part, and searches the other parts for calls to them. Every part may name every type.
+//! A handler can reach only what it has borrowed, which the compiler checks. But a task holds the whole shard, and a
+//! free function needs no handler. So the test finds the methods of `Shard` that lend a handler, and the free functions
+//! of each part, and searches the other parts for calls to them. Every part may name every type.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -58,12 +59,23 @@ impl Source {
         }
     }
 
-    /// The methods of `Shard` and `Turn` in this file that are not private.
-    fn methods(&self) -> impl Iterator<Item = &str> {
+    /// The lines of this file's `impl` blocks for `Shard` and `Turn`.
+    fn shard_lines(&self) -> impl Iterator<Item = &str> {
         let heads = ["impl Shard {", "impl Turn<'_> {"].into_iter();
         let blocks = heads.flat_map(|head| self.code.split(head).skip(1));
-        let lines = blocks.flat_map(|block| block.lines().take_while(|line| *line != "}"));
-        lines.filter_map(|line| exported_function(line.trim_start()))
+        blocks.flat_map(|block| block.lines().take_while(|line| *line != "}"))
+    }
+
+    /// The methods of `Shard` and `Turn` in this file that are not private.
+    fn methods(&self) -> impl Iterator<Item = &str> {
+        self.shard_lines()
+            .filter_map(|line| exported_function(line.trim_start()))
+    }
+
+    /// The methods of `Shard` and `Turn` in this file that do more than lend a handler.
+    fn methods_with_work(&self) -> impl Iterator<Item = &str> {
+        let heads = self.shard_lines().filter(|line| line.contains(" fn "));
+        heads.filter(|head| !(head.contains("(&mut self) -> ") && head.ends_with("<'_> {")))
     }
 
     /// The free functions in this file that are not private.
@@ -148,6 +160,32 @@ fn parts_of_the_shard_call_only_parts_below_them() {
         allowed.len(),
         EXCEPTIONS_COUNT,
         "the list may only get shorter"
+    );
+}
+
+#[test]
+fn only_the_event_loop_works_on_the_whole_shard() {
+    let sources = shard_sources();
+    let parts = sources.iter().filter(|source| source.level > 0);
+    let found = parts.flat_map(|source| {
+        let part = ORDER[source.level];
+        source
+            .methods_with_work()
+            .map(move |head| format!("{part}: {}", head.trim()))
+    });
+    report(
+        "a method of `Shard` that belongs to a handler",
+        &Vec::from_iter(found),
+    );
+}
+
+#[test]
+fn a_method_that_lends_a_handler_is_told_from_one_that_works() {
+    let code = "impl Shard {\n    fn writer(&mut self) -> Writer<'_> {\n    }\n    fn write(&mut self) {\n    }\n}";
+    let source = Source::new("connection/write.rs", code);
+    assert_eq!(
+        Vec::from_iter(source.methods_with_work()),
+        ["    fn write(&mut self) {"]
     );
 }
 

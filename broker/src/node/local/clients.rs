@@ -108,7 +108,7 @@ impl LocalNode {
     async fn live_sessions(&self, rows: &[ClientRow]) -> HashMap<Arc<str>, LiveSession> {
         let asked = self.by_shard(rows).map(|(shard, client_ids)| {
             let mailbox = &self.engine.mailboxes[shard];
-            mailbox.ask(move |shard| shard.live_sessions(&client_ids))
+            mailbox.ask(move |shard| shard.inspector().live_sessions(&client_ids))
         });
         let answers = join_all(asked).await.into_iter().flatten().flatten();
         answers.map(|live| (live.client_id.clone(), live)).collect()
@@ -119,7 +119,7 @@ impl LocalNode {
         let asked = self.by_shard(rows).map(|(shard, client_ids)| {
             let clients = client_ids.into_iter().map(|id| (id, Vec::new())).collect();
             let mailbox = &self.engine.mailboxes[shard];
-            mailbox.ask(move |shard| shard.receiver_states(clients, ""))
+            mailbox.ask(move |shard| shard.inspector().receiver_states(clients, ""))
         });
         let answers = join_all(asked).await.into_iter().flatten().flatten();
         let connected = answers.filter(|reception| reception.connected);

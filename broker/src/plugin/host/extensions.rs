@@ -41,6 +41,14 @@ pub(crate) struct Extensions {
     pub listeners: NoticeListeners,
 }
 
+impl Extensions {
+    /// The method of enhanced authentication with this name.
+    pub fn method(&self, name: &str) -> Option<Arc<dyn AuthenticationMethod>> {
+        let mut methods = self.methods.iter();
+        methods.find(|method| method.name() == name).cloned()
+    }
+}
+
 /// Bounds of retained messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RetainLimits {

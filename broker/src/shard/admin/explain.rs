@@ -1,10 +1,8 @@
 //! Queries for the dry run of a publication: the round-robin counter of share groups, access rules, and the state of
 //! the receiving sessions.
 
-use crate::{
-    plugin::{Access, Judgement},
-    shard::{Shard, Turn},
-};
+use super::Inspector;
+use crate::plugin::{Access, Judgement};
 use std::sync::Arc;
 
 /// A client identifier, and the client's filters that match the message.
@@ -32,9 +30,9 @@ pub struct ReceiverState {
     pub(crate) subscribe: Option<(Arc<str>, Judgement)>,
 }
 
-impl Turn<'_> {
+impl Inspector<'_> {
     /// The current state of these sessions. The counts omit the replicated queue of an offline session.
-    pub fn receiver_states(&mut self, clients: Vec<Receiver>, topic: &str) -> Vec<ReceiverState> {
+    pub fn receiver_states(&self, clients: Vec<Receiver>, topic: &str) -> Vec<ReceiverState> {
         let receiver_states = clients
             .into_iter()
             .map(|(client_id, filters)| self.reception(client_id, &filters, topic));
@@ -43,22 +41,20 @@ impl Turn<'_> {
 
     /// The topic name after rewriting, for a PUBLISH of this client. Returns `None` if the client is not connected
     /// here.
-    pub(crate) fn published_name(&mut self, client_id: &str, name: &str) -> Option<String> {
+    pub(crate) fn published_name(&self, client_id: &str, name: &str) -> Option<String> {
         let key = self.sessions.find(client_id)?;
         self.sessions.get(key)?.connection.as_ref()?;
         Some(self.policy(key).rewritten_name(name).into_owned())
     }
 
     /// The current access decision for a PUBLISH of this client. Returns `None` if the client is not connected here.
-    pub(crate) fn publish_decision(&mut self, client_id: &str, topic: &str) -> Option<Judgement> {
+    pub(crate) fn publish_decision(&self, client_id: &str, topic: &str) -> Option<Judgement> {
         let key = self.sessions.find(client_id)?;
         self.policy(key).judgement(Access::Publish(topic))
     }
-}
 
-impl Shard {
     /// The round-robin counter that share groups would use for the next publication on this topic.
-    pub fn turn(&mut self, topic: &str) -> usize {
+    pub fn round_robin_counter(&mut self, topic: &str) -> usize {
         self.routes.next_turn(topic)
     }
 
@@ -77,16 +73,11 @@ impl Shard {
         denied.or(judged.first()).cloned()
     }
 
-    fn reception(
-        &mut self,
-        client_id: Arc<str>,
-        filters: &[Arc<str>],
-        topic: &str,
-    ) -> ReceiverState {
+    fn reception(&self, client_id: Arc<str>, filters: &[Arc<str>], topic: &str) -> ReceiverState {
         let subscribe = self.subscribe_decision(&client_id, filters);
         let inflight_max = self.engine.settings.max_inflight;
         let key = self.sessions.find(&client_id);
-        let Some(entry) = key.and_then(|key| self.sessions.get_mut(key)) else {
+        let Some(entry) = key.and_then(|key| self.sessions.get(key)) else {
             return ReceiverState {
                 client_id,
                 inflight_max,
@@ -95,12 +86,12 @@ impl Shard {
         };
         let (inflight, queue) = (entry.session.outbound.inflight_len(), entry.queue_len());
         let withheld = !entry.may_read(topic);
-        let connection = entry.connection.as_deref_mut();
-        let window = connection.as_deref().map(|connection| connection.window);
+        let connection = entry.connection.as_deref();
+        let window = connection.map(|connection| connection.window);
         ReceiverState {
             client_id,
             connected: connection.is_some(),
-            slow: connection.is_some_and(|connection| connection.wire().is_congested()),
+            slow: connection.is_some_and(|connection| connection.is_congested()),
             inflight,
             inflight_max: window.unwrap_or(inflight_max),
             queue,

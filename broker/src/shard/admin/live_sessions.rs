@@ -1,5 +1,6 @@
 //! Serves the HTTP API: reads the live state of sessions, and subscribes or unsubscribes for a client.
 
+use super::Inspector;
 use crate::shard::{Shard, ShardRef, sessions::SessionKey, subscribe::flow::Source};
 use raftmq_mqtt::codec::{QoS, SubscriptionOptions};
 use raftmq_store::table::Outcome;
@@ -18,6 +19,15 @@ pub struct LiveSession {
     pub queue: usize,
 }
 
+/// The clients of one shard that a drain affects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DrainLoad {
+    /// Connected clients.
+    pub clients: u64,
+    /// Connected clients with persistent sessions.
+    pub persistent_clients: u64,
+}
+
 /// Why the HTTP API cannot subscribe for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubscribeRefusal {
@@ -29,7 +39,34 @@ pub enum SubscribeRefusal {
     NotReplicated,
 }
 
-impl Shard {
+impl std::ops::Add for DrainLoad {
+    type Output = DrainLoad;
+
+    fn add(self, other: DrainLoad) -> DrainLoad {
+        DrainLoad {
+            clients: self.clients + other.clients,
+            persistent_clients: self.persistent_clients + other.persistent_clients,
+        }
+    }
+}
+
+impl Inspector<'_> {
+    /// Counts the connected clients.
+    pub fn drain_load(&self) -> DrainLoad {
+        let mut load = DrainLoad::default();
+        for (_, entry) in self
+            .sessions
+            .iter()
+            .filter(|(_, entry)| entry.ownership.epoch() != 0)
+        {
+            if entry.connection.is_some() {
+                load.clients += 1;
+                load.persistent_clients += u64::from(entry.expiry_seconds > 0);
+            }
+        }
+        load
+    }
+
     /// The live state of a session, if its client is connected here.
     pub fn live_session(&self, client_id: &str) -> Option<LiveSession> {
         let entry = self.sessions.get(self.sessions.find(client_id)?)?;
@@ -90,10 +127,8 @@ pub(crate) async fn subscribe(
     filters: Vec<String>,
     qos: QoS,
 ) -> Result<Vec<bool>, SubscribeRefusal> {
-    let (key, engine) = (
-        shard.borrow().online(&client_id)?,
-        shard.borrow().engine.clone(),
-    );
+    let key = Shard::enter(&shard).inspector().online(&client_id)?;
+    let engine = shard.borrow().engine.clone();
     let options = SubscriptionOptions {
         qos,
         ..SubscriptionOptions::default()
@@ -120,7 +155,7 @@ pub(crate) async fn unsubscribe(
     client_id: String,
     filter: String,
 ) -> Result<bool, SubscribeRefusal> {
-    let key = shard.borrow().online(&client_id)?;
+    let key = Shard::enter(&shard).inspector().online(&client_id)?;
     let engine = shard.borrow().engine.clone();
     let begun = Shard::enter(&shard)
         .subscriptions()

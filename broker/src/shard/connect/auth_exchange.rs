@@ -41,7 +41,7 @@ pub(super) async fn authenticate(
     let (method, deadline) = {
         let shard = Shard::enter(shard);
         let deadline = shard.engine.settings.connect_timeout;
-        (shard.method(name), deadline)
+        (shard.extensions.get().method(name), deadline)
     };
     let Some(method) = method else {
         let why = "the authentication method is not offered [MQTT-4.12.0-1]";

@@ -16,7 +16,9 @@ use crate::{
         Logins,
     },
     shard::{
-        Shard, ShardRef, connection::reauthenticate::Authentication, policy::access::ClientIdentity,
+        Shard, ShardRef,
+        connection::reauthenticate::Authentication,
+        policy::{access::ClientIdentity, retain_limits::retain_available},
     },
 };
 use raftmq_api::counters::Metric;
@@ -132,12 +134,27 @@ pub(in crate::shard) async fn authorize(
         return Err(Refusal::new(ReasonCode::NotAuthorized, why));
     }
     let identity = ClientIdentity::new(request, peer, listener, grant);
-    shard.borrow().rewrite_will(request);
+    rewrite_will(shard, request);
     check_will_access(shard, request, &identity)?;
     Ok(Authorized {
         identity,
         authentication,
     })
+}
+
+/// Applies the topic rewrite rules to the will, as for a PUBLISH of the same client.
+fn rewrite_will(shard: &ShardRef, request: &mut ConnectRequest) {
+    let shard = shard.borrow();
+    let will = request.will.as_mut().and_then(|will| will.message.as_mut());
+    let rules = shard.extensions.get().rewrite.as_ref();
+    let Some((rules, message)) = rules.zip(will) else {
+        return;
+    };
+    let user_name = request.user_name.as_deref();
+    let rewritten = rules.name(&message.topic, &request.client_id, user_name);
+    if let Some(topic) = rewritten.filter(|topic| shard.engine.settings.allows_levels(topic)) {
+        message.topic = topic;
+    }
 }
 
 /// [MQTT-3.1.3-5], [MQTT-3.1.4-2], 3.1.1 [MQTT-3.1.3-8], 3.1.1 [MQTT-3.1.3-9]
@@ -164,7 +181,8 @@ fn check(
         return Err(Refusal::new(ReasonCode::ClientIdentifierNotValid, why));
     }
     shard.counters.add(Metric::ClientAuthenticate, 1);
-    check_will(request, settings, shard.retain_available())
+    let may_retain = retain_available(&shard.engine, shard.extensions.get());
+    check_will(request, settings, may_retain)
 }
 
 /// Only internal clients may use reserved identifiers. Another client with such an identifier would get their messages.

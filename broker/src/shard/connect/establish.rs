@@ -9,7 +9,6 @@ use super::{
     auth_exchange::ConnectStream,
     authorize::{self, Authorized, Refusal},
     bans, claim,
-    connack::ConnAckInputs,
     handshake::{self, Connecting, HandedOver, send_refusal},
     old_connection, queue_claim,
     wait_until_serving::ServingWait,
@@ -19,33 +18,23 @@ use crate::{
     engine::Engine,
     events::RefusedClient,
     ids::shard_of,
-    listener::{Listener, client_rate::ClientRate},
     metrics::counters::ShardCounters,
     shard::{
-        Shard, ShardRef, Turn,
-        connection::{
-            read_loop,
-            state::{Connection, ConnectionId},
-        },
-        policy::{access::ClientIdentity, disk_full::check_disk_space},
-        proposals,
+        Shard, ShardRef, connection::read_loop, policy::disk_full::check_disk_space, proposals,
         sessions::ownership::ClaimInFlight,
     },
     transport::Transport,
 };
 use raftmq_api::counters::{Metric, Stat};
-use raftmq_mqtt::{
-    codec::{
-        ConnAck, ConnAckProperties, Diagnostics, Disconnect, PACKET_SIZE_MAX, ReasonCode, Version,
-    },
-    topic_alias::OutboundAliases,
+use raftmq_mqtt::codec::{
+    ConnAck, ConnAckProperties, Diagnostics, Disconnect, ReasonCode, Version,
 };
 use raftmq_store::{
     ProposeError,
     queues::Claim,
     table::{Outcome, Previous},
 };
-use std::{net::SocketAddr, rc::Rc, sync::Arc};
+use std::{net::SocketAddr, rc::Rc};
 
 /// Takes over a connection that another shard accepted.
 pub(in crate::shard) fn adopt(shard: &ShardRef, handed_over: HandedOver) {
@@ -119,7 +108,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
     let stream = Rc::new(stream);
     let is_internal = listener.is_internal;
     let key = in_flight.key();
-    let established = Shard::enter(&shard).establish(
+    let established = Shard::enter(&shard).installer().install(
         in_flight,
         &request,
         &won,
@@ -324,119 +313,3 @@ async fn send_taken_over(
     counters.add(Metric::ClientConnack, 1);
     crate::shard::disconnect::end::linger(stream).await;
 }
-
-impl Turn<'_> {
-    /// Installs the connection of a won claim, and sends CONNACK. Returns `None` if a later claim has already taken
-    /// over, or if the node is stopping.
-    /// [MQTT-3.1.2-4], [MQTT-3.1.2-5], [MQTT-3.1.2-6], [MQTT-3.1.3-2], [MQTT-3.1.4-4],
-    /// [MQTT-3.1.4-5], [MQTT-3.2.0-1], [MQTT-3.2.0-2], [MQTT-3.2.2-2], [MQTT-3.2.2-3]
-    fn establish(
-        &mut self,
-        in_flight: ClaimInFlight,
-        request: &ConnectRequest,
-        won: &WonClaim,
-        endpoint: Endpoint,
-        rest: Vec<u8>,
-        authorized: Authorized,
-    ) -> Option<ConnectionId> {
-        let listener = endpoint.1.clone();
-        let settings = &listener.settings;
-        let key = in_flight.key();
-        self.claimant().own(in_flight, request, won, settings)?;
-        self.count_connected(request);
-        let peer = authorized.identity.peer;
-        self.reporter()
-            .notify_connack(request, peer, ReasonCode::Success);
-        self.reporter()
-            .notify_connected(request, peer, won.session_present);
-        let id = self.arrivals.connection_id();
-        let (authentication, proof) = authorized.authentication.unzip();
-        let cluster_id = request.is_bridge.then(|| self.engine.cluster_id());
-        let acceptance = ConnAckInputs {
-            request,
-            settings,
-            session_present: won.session_present,
-            retain_available: self.retain_available(),
-            proof: proof.as_ref(),
-            cluster_id: cluster_id.as_deref(),
-        };
-        let identity = authorized.identity;
-        let mut connection = Box::new(self.connection(id, request, endpoint, rest, identity));
-        connection.authentication = authentication;
-        let written = acceptance.write(connection.max_packet_size, &mut connection.out);
-        self.sessions.connect(key, connection);
-        self.renew_read_filter(key);
-        self.reporter()
-            .report_connected(key, request.version, won.session_present);
-        if written.is_err() {
-            // Nothing may be sent before CONNACK [MQTT-3.2.0-1].
-            self.disconnector().lost(
-                key,
-                "no CONNACK is as small as the client's Maximum Packet Size",
-            );
-            return Some(id);
-        }
-        self.deliverer().resume_deliveries(key);
-        self.mark_dirty(key);
-        Some(id)
-    }
-}
-
-impl Shard {
-    fn count_connected(&self, request: &ConnectRequest) {
-        self.counters.add(Metric::ClientConnack, 1);
-        self.counters.add(Metric::ClientConnected, 1);
-        if request.user_name.is_none() {
-            self.counters.add(Metric::ClientAuthAnonymous, 1);
-        }
-    }
-
-    fn connection(
-        &self,
-        id: ConnectionId,
-        request: &ConnectRequest,
-        (stream, listener): Endpoint,
-        rest: Vec<u8>,
-        identity: ClientIdentity,
-    ) -> Connection {
-        let settings = &listener.settings;
-        let rate = listener.rate_limits;
-        Connection {
-            id,
-            stream,
-            rate: rate.map(|limits| Box::new(ClientRate::new(limits, self.clock.now))),
-            waker: None,
-            version: request.version,
-            is_plain_bridge: request.is_bridge && request.version != Version::V5,
-            identity: Box::new(identity),
-            window: request.receive_maximum.min(settings.max_inflight),
-            max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
-            mount_bytes: u16::try_from(settings.mount_point.len()).unwrap_or(u16::MAX),
-            congested_bytes: settings.out_buffer_bytes,
-            inbound_aliases: None,
-            outbound_aliases: OutboundAliases::new(
-                request.topic_alias_maximum.min(settings.topic_alias_max),
-            )
-            .map(Box::new),
-            authentication: None,
-            wants_reason_strings: request.wants_reason_strings,
-            _counted: self.engine.gauges.counted(Stat::Connections),
-            keep_alive_timeout_ms: settings.keep_alive_timeout_ms(request),
-            received_at_ms: self.clock.wrapping_ms(),
-            partial: rest,
-            out: Vec::new(),
-            sent: 0,
-            holds: Default::default(),
-            requests: 0,
-            dirty: false,
-            blocked: false,
-            paused: false,
-            is_at_read_barrier: false,
-            has_passed_read_barrier: false,
-            listener,
-        }
-    }
-}
-
-/// A connection's transport, and the listener that accepted it.
-type Endpoint = (Rc<Transport>, Arc<Listener>);

@@ -6,7 +6,7 @@
 //! | `accept` | checks the limits on connections |
 //! | `prelude` | PROXY header, TLS and WebSocket handshakes |
 //! | `handshake` | reads CONNECT, and passes the socket to the shard that owns the client identifier |
-//! | `establish` | runs the remaining steps, and installs the connection |
+//! | `establish` | runs the remaining steps |
 //! | `wait_until_serving` | holds a CONNECT while the node has no lease or drains |
 //! | `authorize` | rules of the standard, logins, access rules |
 //! | `bans` | banned clients |
@@ -15,6 +15,7 @@
 //! | `claim` | the command that claims the client identifier in the table |
 //! | `queue_claim` | claims the replicated queue of a persistent session |
 //! | `ownership` | updates the session entry when a claim is won or lost |
+//! | `install` | attaches the connection to its session |
 //! | `connack` | writes CONNACK |
 
 pub(super) mod accept;
@@ -26,6 +27,7 @@ mod claim;
 mod connack;
 pub(super) mod establish;
 pub(super) mod handshake;
+mod install;
 pub(super) mod old_connection;
 mod ownership;
 mod prelude;

@@ -8,7 +8,11 @@
 
 use crate::{
     engine::Engine,
-    shard::{ShardRef, connection::state::ConnectionId, event_loop::mailbox::Mail},
+    shard::{
+        ShardRef,
+        connection::{read_barrier, state::ConnectionId},
+        event_loop::mailbox::Mail,
+    },
 };
 use raftmq_proto::v1;
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -149,7 +153,7 @@ async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
         for _ in 0..YIELDS {
             tokio::task::yield_now().await;
         }
-        if !shard.borrow().is_at_read_barrier(client_id) {
+        if !read_barrier::holds(&shard.borrow().sessions, client_id) {
             return;
         }
         tokio::time::sleep(ARRIVAL_POLL).await;

@@ -3,13 +3,23 @@
 //! The shard pauses only clients whose next QoS 1 or 2 message needs the full path. It drops and counts QoS 0 messages
 //! for a full link.
 
-use super::{packets::Next, state::ConnectionId};
-use crate::shard::{Shard, publish::pending_acks::ReplyTo, sessions::SessionKey};
+use super::{Reader, packets::Next, state::ConnectionId};
+use crate::{
+    engine::Engine,
+    shard::{
+        output::Output,
+        publish::pending_acks::ReplyTo,
+        sessions::{SessionKey, Sessions},
+    },
+};
 use raftmq_mqtt::{
     codec::{Publish, QoS},
     topic,
 };
-use std::task::{Context, Poll, Waker};
+use std::{
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
 
 /// A connection that the shard has stopped reading for now.
 pub(in crate::shard) struct Paused {
@@ -44,61 +54,91 @@ impl PausedConnections {
         Poll::Ready(())
     }
 
-    /// The caller resumes each connection, or pushes it again.
-    #[must_use]
-    pub fn take(&mut self) -> Vec<Paused> {
-        std::mem::take(&mut self.waiting)
+    /// Resumes all connections, except those whose link is still full or whose rate limit is still reached.
+    pub fn resume(&mut self, sessions: &mut Sessions, output: &Output, now: Instant) {
+        for paused in std::mem::take(&mut self.waiting) {
+            let Some(connection) = sessions.connection_of(paused.key, paused.id) else {
+                continue;
+            };
+            let waits_for_link = paused
+                .link
+                .is_some_and(|link| output.links()[link].is_full());
+            match waits_for_link || connection.is_throttled(now) {
+                true => self.push(paused),
+                false => connection.unpause(),
+            }
+        }
     }
 }
 
-impl Shard {
+/// Whether another shard is too far behind to take more messages. All publishers wait then.
+#[inline]
+pub(in crate::shard) fn is_any_mailbox_full(engine: &Engine) -> bool {
+    engine.mailboxes.iter().any(|mailbox| mailbox.is_full())
+}
+
+impl Reader<'_> {
     /// The pause for a PUBLISH that may need a full path.
     pub(super) fn pause_for(&mut self, key: SessionKey, publish: &Publish<'_>) -> Option<Next> {
         if publish.qos == QoS::AtMostOnce {
             return None;
         }
         let is_congested = self.engine.store.queues().is_congested();
-        if !is_congested && !self.output.links().iter().any(|link| link.is_full()) {
+        if !is_congested
+            && !self
+                .publishing
+                .deliverer
+                .output
+                .links()
+                .iter()
+                .any(|link| link.is_full())
+        {
             return None;
         }
-        let topic = match self.undelayed_name(self.known_name(key, publish)?) {
-            Ok((name, 0)) => self.policy(key).rewritten_name(name).into_owned(),
+        let topic = match self
+            .publishing
+            .undelayed_name(self.publishing.known_name(key, publish)?)
+        {
+            Ok((name, 0)) => self
+                .publishing
+                .policy(key)
+                .rewritten_name(name)
+                .into_owned(),
             // A delayed message goes into the table and needs no link.
             _ => return None,
         };
         topic::validate_name(&topic).ok()?;
-        let route = self.route(&topic);
+        let route = self.publishing.route(&topic);
         let reply_to = ReplyTo::Client {
             key,
             qos: publish.qos,
             packet_id: 0,
         };
-        if is_congested && self.needs_queues(&topic, publish.qos, &route, &reply_to) {
+        if is_congested
+            && self
+                .publishing
+                .needs_queues(&topic, publish.qos, &route, &reply_to)
+        {
             return Some(Next::Pause);
         }
         // The member of a share group is chosen later, so check the links of all members.
         let members = route.others.groups.iter().flat_map(|group| &group.members);
         let nodes: Vec<u64> = members.map(|member| member.node.into()).collect();
-        let mut links = self.output.links().iter().enumerate();
+        let mut links = self.publishing.deliverer.output.links().iter().enumerate();
         let full = links.find(|(place, link)| {
             link.is_full() && (route.lanes.links.contains(place) || nodes.contains(&link.peer()))
         });
         full.map(|(place, _)| Next::PauseFor(place))
-    }
-
-    /// Whether the connection waits for a link that is still full.
-    pub(in crate::shard) fn waits_for_link(&mut self, paused: &Paused) -> bool {
-        let is_full = paused
-            .link
-            .is_some_and(|link| self.output.links()[link].is_full());
-        is_full && self.connection_of(paused.key, paused.id).is_some()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::testing::{Wakes, keys};
+    use crate::{
+        ids::ShardId,
+        shard::testing::{Wakes, keys},
+    };
 
     #[test]
     fn the_resumer_sleeps_until_a_connection_is_paused() {
@@ -114,7 +154,11 @@ mod tests {
         }
         assert_eq!(wakes.count(), 1);
         assert!(paused.poll_any(&cx).is_ready());
-        assert_eq!(paused.take().len(), 2);
+        paused.resume(
+            &mut Sessions::default(),
+            &Output::new(ShardId(0), &[]),
+            Instant::now(),
+        );
         assert!(paused.poll_any(&cx).is_pending());
     }
 }

@@ -6,14 +6,112 @@
 //! | `read_loop` | the task that reads from the socket |
 //! | `packets` | dispatches each packet by its type |
 //! | `back_pressure` | pauses publishers that need a full link, or the congested log of the queues |
-//! | `drain` | disconnects clients when an operator drains the node |
+//! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
 //! | `reauthenticate` | AUTH packets after CONNACK |
 //! | `write` | writes the out-buffers at the end of a turn |
 
 pub(super) mod back_pressure;
-pub(super) mod drain;
 pub(super) mod packets;
+pub(super) mod read_barrier;
 pub(super) mod read_loop;
 pub(super) mod reauthenticate;
 pub(super) mod state;
 mod write;
+
+use super::{
+    Shard, Turn,
+    deliver::{Deliverer, borrow_deliverer},
+    disconnect::releases::Releases,
+    publish::{Publishing, borrow_publishing},
+    sessions::{SessionEntry, SessionKey},
+    subscribe::Subscriptions,
+};
+use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
+use back_pressure::PausedConnections;
+use read_barrier::ReadBarrier;
+use state::{Connection, ConnectionId};
+use std::sync::Arc;
+
+/// Reads a client's packets, passes each to the part that handles it, and pauses the connection when that part must
+/// wait. It is built once for all packets of a wake-up. It cannot claim a session or end a turn.
+pub(super) struct Reader<'s> {
+    paused: &'s mut PausedConnections,
+    read_barrier: &'s mut ReadBarrier,
+    read_buffer: &'s mut Vec<u8>,
+    publishing: Publishing<'s>,
+    engine: &'s Engine,
+    counters: &'s ShardCounters,
+    clock: &'s CoarseClock,
+}
+
+/// Writes out-buffers to their sockets, and refills them. It cannot read, route or answer a publisher.
+pub(super) struct Writer<'s> {
+    releases: &'s Releases,
+    deliverer: Deliverer<'s>,
+    engine: &'s Arc<Engine>,
+}
+
+impl<'s> Reader<'s> {
+    #[inline(always)]
+    fn deliverer(&mut self) -> &mut Deliverer<'s> {
+        &mut self.publishing.deliverer
+    }
+
+    #[inline(always)]
+    fn entry(&self, key: SessionKey) -> Option<&SessionEntry> {
+        self.publishing.deliverer.sessions.get(key)
+    }
+
+    /// The session's connection, unless connection `id` has ended or was replaced.
+    fn connection_of(&mut self, key: SessionKey, id: ConnectionId) -> Option<&mut Connection> {
+        self.deliverer().sessions.connection_of(key, id)
+    }
+
+    /// Not inlined, which keeps the dispatch of packets small.
+    #[inline(never)]
+    fn subscriptions(&mut self) -> Subscriptions<'_> {
+        let parts = &mut self.publishing;
+        Subscriptions::new(
+            parts.proposals,
+            parts.releases,
+            parts.deliverer.reborrow(),
+            parts.engine,
+            parts.listeners_differ,
+        )
+    }
+
+    fn writer(&mut self) -> Writer<'_> {
+        Writer {
+            releases: self.publishing.releases,
+            deliverer: self.publishing.deliverer.reborrow(),
+            engine: self.publishing.engine,
+        }
+    }
+}
+
+impl Turn<'_> {
+    #[inline(always)]
+    pub(super) fn reader(&mut self) -> Reader<'_> {
+        let shard = &mut **self;
+        Reader {
+            paused: &mut shard.paused,
+            read_barrier: &mut shard.read_barrier,
+            read_buffer: &mut shard.read_buffer,
+            publishing: borrow_publishing!(shard),
+            engine: &shard.engine,
+            counters: &shard.counters,
+            clock: &shard.clock,
+        }
+    }
+}
+
+impl Shard {
+    #[inline(always)]
+    pub(super) fn writer(&mut self) -> Writer<'_> {
+        Writer {
+            releases: &self.releases,
+            deliverer: borrow_deliverer!(self),
+            engine: &self.engine,
+        }
+    }
+}

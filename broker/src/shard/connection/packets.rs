@@ -1,15 +1,9 @@
 //! Decodes the packets of an established connection, and dispatches them by type.
 
-use super::state::ConnectionId;
-use crate::{
-    metrics::counters,
-    shard::{Shard, publish::read_barrier::NotPublished, report::reasons, sessions::SessionKey},
-};
+use super::{Reader, back_pressure::is_any_mailbox_full, state::ConnectionId};
+use crate::shard::{publish::packet::NotPublished, report::reasons, sessions::SessionKey};
 use raftmq_api::counters::Metric;
-use raftmq_mqtt::{
-    codec::{self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode},
-    session::Waiting,
-};
+use raftmq_mqtt::codec::{self, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode};
 
 /// The read loop's next step after a packet.
 pub(in crate::shard) enum Next {
@@ -32,7 +26,7 @@ pub(in crate::shard) enum Next {
     },
 }
 
-impl Shard {
+impl Reader<'_> {
     /// Handles the complete packets at the start of `bytes`. Returns the number of bytes consumed, and the next step.
     /// [MQTT-4.13.1-1], [MQTT-3.3.4-10], [MQTT-4.9.0-3]
     pub(in crate::shard) fn packets(
@@ -109,14 +103,15 @@ impl Shard {
     fn packet(&mut self, key: SessionKey, packet: &Packet<'_>) -> Next {
         match packet {
             Packet::Publish(publish) => {
-                if self.must_wait(key) || (self.changes_table(key, publish) && self.table_is_busy())
+                if self.must_wait(key)
+                    || (self.publishing.changes_table(key, publish) && self.table_is_busy())
                 {
                     return Next::Pause;
                 }
                 if let Some(pause) = self.pause_for(key, publish) {
                     return pause;
                 }
-                match self.publish_packet(key, publish) {
+                match self.publishing.publish_packet(key, publish) {
                     Ok(()) => Next::More,
                     Err(NotPublished::NeedsReadBarrier) => Next::ReadBarrier,
                     Err(NotPublished::Refused(reason)) => {
@@ -125,18 +120,8 @@ impl Shard {
                     }
                 }
             }
-            Packet::PubAck(ack) if self.is_out_of_order(key, AckType::PubAck, ack) => {
-                broken("PUBACK for a message with QoS 2")
-            }
-            Packet::PubRec(ack) if self.is_out_of_order(key, AckType::PubRec, ack) => {
-                broken("PUBREC for a message with QoS 1")
-            }
-            Packet::PubComp(ack) if self.is_out_of_order(key, AckType::PubComp, ack) => {
-                broken("PUBCOMP for a message with QoS 1, or before PUBREC")
-            }
             Packet::PubAck(ack) => self.puback(key, ack.packet_id.get()),
             Packet::PubRec(ack) => self.pubrec(key, ack.packet_id.get(), ack.reason_code),
-            Packet::PubRel(ack) if self.parked.has(key, ack.packet_id.get()) => Next::Pause,
             Packet::PubRel(ack) => self.pubrel(key, ack.packet_id.get()),
             Packet::PubComp(ack) => self.pubcomp(key, ack.packet_id.get()),
             Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.is_at_request_limit(key) => {
@@ -165,7 +150,7 @@ impl Shard {
 
     /// Whether the client has reached its limit of SUBSCRIBE and UNSUBSCRIBE packets in flight.
     fn is_at_request_limit(&self, key: SessionKey) -> bool {
-        let max = match self.proposals.requests() >= REQUESTS_OF_BUSY_SHARD {
+        let max = match self.publishing.proposals.requests() >= REQUESTS_OF_BUSY_SHARD {
             true => REQUESTS_PER_CLIENT_WHEN_BUSY,
             false => REQUESTS_PER_CLIENT_MAX,
         };
@@ -173,7 +158,7 @@ impl Shard {
     }
 
     fn requests_of(&self, key: SessionKey) -> u16 {
-        let entry = self.sessions.get(key);
+        let entry = self.entry(key);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         connection.map_or(0, |connection| connection.requests)
     }
@@ -183,95 +168,66 @@ impl Shard {
         self.engine.proposals.available_permits() == 0
     }
 
-    pub(in crate::shard) fn destinations_are_full(&self) -> bool {
-        self.engine
-            .mailboxes
-            .iter()
-            .any(|mailbox| mailbox.is_full())
-    }
-
-    fn is_out_of_order(&self, key: SessionKey, answer: AckType, ack: &Ack<'_>) -> bool {
-        let outbound = self.sessions.get(key).map(|entry| &entry.session.outbound);
-        outbound.is_some_and(|outbound| outbound.is_out_of_order(answer, ack.packet_id.get()))
-    }
-
     fn puback(&mut self, key: SessionKey, packet_id: u16) -> Next {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return Next::More;
-        };
-        let acked = entry.puback(packet_id, &mut self.records);
-        self.acked(key, packet_id, acked);
-        self.window_opened(key);
+        if self
+            .deliverer()
+            .is_out_of_order(key, AckType::PubAck, packet_id)
+        {
+            return broken("PUBACK for a message with QoS 2");
+        }
+        self.deliverer().puback(key, packet_id);
         Next::More
     }
 
     fn pubrec(&mut self, key: SessionKey, packet_id: u16, reason: ReasonCode) -> Next {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return Next::More;
-        };
-        let acked = entry.pubrec(key, packet_id, reason, &mut self.records);
-        self.acked(key, packet_id, acked);
-        self.mark_dirty(key);
-        self.window_opened(key);
+        if self
+            .deliverer()
+            .is_out_of_order(key, AckType::PubRec, packet_id)
+        {
+            return broken("PUBREC for a message with QoS 1");
+        }
+        self.deliverer().pubrec(key, packet_id, reason);
         Next::More
     }
 
-    fn acked(&mut self, key: SessionKey, packet_id: u16, delivery: Option<Waiting>) {
-        if let Some(delivery) = delivery {
-            let origin = delivery.message().origin();
-            self.counters.add(counters::acked(origin), 1);
-            self.reporter().notify_acked(key, packet_id, &delivery);
-        }
-    }
-
-    /// [MQTT-4.3.3-11]
     fn pubrel(&mut self, key: SessionKey, packet_id: u16) -> Next {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return Next::More;
-        };
-        entry.pubrel(packet_id, &mut self.records);
-        self.mark_dirty(key);
+        if self.publishing.is_parked(key, packet_id) {
+            return Next::Pause;
+        }
+        self.publishing.pubrel(key, packet_id);
         Next::More
     }
 
     fn pubcomp(&mut self, key: SessionKey, packet_id: u16) -> Next {
-        if let Some(entry) = self.sessions.get_mut(key) {
-            entry.pubcomp(packet_id, &mut self.records);
-        }
-        self.window_opened(key);
-        Next::More
-    }
-
-    /// Sends from the queue in memory at once, because the client's next packet may add to it.
-    fn window_opened(&mut self, key: SessionKey) {
         if self
-            .sessions
-            .get(key)
-            .is_some_and(|entry| entry.session.outbound.queue_len() > 0)
+            .deliverer()
+            .is_out_of_order(key, AckType::PubComp, packet_id)
         {
-            self.deliverer().send_pending(key);
+            return broken("PUBCOMP for a message with QoS 1, or before PUBREC");
         }
+        self.deliverer().pubcomp(key, packet_id);
+        Next::More
     }
 
     /// [MQTT-3.12.4-1]
     fn pingreq(&mut self, key: SessionKey) -> Next {
         self.deliverer().send_pending(key);
         if let Some(connection) = self
+            .deliverer()
             .sessions
             .get_mut(key)
             .and_then(|s| s.connection.as_deref_mut())
         {
             codec::pingresp(&mut connection.out);
         }
-        self.mark_dirty(key);
+        self.deliverer().mark_dirty(key);
         Next::More
     }
 
     fn disconnect_packet(&mut self, key: SessionKey, disconnect: &Disconnect<'_>) -> Next {
         let expiry = disconnect.session_expiry_interval;
         let ends_with_connection = self
-            .sessions
-            .get(key)
+            .entry(key)
             .is_some_and(|entry| entry.expiry_seconds == 0);
         if ends_with_connection && expiry.is_some_and(|seconds| seconds > 0) {
             return broken(
@@ -288,12 +244,12 @@ impl Shard {
 
     /// Whether a PUBLISH must wait regardless of its topic.
     fn must_wait(&self, key: SessionKey) -> bool {
-        let is_busy = self.sessions.get(key).is_some_and(|entry| {
+        let is_busy = self.entry(key).is_some_and(|entry| {
             // Clients publish to a topic without waiting for its SUBACK, so the subscription must take effect first.
             let is_subscribing = entry.connection.as_ref().is_some_and(|c| c.requests > 0);
             is_subscribing || entry.session.inbound.deferred() >= PENDING_ACKS_PER_CLIENT_MAX
         });
-        is_busy || self.destinations_are_full()
+        is_busy || is_any_mailbox_full(self.engine)
     }
 }
 

@@ -4,10 +4,10 @@
 //! buffer. After a short read the readiness is cleared explicitly, which saves a system call that would only return
 //! `WouldBlock`.
 
-use super::{back_pressure::Paused, packets::Next, state::ConnectionId};
+use super::{Reader, back_pressure::Paused, packets::Next, state::ConnectionId};
 use crate::{
     listener::Tickets,
-    shard::{READ_BUFFER_BYTES, Shard, ShardRef, Turn, sessions::SessionKey},
+    shard::{READ_BUFFER_BYTES, Shard, ShardRef, sessions::SessionKey},
     transport::Transport,
 };
 use raftmq_api::counters::Metric;
@@ -35,7 +35,9 @@ pub(in crate::shard) fn drive(
 ) -> impl Future<Output = ()> {
     std::future::poll_fn(move |cx| {
         let _held_until_closed = &tickets;
-        Shard::enter(&shard).poll_connection(key, id, &stream, cx)
+        Shard::enter(&shard)
+            .reader()
+            .poll_connection(key, id, &stream, cx)
     })
 }
 
@@ -46,7 +48,7 @@ enum Read {
     Closed,
 }
 
-impl Turn<'_> {
+impl Reader<'_> {
     fn poll_connection(
         &mut self,
         key: SessionKey,
@@ -79,7 +81,9 @@ impl Turn<'_> {
             match stream.poll_read_ready(cx) {
                 Poll::Pending => return self.pending_or_gone(key, id),
                 Poll::Ready(Err(error)) => {
-                    self.disconnector().lost(key, &format!("read: {error}"));
+                    self.publishing
+                        .disconnector()
+                        .lost(key, &format!("read: {error}"));
                     return Poll::Ready(());
                 }
                 Poll::Ready(Ok(())) => {}
@@ -97,9 +101,7 @@ impl Turn<'_> {
         cx.waker().wake_by_ref();
         Poll::Pending
     }
-}
 
-impl Shard {
     fn pending_or_gone(&mut self, key: SessionKey, id: ConnectionId) -> Poll<()> {
         match self.connection_of(key, id) {
             Some(_) => Poll::Pending,
@@ -110,13 +112,14 @@ impl Shard {
     /// Resumes writing when the socket is writable again.
     fn unblock(&mut self, key: SessionKey) {
         if let Some(connection) = self
+            .deliverer()
             .sessions
             .get_mut(key)
             .and_then(|s| s.connection.as_deref_mut())
         {
             connection.blocked = false;
         }
-        self.write(key);
+        self.writer().write(key);
         self.deliverer().send_pending(key);
     }
 
@@ -148,10 +151,12 @@ impl Shard {
         stream: &Transport,
         bytes_max: usize,
     ) -> Read {
-        let mut buffer = std::mem::take(&mut self.read_buffer);
+        let mut buffer = std::mem::take(self.read_buffer);
         let read = match stream.try_read(&mut buffer[..bytes_max]) {
             Ok(0) => {
-                self.disconnector().lost(key, "closed by the client");
+                self.publishing
+                    .disconnector()
+                    .lost(key, "closed by the client");
                 Read::Closed
             }
             Ok(n) => {
@@ -160,11 +165,13 @@ impl Shard {
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Read::Done,
             Err(error) => {
-                self.disconnector().lost(key, &format!("read: {error}"));
+                self.publishing
+                    .disconnector()
+                    .lost(key, &format!("read: {error}"));
                 Read::Closed
             }
         };
-        self.read_buffer = buffer;
+        *self.read_buffer = buffer;
         if !stream.is_flushed() {
             self.flush_later(key, id);
         }
@@ -181,7 +188,7 @@ impl Shard {
 
     /// Handles the complete packets among the buffered and the new bytes, and buffers the rest.
     fn feed(&mut self, key: SessionKey, id: ConnectionId, bytes: &[u8]) {
-        let now_ms = self.clock.wrapping_ms();
+        let (now, now_ms) = (self.clock.now, self.clock.wrapping_ms());
         let Some(connection) = self.connection_of(key, id) else {
             return;
         };
@@ -207,30 +214,22 @@ impl Shard {
             return;
         };
         connection.partial = partial;
-        let is_limited = connection.rate.is_some();
         match next {
-            Next::More if is_limited && self.is_throttled(key, id) => self.throttle(key, id),
+            Next::More if connection.is_throttled(now) => self.throttle(key, id),
             Next::More => {}
             Next::Throttle => self.throttle(key, id),
             Next::Pause => self.pause(key, id, None),
             Next::ReadBarrier => self.start_read_barrier(key, id),
             Next::PauseFor(link) => self.pause(key, id, Some(link)),
-            Next::Close(reason, why) => self.disconnector().close(key, reason, &why),
+            Next::Close(reason, why) => self.publishing.disconnector().close(key, reason, &why),
             Next::Disconnect {
                 discard_will,
                 expiry_seconds,
             } => self
+                .publishing
                 .disconnector()
                 .goodbye(key, discard_will, expiry_seconds),
         }
-    }
-
-    /// Whether the client has reached its rate limit.
-    pub(in crate::shard) fn is_throttled(&mut self, key: SessionKey, id: ConnectionId) -> bool {
-        let now = self.clock.now;
-        self.connection_of(key, id)
-            .and_then(|connection| connection.rate.as_mut())
-            .is_some_and(|rate| !rate.may_read(now))
     }
 
     fn throttle(&mut self, key: SessionKey, id: ConnectionId) {

@@ -2,13 +2,12 @@
 //!
 //! It must finish within `mqtt.connect_timeout`. Meanwhile other packets are handled under the previous authentication.
 
-use super::{packets::Next, state::Connection};
+use super::{Reader, packets::Next, state::Connection};
 use crate::{
-    plugin::{AuthenticationMethod, Denial, Exchange, Proven, Step},
-    shard::{Shard, sessions::SessionKey},
+    plugin::{Denial, Exchange, Proven, Step},
+    shard::sessions::SessionKey,
 };
 use raftmq_mqtt::codec::{Auth, ReasonCode};
-use std::sync::Arc;
 
 /// The state of enhanced authentication on an established connection.
 pub(in crate::shard) struct Authentication {
@@ -39,12 +38,7 @@ impl Authentication {
     }
 }
 
-impl Shard {
-    pub(in crate::shard) fn method(&self, name: &str) -> Option<Arc<dyn AuthenticationMethod>> {
-        let methods = &self.extensions.get().methods;
-        methods.iter().find(|method| method.name() == name).cloned()
-    }
-
+impl Reader<'_> {
     /// Handles AUTH on an established connection, where it is part of a re-authentication [MQTT-4.12.1-1].
     pub(in crate::shard) fn auth_packet(&mut self, key: SessionKey, auth: &Auth<'_>) -> Next {
         let now = self.clock.seconds();
@@ -60,7 +54,7 @@ impl Shard {
         }
         let mut again = match (auth.reason_code, authentication.again.take()) {
             (ReasonCode::ContinueAuthentication, Some(again)) => again,
-            (ReasonCode::ReAuthenticate, None) => match self.method(method) {
+            (ReasonCode::ReAuthenticate, None) => match self.publishing.extensions.method(method) {
                 Some(method) => Reauthentication {
                     exchange: method.begin(),
                     since: now,
@@ -99,7 +93,10 @@ impl Shard {
             return reauthentication_failed();
         }
         connection.identity.renew(proven.grant);
-        self.renew_read_filter(key);
+        let extensions = self.publishing.extensions;
+        if let Some(entry) = self.deliverer().sessions.get_mut(key) {
+            entry.renew_read_filter(extensions);
+        }
         self.send_auth(key, method, ReasonCode::Success, &Some(proven.data), None)
     }
 
@@ -119,7 +116,7 @@ impl Shard {
         }
         let auth = answer(method, reason_code, data);
         let written = auth.encode(connection.max_packet_size, &mut connection.out);
-        self.mark_dirty(key);
+        self.deliverer().mark_dirty(key);
         match written {
             Ok(()) => Next::More,
             Err(error) => Next::Close(ReasonCode::PacketTooLarge, error.to_string()),
@@ -127,7 +124,11 @@ impl Shard {
     }
 
     fn connected(&mut self, key: SessionKey) -> Option<&mut Connection> {
-        self.sessions.get_mut(key)?.connection.as_deref_mut()
+        self.deliverer()
+            .sessions
+            .get_mut(key)?
+            .connection
+            .as_deref_mut()
     }
 }
 

@@ -12,7 +12,7 @@ use raftmq_mqtt::{
     topic::SharedFilter,
     topic_alias::{InboundAliases, OutboundAliases},
 };
-use std::{collections::VecDeque, rc::Rc, sync::Arc, task::Waker};
+use std::{collections::VecDeque, rc::Rc, sync::Arc, task::Waker, time::Instant};
 
 /// Distinguishes a connection from earlier and later connections of the same session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +103,16 @@ impl Connection {
             out: &mut self.out,
             aliases: self.outbound_aliases.as_deref_mut(),
         }
+    }
+
+    /// See [`Wire::is_congested`].
+    pub fn is_congested(&self) -> bool {
+        self.out.len() >= self.congested_bytes
+    }
+
+    /// Whether the client has reached its rate limit.
+    pub fn is_throttled(&mut self, now: Instant) -> bool {
+        self.rate.as_mut().is_some_and(|rate| !rate.may_read(now))
     }
 
     /// The effective options of a subscription. A bridge older than MQTT 5 cannot request No Local and Retain As

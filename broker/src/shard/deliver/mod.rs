@@ -6,6 +6,7 @@
 //! | `subscriber` | finds a subscriber's session, and applies the options of its subscription |
 //! | `enqueue` | one message to one session: sends, queues or drops it |
 //! | `send_queued` | sends queued messages when the client can take them |
+//! | `acknowledged` | a subscriber's PUBACK, PUBREC and PUBCOMP |
 //! | `cursor` | a connection's progress in the replicated queue of its persistent session |
 //! | `from_queue` | sends from that queue |
 //! | `output_hold` | keeps PUBREL and PUBCOMP back until their record is applied |
@@ -13,6 +14,7 @@
 //! | `retained` | retained messages for new subscriptions |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
 
+mod acknowledged;
 pub(super) mod cursor;
 mod enqueue;
 pub(super) mod fan_out;
@@ -30,7 +32,7 @@ use super::{
     output::Output,
     records::RecordBuffer,
     report::{Reporter, Reports},
-    sessions::Sessions,
+    sessions::{SessionKey, Sessions},
 };
 use crate::{
     clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
@@ -60,6 +62,12 @@ impl Deliverer<'_> {
     pub(super) fn reporter(&mut self) -> Reporter<'_> {
         self.reports
             .reporter(self.output, self.sessions, self.extensions, self.clock)
+    }
+
+    /// See [`Output::mark_dirty`].
+    #[inline(always)]
+    pub(super) fn mark_dirty(&mut self, key: SessionKey) {
+        self.output.mark_dirty(self.sessions, key);
     }
 
     /// Lends the same parts to another handler.

@@ -351,7 +351,7 @@ impl Deliverer<'_> {
                     replay.is_scheduled = false;
                 }
                 shard.deliverer().continue_replay(key);
-                shard.mark_dirty(key);
+                shard.deliverer().mark_dirty(key);
             });
         });
     }

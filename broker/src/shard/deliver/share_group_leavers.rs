@@ -171,7 +171,11 @@ impl Deliverer<'_> {
         let (me, client_id) = (self.me.clone(), client_id.to_owned());
         let message = Stored::new(publication, self.clock.unix_ms());
         tokio::task::spawn_local(async move {
-            me.enter(|shard| shard.reassign(&client_id, &message.publication()));
+            me.enter(|shard| {
+                shard
+                    .publishing()
+                    .reassign(&client_id, &message.publication())
+            });
         });
     }
 

@@ -208,7 +208,7 @@ impl Disconnector<'_> {
                     Ok(_) => break,
                 }
             }
-            me.enter(|shard| shard.member_removed(&client_id, epoch));
+            me.enter(|shard| shard.publishing().member_removed(&client_id, epoch));
         });
     }
 

@@ -3,9 +3,11 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `end` | ends a connection, and releases its session in the table |
+//! | `drain` | sends clients to other nodes when an operator drains this one |
 //! | `releases` | the releases that the table has not decided yet |
 //! | `flapping` | reports broken connections to `rmqtt-flapping-detect` |
 
+mod drain;
 pub(super) mod end;
 mod flapping;
 pub(super) mod releases;
@@ -18,7 +20,6 @@ use super::{
 use crate::{
     clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters, plugin::Extensions,
 };
-use raftmq_mqtt::codec::ReasonCode;
 use releases::Releases;
 use std::sync::Arc;
 
@@ -52,26 +53,7 @@ impl<'s> Disconnector<'s> {
 }
 
 impl Shard {
-    /// Not inlined, which keeps the error branches of the message path small.
-    #[inline(never)]
     pub(crate) fn disconnector(&mut self) -> Disconnector<'_> {
         Disconnector::new(&self.releases, borrow_deliverer!(self), &self.engine)
-    }
-
-    /// Closes all connections after the cluster declared this running node down, and discards the session
-    /// entries. Proposes nothing, because the cluster has already released the sessions.
-    pub(in crate::shard) fn lost_life(&mut self) {
-        for key in self.sessions.keys() {
-            self.disconnector()
-                .drop_connection(key, ReasonCode::ServerBusy);
-            let Some(entry) = self.sessions.get(key) else {
-                continue;
-            };
-            if !entry.ownership.is_claiming() {
-                self.disconnector().discard(key);
-            }
-        }
-        self.routes.forget_all();
-        self.reports.resume_disconnections();
     }
 }

@@ -6,7 +6,6 @@ use crate::{
         Shard,
         handle::Handle,
         proposals::{Continuation, Decision, Group},
-        publish::{pending_acks::Condition, retain::log_not_stored},
     },
 };
 use raftmq_store::ProposeError;
@@ -100,21 +99,10 @@ impl Shard {
                     .request_ended(request.key, request.connection);
                 self.subscriptions().unsubscribed(request, decision);
             }
-            Continuation::Delay { waiting } => self.delay_decided(waiting, decision),
-            Continuation::Retain { waiting, pledge } => {
+            Continuation::Delay { ack } => self.publishing().delay_decided(ack, decision),
+            Continuation::Retain { ack, pledge } => {
                 drop(pledge);
-                let is_kept = matches!(decision, Some(Ok(_)));
-                if let Some(Err(error)) = &decision {
-                    log_not_stored(error);
-                }
-                if let Some(waiting) = waiting {
-                    let part = if is_kept {
-                        Condition::Kept
-                    } else {
-                        Condition::Failed
-                    };
-                    self.table_decided(waiting, part);
-                }
+                self.publishing().retain_decided(ack, decision);
             }
         }
     }

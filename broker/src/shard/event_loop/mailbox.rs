@@ -150,7 +150,10 @@ fn open(shard: &ShardRef, mail: Mail) {
             routed_at,
             gate,
         } => {
-            shard.borrow_mut().deliver_frames(&frames, routed_at);
+            shard
+                .borrow_mut()
+                .forwarded()
+                .deliver_frames(&frames, routed_at);
             if let Some(gate) = gate {
                 gate.taken();
             }
@@ -165,7 +168,7 @@ fn open(shard: &ShardRef, mail: Mail) {
         Mail::Adopt(handed_over) => crate::shard::connect::establish::adopt(shard, *handed_over),
         Mail::Session(event) => shard.borrow_mut().session_event(event),
         Mail::LostLife => shard.borrow_mut().lost_life(),
-        Mail::LinksAcknowledged => shard.borrow_mut().links_acknowledged(),
+        Mail::LinksAcknowledged => shard.borrow_mut().publishing().links_acknowledged(),
         Mail::Stop => shard.borrow_mut().stop(),
         Mail::Run(run) => run(shard),
     }

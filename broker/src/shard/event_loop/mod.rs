@@ -7,6 +7,7 @@
 //! | `timers` | keep alive, leases, paused input and other periodic work |
 //! | `table_events` | the table reports that a session was taken over, expired or was disconnected |
 //! | `queue_events` | records of the replicated queues were applied or lost |
+//! | `shutdown` | the node stops, or was declared down |
 //! | `flusher` | ends each turn |
 //! | `decisions` | the table has decided on the shard's own commands |
 
@@ -14,6 +15,7 @@ pub(super) mod decisions;
 mod flusher;
 pub mod mailbox;
 mod queue_events;
+mod shutdown;
 pub(crate) mod table_events;
 pub(super) mod threads;
 pub(super) mod timers;

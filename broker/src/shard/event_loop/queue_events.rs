@@ -40,15 +40,16 @@ impl Shard {
             self.silence(stale);
         }
         self.records.advance();
-        while let Some(wait) = self.records.pop_due() {
+        let mut publishing = self.publishing();
+        while let Some(wait) = publishing.deliverer.records.pop_due() {
             match wait {
-                Wait::Ack(waiting) => self.resolve_condition(waiting, Condition::Kept),
-                Wait::Serve(key) => self.deliverer().queue_changed(key),
+                Wait::Ack(ack) => publishing.resolve_condition(ack, Condition::Met),
+                Wait::Serve(key) => publishing.deliverer.queue_changed(key),
                 Wait::Task(task) => _ = task.send(()),
             }
         }
         while let Some(key) = self.records.pop_held() {
-            self.mark_dirty(key);
+            self.output.mark_dirty(&mut self.sessions, key);
         }
     }
 
@@ -76,11 +77,7 @@ impl Shard {
             );
         }
         self.record_sender = RecordSender::new(&self.engine);
-        for wait in self.records.abandon().chain(self.parked.abandon()) {
-            if let Wait::Ack(waiting) = wait {
-                self.resolve_condition(waiting, Condition::Failed);
-            }
-        }
+        self.publishing().records_lost();
     }
 
     pub(super) fn queues_changed(&mut self, news: &News) {

@@ -1,7 +1,9 @@
 //! Periodic work of a shard: enforces keep alive, frees idle buffers, resumes paused connections, and checks the lease.
 
 use crate::shard::{
-    Shard, ShardRef, connection::reauthenticate::Authentication, sessions::SessionKey,
+    Shard, ShardRef,
+    connection::{back_pressure::is_any_mailbox_full, reauthenticate::Authentication},
+    sessions::SessionKey,
 };
 use raftmq_mqtt::codec::ReasonCode;
 use std::time::{Duration, Instant};
@@ -192,18 +194,12 @@ impl Shard {
     }
 
     fn resume_paused(&mut self) {
-        if !self.engine.lease.is_held() || self.destinations_are_full() {
+        if !self.engine.lease.is_held() || is_any_mailbox_full(&self.engine) {
             return;
         }
         self.clock.tick();
-        for paused in self.paused.take() {
-            let (key, id) = (paused.key, paused.id);
-            if self.waits_for_link(&paused) || self.is_throttled(key, id) {
-                self.paused.push(paused);
-            } else if let Some(connection) = self.connection_of(key, id) {
-                connection.unpause();
-            }
-        }
+        self.paused
+            .resume(&mut self.sessions, &self.output, self.clock.now);
     }
 }
 

@@ -12,10 +12,7 @@ pub(super) mod disk_full;
 mod reading;
 pub(super) mod retain_limits;
 
-use super::{
-    Shard,
-    sessions::{SessionEntry, SessionKey},
-};
+use super::sessions::SessionEntry;
 use crate::{
     engine::Engine, engine_settings::EngineSettings, metrics::counters::ShardCounters,
     plugin::Extensions,
@@ -34,18 +31,5 @@ impl<'s> Policy<'s> {
     pub fn settings(&self) -> &'s EngineSettings {
         let connection = self.entry.and_then(|entry| entry.connection.as_deref());
         connection.map_or(&self.engine.settings, |c| &c.listener.settings)
-    }
-}
-
-impl Shard {
-    #[inline(always)]
-    pub(super) fn policy(&self, key: SessionKey) -> Policy<'_> {
-        Policy {
-            entry: self.sessions.get(key),
-            engine: &self.engine,
-            extensions: self.extensions.get(),
-            counters: &self.counters,
-            listeners_differ: self.listeners_differ,
-        }
     }
 }

@@ -1,7 +1,10 @@
 //! The limits for retained messages.
 
 use super::Policy;
-use crate::{engine::Engine, plugin::RetainLimits};
+use crate::{
+    engine::Engine,
+    plugin::{Extensions, RetainLimits},
+};
 use raftmq_mqtt::{codec::Publish, publication::Publication};
 
 /// The encoding overhead of a command that carries a message: numeric fields and length prefixes.
@@ -64,6 +67,11 @@ pub(crate) fn fits_table(engine: &Engine, publication: &Publication<'_>) -> Resu
         true => Ok(()),
         false => Err(max),
     }
+}
+
+/// Whether messages may be retained at all.
+pub(in crate::shard) fn retain_available(engine: &Engine, extensions: &Extensions) -> bool {
+    engine.settings.retain_available && extensions.retain.is_some()
 }
 
 /// Checks whether a message may be retained. Nodes that check concurrently can slightly exceed the limit on the count.

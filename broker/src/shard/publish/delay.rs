@@ -1,15 +1,14 @@
 //! Stores delayed messages in the replicated table, and publishes them when they are due.
 
 use super::{
+    Publishing,
     packet_id::PacketIdUse,
     parked::Gate,
     pending_acks::{AckId, Condition, ReplyTo},
 };
 use crate::{
     log_limit::LogLimit,
-    shard::{
-        Shard, deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey,
-    },
+    shard::{deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey},
 };
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
@@ -27,7 +26,7 @@ use tokio::sync::oneshot;
 
 static NOT_STORED: LogLimit = LogLimit::new(1);
 
-impl Shard {
+impl Publishing<'_> {
     /// Splits a topic name into the target topic and the delay in seconds, which is 0 for an ordinary name.
     pub(in crate::shard) fn undelayed_name<'n>(
         &self,
@@ -61,7 +60,7 @@ impl Shard {
         if !publish.topic.is_empty() {
             return Some(publish.topic);
         }
-        let connection = self.sessions.get(key)?.connection.as_deref()?;
+        let connection = self.deliverer.sessions.get(key)?.connection.as_deref()?;
         let aliases = connection.inbound_aliases.as_ref()?;
         aliases.get(publish.properties.topic_alias()?)
     }
@@ -74,7 +73,7 @@ impl Shard {
         publish: &Publish<'_>,
     ) -> Result<(), ReasonCode> {
         let reason = ReasonCode::TopicNameInvalid;
-        let entry = self.sessions.get(key);
+        let entry = self.deliverer.sessions.get(key);
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         let has_refusal_code =
             connection.is_some_and(|connection| connection.version == Version::V5);
@@ -97,20 +96,20 @@ impl Shard {
         let publisher = self
             .persistent_publisher(&reply_to)
             .filter(|_| publication.qos == QoS::ExactlyOnce);
-        let waiting = match reply_to {
+        let ack = match reply_to {
             ReplyTo::Client {
                 qos: QoS::AtMostOnce,
                 ..
             } => None,
-            reply_to => Some(self.defer_ack(reply_to).into_condition()),
+            reply_to => Some(self.acknowledger().defer(reply_to).into_condition()),
         };
         if self.engine.is_disk_full() {
-            return self.delayed(waiting, Condition::Failed);
+            return self.delayed(ack, Condition::Failed);
         }
-        if let Some((publisher, waiting)) = publisher.zip(waiting) {
-            let draft = self.records.draft(publication);
+        if let Some((publisher, ack)) = publisher.zip(ack) {
+            let draft = self.deliverer.records.draft(publication);
             let record = draft.into_record(publisher.source(), self.clock.unix_ms());
-            self.park(publisher, record, waiting, Gate::Table);
+            self.park(publisher, record, ack, Gate::Table);
         }
         let due_ms = self
             .clock
@@ -118,13 +117,13 @@ impl Shard {
             .saturating_add(u64::from(seconds) * 1_000);
         let max = self.engine.settings.delayed_messages_max;
         let op = delay_publish(publication, due_ms, max);
-        self.propose(Some(op), Continuation::Delay { waiting });
+        self.propose(op, Continuation::Delay { ack });
     }
 
     /// Answers the publisher of a delayed message when the table has decided.
     pub(in crate::shard) fn delay_decided(
         &mut self,
-        waiting: Option<AckId>,
+        ack: Option<AckId>,
         decision: Option<Result<Outcome, ProposeError>>,
     ) {
         if let Some(Err(error)) = &decision
@@ -134,17 +133,17 @@ impl Shard {
             tracing::warn!(%error, left_out, "the cluster could not store a delayed message");
         }
         match decision {
-            Some(Ok(Outcome::Delayed)) => self.delayed(waiting, Condition::Kept),
-            _ => self.delayed(waiting, Condition::Failed),
+            Some(Ok(Outcome::Delayed)) => self.delayed(ack, Condition::Met),
+            _ => self.delayed(ack, Condition::Failed),
         }
     }
 
     /// Resolves the pending acknowledgement of a delayed message. Without one, counts a failure as a dropped message.
-    fn delayed(&mut self, waiting: Option<AckId>, part: Condition) {
-        match (waiting, part) {
-            (Some(waiting), part) => self.table_decided(waiting, part),
+    fn delayed(&mut self, ack: Option<AckId>, outcome: Condition) {
+        match (ack, outcome) {
+            (Some(ack), outcome) => self.table_decided(ack, outcome),
             (None, Condition::Failed) => self.counters.add(Metric::MessagesDropped, 1),
-            (None, Condition::Kept) => {}
+            (None, Condition::Met) => {}
         }
     }
 
@@ -166,13 +165,15 @@ impl Shard {
         let now_ms = self.clock.unix_ms();
         let expiry = publication.expiry;
         if expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none()) {
-            crate::shard::deliver::fan_out::count_dropped(&self.counters, DropReason::Expired, 1);
+            crate::shard::deliver::fan_out::count_dropped(self.counters, DropReason::Expired, 1);
             let _ = answer.send(crate::shard::PublishOutcome::Kept);
             return;
         }
         let route = self.pledged_route(&publication);
-        self.reporter().notify_publish_of(&publication);
-        let from = self.publisher_session(&publication, route.get());
+        self.deliverer.reporter().notify_publish_of(&publication);
+        let from = route
+            .get()
+            .publisher_session(&publication, self.deliverer.sessions);
         self.publish(&publication, route, from, ReplyTo::Delayed(answer));
     }
 }

@@ -2,9 +2,11 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `routing` | checks a PUBLISH, and passes it to local subscribers, other shards and links |
-//! | `packet_id` | tells a new packet identifier from one in flight |
-//! | `pending_acks` | PUBACK and PUBREC that wait for links, the queues or the table |
+//! | `packet` | checks a client's PUBLISH |
+//! | `packet_id` | tells a new packet identifier from one in flight; PUBREL |
+//! | `routing` | passes a publication to local subscribers, other shards and links |
+//! | `acknowledge` | when and how PUBACK and PUBREC are sent |
+//! | `pending_acks` | the acknowledgements that wait for links, the queues or the table |
 //! | `route` | the cached destinations of a topic |
 //! | `pledged_route` | makes the pledge of a retained message before its route is looked up |
 //! | `replicate` | the records of a message for persistent sessions, or with QoS 2 from one |
@@ -12,20 +14,111 @@
 //! | `share_group` | chooses the member of a share group |
 //! | `retain` | stores retained messages in the table |
 //! | `delay` | `$delayed` messages |
-//! | `wills` | wills that the table has published |
-//! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
-//! | `forwarded` | messages that other shards and nodes have routed here |
+//! | `forwarded` | messages that other shards, other nodes and the table have routed here |
 
+mod acknowledge;
 mod delay;
 mod forwarded;
+pub(super) mod packet;
 mod packet_id;
 pub(super) mod parked;
 pub(super) mod pending_acks;
 mod pledged_route;
-pub(super) mod read_barrier;
 mod replicate;
-pub(super) mod retain;
+mod retain;
 pub(super) mod route;
-pub(super) mod routing;
+mod routing;
 mod share_group;
-mod wills;
+
+use super::{
+    Shard,
+    deliver::Deliverer,
+    disconnect::{Disconnector, releases::Releases},
+    policy::Policy,
+    proposals::{Continuation, Proposals},
+    sessions::SessionKey,
+};
+use crate::{
+    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters, plugin::Extensions,
+};
+use parked::Parked;
+use pending_acks::PendingAcks;
+use raftmq_proto::v1;
+use route::{Route, Routes};
+use std::sync::Arc;
+
+/// Routes the messages that begin in this shard, and answers their publishers. It cannot subscribe, claim a session or
+/// pause a connection.
+pub(crate) struct Publishing<'s> {
+    pub(super) routes: &'s mut Routes,
+    pub(super) pending_acks: &'s mut PendingAcks,
+    pub(super) parked: &'s mut Parked,
+    pub(super) proposals: &'s mut Proposals,
+    pub(super) releases: &'s Releases,
+    pub(super) deliverer: Deliverer<'s>,
+    pub(super) engine: &'s Arc<Engine>,
+    pub(super) counters: &'s ShardCounters,
+    pub(super) extensions: &'s Extensions,
+    pub(super) clock: &'s CoarseClock,
+    pub(super) limits_levels: bool,
+    pub(super) listeners_differ: bool,
+}
+
+impl Publishing<'_> {
+    /// See [`Routes::get`].
+    #[inline(always)]
+    pub(super) fn route(&mut self, topic: &str) -> Arc<Route> {
+        self.routes.get(topic, &mut self.deliverer)
+    }
+
+    #[inline(always)]
+    pub(super) fn policy(&self, key: SessionKey) -> Policy<'_> {
+        Policy {
+            entry: self.deliverer.sessions.get(key),
+            engine: self.engine,
+            extensions: self.extensions,
+            counters: self.counters,
+            listeners_differ: self.listeners_differ,
+        }
+    }
+
+    /// Not inlined, which keeps the error branches of the message path small.
+    #[inline(never)]
+    pub(super) fn disconnector(&mut self) -> Disconnector<'_> {
+        Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
+    }
+
+    /// Proposes the command at the end of this turn.
+    fn propose(&mut self, op: v1::Op, continuation: Continuation) {
+        self.proposals
+            .submit(Some(op), continuation, self.engine, self.deliverer.me);
+        self.deliverer.output.wake();
+    }
+}
+
+/// Borrows the fields of a [`Publishing`] from a shard. Unlike a method, it leaves the other fields free.
+macro_rules! borrow_publishing {
+    ($shard:ident) => {
+        Publishing {
+            routes: &mut $shard.routes,
+            pending_acks: &mut $shard.pending_acks,
+            parked: &mut $shard.parked,
+            proposals: &mut $shard.proposals,
+            releases: &$shard.releases,
+            deliverer: $crate::shard::deliver::borrow_deliverer!($shard),
+            engine: &$shard.engine,
+            counters: &$shard.counters,
+            extensions: $shard.extensions.get(),
+            clock: &$shard.clock,
+            limits_levels: $shard.limits_levels,
+            listeners_differ: $shard.listeners_differ,
+        }
+    };
+}
+pub(super) use borrow_publishing;
+
+impl Shard {
+    pub(crate) fn publishing(&mut self) -> Publishing<'_> {
+        borrow_publishing!(self)
+    }
+}

@@ -1,6 +1,7 @@
-//! Checks whether the packet identifier of a QoS 1 or 2 PUBLISH is new or already in flight.
+//! The packet identifiers of a client's QoS 1 and 2 messages: new, in flight, or released.
 
-use crate::shard::{Shard, sessions::SessionKey};
+use super::Publishing;
+use crate::shard::sessions::SessionKey;
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},
@@ -16,7 +17,20 @@ pub(in crate::shard) enum PacketIdUse {
     Known,
 }
 
-impl Shard {
+impl Publishing<'_> {
+    /// Whether PUBREL must wait, because it would overtake the parked record of its message.
+    pub(in crate::shard) fn is_parked(&self, key: SessionKey, packet_id: u16) -> bool {
+        self.parked.has(key, packet_id)
+    }
+
+    /// Frees the packet identifier, and answers with PUBCOMP [MQTT-4.3.3-11].
+    pub(in crate::shard) fn pubrel(&mut self, key: SessionKey, packet_id: u16) {
+        if let Some(entry) = self.deliverer.sessions.get_mut(key) {
+            entry.pubrel(packet_id, self.deliverer.records);
+            self.deliverer.mark_dirty(key);
+        }
+    }
+
     /// Registers the packet identifier of a QoS 1 or 2 PUBLISH. For a duplicate, the client gets the acknowledgement
     /// again, or waits for the pending one.
     pub(super) fn accept_packet_id(
@@ -28,7 +42,7 @@ impl Shard {
             return Ok(PacketIdUse::Fresh);
         }
         let packet_id = publish.packet_id.map_or(0, |id| id.get());
-        let Some(entry) = self.sessions.get_mut(key) else {
+        let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return Ok(PacketIdUse::Known);
         };
         let Some(connection) = entry.connection.as_deref_mut() else {
@@ -45,7 +59,7 @@ impl Shard {
             Acceptance::Route => Ok(PacketIdUse::Fresh),
             Acceptance::Repeated | Acceptance::UnderWay => {
                 self.counters.add(Metric::ClientPublishDuplicate, 1);
-                self.mark_dirty(key);
+                self.deliverer.mark_dirty(key);
                 Ok(PacketIdUse::Known)
             }
         }

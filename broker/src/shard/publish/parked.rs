@@ -5,10 +5,11 @@
 //! messages of the publisher wait behind it, which keeps their order.
 
 use super::{
+    Publishing,
     pending_acks::{AckId, Condition},
-    replicate::Publisher,
+    replicate::PersistentPublisher,
 };
-use crate::shard::{Shard, records::Wait, sessions::SessionKey};
+use crate::shard::{records::Wait, sessions::SessionKey};
 use raftmq_store::queues::Records;
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
@@ -26,7 +27,7 @@ struct ParkedRecord {
     record: Records,
     packet_id: u16,
     /// The record is one condition of this pending acknowledgement.
-    waiting: AckId,
+    ack: AckId,
     gate: Gate,
 }
 
@@ -57,7 +58,7 @@ impl Parked {
         std::mem::take(&mut self.0)
             .into_values()
             .flatten()
-            .map(|parked| Wait::Ack(parked.waiting))
+            .map(|parked| Wait::Ack(parked.ack))
     }
 
     fn push(&mut self, key: SessionKey, record: ParkedRecord) {
@@ -66,11 +67,11 @@ impl Parked {
 
     /// Opens the gate of a record, or removes a record that has failed. The caller then fails its condition.
     #[must_use]
-    fn decide(&mut self, key: SessionKey, waiting: AckId, outcome: Condition) -> Option<Gap> {
+    fn decide(&mut self, key: SessionKey, ack: AckId, outcome: Condition) -> Option<Gap> {
         let all = self.0.get_mut(&key)?;
-        let at = all.iter().position(|parked| parked.waiting == waiting)?;
+        let at = all.iter().position(|parked| parked.ack == ack)?;
         match outcome {
-            Condition::Kept => {
+            Condition::Met => {
                 all[at].gate = Gate::Open;
                 None
             }
@@ -97,48 +98,63 @@ impl Parked {
     }
 }
 
-impl Shard {
-    /// Parks a record, as one more condition of the pending acknowledgement `waiting`.
+impl Publishing<'_> {
+    /// Parks a record, as one more condition of the pending acknowledgement `ack`.
     pub(super) fn park(
         &mut self,
-        publisher: Publisher,
+        publisher: PersistentPublisher,
         record: Records,
-        waiting: AckId,
+        ack: AckId,
         gate: Gate,
     ) {
-        self.pending_acks.add_condition(waiting);
+        self.pending_acks.add_condition(ack);
         self.parked.push(
             publisher.key,
             ParkedRecord {
                 record,
                 packet_id: publisher.packet_id,
-                waiting,
+                ack,
                 gate,
             },
         );
     }
 
+    /// Fails the acknowledgements of all records, because the node's life has ended.
+    pub(in crate::shard) fn records_lost(&mut self) {
+        for wait in self
+            .deliverer
+            .records
+            .abandon()
+            .chain(self.parked.abandon())
+        {
+            if let Wait::Ack(ack) = wait {
+                self.resolve_condition(ack, Condition::Failed);
+            }
+        }
+    }
+
     /// Resolves the table's condition of a pending acknowledgement. No subscriber gets a parked message that has failed.
-    pub(in crate::shard) fn table_decided(&mut self, waiting: AckId, outcome: Condition) {
-        let key = self.pending_acks.client_of(waiting);
-        self.resolve_condition(waiting, outcome);
+    pub(in crate::shard) fn table_decided(&mut self, ack: AckId, outcome: Condition) {
+        let key = self.pending_acks.client_of(ack);
+        self.resolve_condition(ack, outcome);
         let Some(key) = key else { return };
-        if let Some(gap) = self.parked.decide(key, waiting, outcome) {
-            self.resolve_condition(waiting, outcome);
+        if let Some(gap) = self.parked.decide(key, ack, outcome) {
+            self.resolve_condition(ack, outcome);
             // A disconnected client repeats the failed message, and the later ones must not overtake it.
             if self
+                .deliverer
                 .sessions
                 .get(key)
                 .is_none_or(|entry| entry.connection.is_none())
             {
                 for later in self.parked.take_behind(gap) {
-                    self.resolve_condition(later.waiting, outcome);
+                    self.resolve_condition(later.ack, outcome);
                 }
             }
         }
         while let Some(parked) = self.parked.pop_open(key) {
-            self.records.append(&parked.record);
-            self.records.wait(Wait::Ack(parked.waiting));
+            self.deliverer.records.append(&parked.record);
+            self.deliverer.records.wait(Wait::Ack(parked.ack));
         }
     }
 }
@@ -157,7 +173,7 @@ mod tests {
                 ParkedRecord {
                     record: Records::default(),
                     packet_id,
-                    waiting: AckId(packet_id.into()),
+                    ack: AckId(packet_id.into()),
                     gate,
                 },
             );
@@ -166,7 +182,7 @@ mod tests {
     }
 
     fn stored(parked: &mut Parked, key: SessionKey, ack: usize) -> Vec<u16> {
-        assert!(parked.decide(key, AckId(ack), Condition::Kept).is_none());
+        assert!(parked.decide(key, AckId(ack), Condition::Met).is_none());
         std::iter::from_fn(|| parked.pop_open(key))
             .map(|open| open.packet_id)
             .collect()

@@ -1,18 +1,15 @@
 //! Acknowledgements that wait for links to other nodes, the replicated queues or the table.
 //!
-//! A pending acknowledgement counts its open conditions, and is sent when the last one is resolved. Links
-//! confirm cumulatively, so each has a FIFO queue of (position, pending acknowledgement).
+//! A pending acknowledgement counts its open conditions, and is due when the last one is resolved. Links confirm
+//! cumulatively, so each has a FIFO queue of (position, pending acknowledgement). `acknowledge` lists the conditions.
 
-use crate::shard::{
-    Shard, policy::retain_limits::NotRetained, records::Wait, sessions::SessionKey,
-};
-use raftmq_api::counters::Metric;
+use crate::shard::{policy::retain_limits::NotRetained, sessions::SessionKey};
 use raftmq_mqtt::{
-    codec::{QoS, ReasonCode, Version},
+    codec::{QoS, ReasonCode},
     session::AckTicket,
 };
 use slab::Slab;
-use std::{collections::VecDeque, sync::atomic::Ordering};
+use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
 /// The outcome of a publish from the HTTP API, or of a delayed message.
@@ -41,7 +38,7 @@ pub(crate) enum ReplyTo {
 }
 
 /// A `ReplyTo` after a client's acknowledgement has reserved its position in the session's order.
-enum ReservedReply {
+pub(super) enum ReservedReply {
     Client { key: SessionKey, ticket: AckTicket },
     Admin(oneshot::Sender<PublishOutcome>),
 }
@@ -49,7 +46,7 @@ enum ReservedReply {
 /// The outcome of one condition of a pending acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::shard) enum Condition {
-    Kept,
+    Met,
     Failed,
 }
 
@@ -73,18 +70,19 @@ impl OpenAck {
     }
 }
 
-struct PendingAck {
-    reply_to: ReservedReply,
-    parts: u32,
-    reason: ReasonCode,
-    failed: bool,
+pub(super) struct PendingAck {
+    pub reply_to: ReservedReply,
+    open_conditions: u32,
+    /// The reason code to send, unless a condition has failed.
+    pub reason: ReasonCode,
+    pub failed: bool,
 }
 
 /// All pending acknowledgements of this shard.
 #[derive(Default)]
 pub(in crate::shard) struct PendingAcks {
-    waiting: Slab<PendingAck>,
-    /// One queue for each link.
+    acks: Slab<PendingAck>,
+    /// One queue for each link, up to the last link that was used.
     by_link: Vec<Queue>,
 }
 
@@ -92,208 +90,73 @@ pub(in crate::shard) struct PendingAcks {
 type Queue = VecDeque<(u64, AckId)>;
 
 impl PendingAcks {
-    /// Adds queues for new links. `links` is the new total.
-    pub fn grow(&mut self, links: usize) {
-        self.by_link.resize_with(links, VecDeque::new);
-    }
-
     /// The client that a pending acknowledgement is for.
-    pub fn client_of(&self, waiting: AckId) -> Option<SessionKey> {
-        match self.waiting.get(waiting.0)?.reply_to {
+    pub fn client_of(&self, ack: AckId) -> Option<SessionKey> {
+        match self.acks.get(ack.0)?.reply_to {
             ReservedReply::Client { key, .. } => Some(key),
             ReservedReply::Admin(_) => None,
         }
     }
 
     /// Adds a condition, which needs one later call of `resolve_condition`.
-    pub fn add_condition(&mut self, waiting: AckId) {
-        if let Some(pending_ack) = self.waiting.get_mut(waiting.0) {
-            pending_ack.parts += 1;
+    pub fn add_condition(&mut self, ack: AckId) {
+        if let Some(pending_ack) = self.acks.get_mut(ack.0) {
+            pending_ack.open_conditions += 1;
         }
     }
 
     /// Adds the condition that the link confirms message number `position`.
-    pub fn add_link(&mut self, waiting: AckId, link: usize, position: u64) {
-        self.add_condition(waiting);
-        self.by_link[link].push_back((position, waiting));
+    pub fn add_link(&mut self, ack: AckId, link: usize, position: u64) {
+        self.add_condition(ack);
+        if link >= self.by_link.len() {
+            self.by_link.resize_with(link + 1, VecDeque::new);
+        }
+        self.by_link[link].push_back((position, ack));
     }
 
     #[inline]
-    fn open(&mut self, reply_to: ReservedReply) -> OpenAck {
+    pub(super) fn open(&mut self, reply_to: ReservedReply) -> OpenAck {
         let pending_ack = PendingAck {
             reply_to,
-            parts: 1,
+            open_conditions: 1,
             reason: ReasonCode::Success,
             failed: false,
         };
-        OpenAck(AckId(self.waiting.insert(pending_ack)))
+        OpenAck(AckId(self.acks.insert(pending_ack)))
+    }
+
+    /// Sets the reason code for the case that all conditions are met. The caller then resolves the first condition.
+    #[inline(always)]
+    pub(super) fn close(&mut self, open: OpenAck, reason: ReasonCode) -> AckId {
+        if let Some(pending_ack) = self.acks.get_mut(open.0.0) {
+            pending_ack.reason = reason;
+        }
+        open.0
     }
 
     /// Resolves one condition. After the last, returns the acknowledgement for the caller to send.
     #[inline(always)]
     #[must_use]
-    fn resolve(&mut self, waiting: AckId, part: Condition) -> Option<PendingAck> {
-        let pending_ack = self.waiting.get_mut(waiting.0)?;
-        pending_ack.parts -= 1;
-        pending_ack.failed |= part == Condition::Failed;
-        if pending_ack.parts > 0 {
+    pub(super) fn resolve(&mut self, ack: AckId, outcome: Condition) -> Option<PendingAck> {
+        let pending_ack = self.acks.get_mut(ack.0)?;
+        pending_ack.open_conditions -= 1;
+        pending_ack.failed |= outcome == Condition::Failed;
+        if pending_ack.open_conditions > 0 {
             return None;
         }
-        Some(self.waiting.remove(waiting.0))
+        Some(self.acks.remove(ack.0))
     }
 
     /// Removes the link's oldest condition, if a confirmation up to `position` covers it.
     #[inline]
-    fn pop_confirmed(&mut self, link: usize, position: u64) -> Option<AckId> {
-        let queue = &mut self.by_link[link];
-        let (at, waiting) = *queue.front()?;
+    pub(super) fn pop_confirmed(&mut self, link: usize, position: u64) -> Option<AckId> {
+        let queue = self.by_link.get_mut(link)?;
+        let (at, ack) = *queue.front()?;
         if at > position {
             return None;
         }
         queue.pop_front();
-        Some(waiting)
-    }
-}
-
-impl Shard {
-    /// Creates a pending acknowledgement, and reserves its position in the order of acknowledgements. It starts with
-    /// one condition, the routing itself, which [`Shard::all_conditions_added`] resolves.
-    pub(in crate::shard) fn defer_ack(&mut self, reply_to: ReplyTo) -> OpenAck {
-        let reply_to = match reply_to {
-            ReplyTo::Admin(answer) | ReplyTo::Delayed(answer) => ReservedReply::Admin(answer),
-            ReplyTo::Client {
-                key,
-                qos,
-                packet_id,
-            } => {
-                let ticket = self
-                    .sessions
-                    .get_mut(key)
-                    .map(|entry| entry.session.inbound.defer(qos, packet_id));
-                // Without a session entry there is no client to answer, so the default ticket is never used.
-                ReservedReply::Client {
-                    key,
-                    ticket: ticket.unwrap_or_default(),
-                }
-            }
-        };
-
-        self.pending_acks.open(reply_to)
-    }
-
-    /// Resolves the initial condition once routing is done. `reason` is the reason code to send if all conditions
-    /// succeed.
-    pub(in crate::shard) fn all_conditions_added(&mut self, open: OpenAck, reason: ReasonCode) {
-        let waiting = open.into_condition();
-        if let Some(pending_ack) = self.pending_acks.waiting.get_mut(waiting.0) {
-            pending_ack.reason = reason;
-        }
-        self.resolve_condition(waiting, Condition::Kept);
-    }
-
-    /// Resolves one condition, and sends the acknowledgement if it was the last.
-    pub(in crate::shard) fn resolve_condition(&mut self, waiting: AckId, part: Condition) {
-        let Some(pending_ack) = self.pending_acks.resolve(waiting, part) else {
-            return;
-        };
-        match pending_ack.reply_to {
-            ReservedReply::Admin(answer) => {
-                let _ = answer.send(if pending_ack.failed {
-                    PublishOutcome::Failed
-                } else {
-                    PublishOutcome::Kept
-                });
-            }
-            ReservedReply::Client { key, ticket } => {
-                self.complete(key, ticket, pending_ack.reason, pending_ack.failed)
-            }
-        }
-    }
-
-    fn complete(
-        &mut self,
-        key: SessionKey,
-        ticket: AckTicket,
-        mut reason: ReasonCode,
-        failed: bool,
-    ) {
-        let Some(entry) = self.sessions.get_mut(key) else {
-            return;
-        };
-        let inbound = &mut entry.session.inbound;
-        let Some(connection) = entry
-            .connection
-            .as_deref_mut()
-            .filter(|_| inbound.awaits(ticket))
-        else {
-            return;
-        };
-        if failed {
-            self.counters.add(Metric::ClientPublishError, 1);
-            reason = ReasonCode::QuotaExceeded;
-            // Before MQTT 5 an acknowledgement cannot report a failure. The client is disconnected instead, so that it
-            // reconnects and resends: 3.1.1 [MQTT-4.8.0-2]. Internal bridges are treated alike, because they would
-            // discard a refused message.
-            if connection.listener.is_internal || connection.version != Version::V5 {
-                let why = "a message could not be stored by all nodes of its subscribers";
-                return self.disconnector().close(key, reason, why);
-            }
-        }
-        inbound.complete(ticket, reason, &mut connection.wire());
-        self.mark_dirty(key);
-    }
-
-    /// Adds the condition that the record that was just staged is applied.
-    pub(super) fn defer_to_queues(&mut self, waiting: AckId) {
-        self.pending_acks.add_condition(waiting);
-        self.records.wait(Wait::Ack(waiting));
-    }
-
-    /// Refuses a publish that cannot be stored, keeping the order of acknowledgements.
-    pub(super) fn refuse_pending_ack(&mut self, reply_to: ReplyTo) {
-        let waiting = self.defer_ack(reply_to).into_condition();
-        self.resolve_condition(waiting, Condition::Failed);
-    }
-
-    /// Answers a request that has no conditions to wait for.
-    pub(in crate::shard) fn answer(&mut self, reply_to: ReplyTo, reason: ReasonCode) {
-        match reply_to {
-            ReplyTo::Admin(answer) | ReplyTo::Delayed(answer) => {
-                let _ = answer.send(PublishOutcome::Kept);
-            }
-            ReplyTo::Client {
-                qos: QoS::AtMostOnce,
-                ..
-            } => {}
-            ReplyTo::Client {
-                key,
-                qos,
-                packet_id,
-            } => {
-                let Some(entry) = self.sessions.get_mut(key) else {
-                    return;
-                };
-                let Some(connection) = entry.connection.as_deref_mut() else {
-                    return;
-                };
-                let inbound = &mut entry.session.inbound;
-                let wire = &mut connection.wire();
-                inbound.acknowledge(qos, packet_id, reason, wire);
-                self.mark_dirty(key);
-            }
-        }
-    }
-
-    /// Resolves the conditions that the links have confirmed.
-    pub(in crate::shard) fn links_acknowledged(&mut self) {
-        for link in 0..self.output.links().len() {
-            let position = self.output.links()[link]
-                .acknowledged(self.id)
-                .load(Ordering::Acquire);
-            while let Some(waiting) = self.pending_acks.pop_confirmed(link, position) {
-                self.resolve_condition(waiting, Condition::Kept);
-            }
-        }
+        Some(ack)
     }
 }
 
@@ -312,21 +175,20 @@ mod tests {
         let ack = open(&mut acks);
         acks.add_condition(ack);
         assert!(acks.resolve(ack, Condition::Failed).is_none());
-        assert!(acks.resolve(ack, Condition::Kept).expect("the last").failed);
-        assert!(acks.waiting.is_empty());
+        assert!(acks.resolve(ack, Condition::Met).expect("the last").failed);
+        assert!(acks.acks.is_empty());
     }
 
     #[test]
     fn a_link_confirms_only_its_own_messages_up_to_its_position() {
         let mut acks = PendingAcks::default();
-        acks.grow(2);
         let [first, second] = [(); 2].map(|()| open(&mut acks));
         acks.add_link(first, 0, 1);
         acks.add_link(second, 0, 2);
-        assert!(acks.resolve(first, Condition::Kept).is_none());
+        assert!(acks.resolve(first, Condition::Met).is_none());
         assert_eq!(acks.pop_confirmed(1, 2), None);
         assert_eq!(acks.pop_confirmed(0, 1), Some(first));
         assert_eq!(acks.pop_confirmed(0, 1), None);
-        assert!(acks.resolve(first, Condition::Kept).is_some());
+        assert!(acks.resolve(first, Condition::Met).is_some());
     }
 }

@@ -2,13 +2,17 @@
 //!
 //! In the other order, a client that subscribes in between is not in the route, and does not wait for the table either.
 
-use super::{read_barrier::NotPublished, route::Route};
-use crate::shard::{Shard, sessions::SessionKey};
-use raftmq_mqtt::{codec::Publish, publication::Publication};
+use super::{Publishing, packet::NotPublished, route::Route};
+use crate::shard::sessions::SessionKey;
+use raftmq_mqtt::{
+    codec::{Publish, ReasonCode},
+    publication::Publication,
+    topic,
+};
 use raftmq_store::Pledge;
 use std::{rc::Rc, sync::Arc};
 
-/// The route of one message, with an older pledge if RETAIN is set. [`Shard::publish`] accepts no other route.
+/// The route of one message, with an older pledge if RETAIN is set. [`Publishing::publish`] accepts no other route.
 pub(in crate::shard) struct PledgedRoute {
     route: Arc<Route>,
     pledge: Option<Rc<Pledge>>,
@@ -25,13 +29,15 @@ impl PledgedRoute {
     }
 }
 
-impl Shard {
+impl Publishing<'_> {
     /// For a message with a valid topic name.
     pub(in crate::shard) fn pledged_route(
         &mut self,
         publication: &Publication<'_>,
     ) -> PledgedRoute {
-        let pledge = publication.retain.then(|| self.pledge());
+        let pledge = publication
+            .retain
+            .then(|| self.proposals.pledge(self.engine));
         let route = self.route(publication.topic);
         PledgedRoute { route, pledge }
     }
@@ -43,7 +49,7 @@ impl Shard {
         key: SessionKey,
         publish: &Publish<'_>,
     ) -> Result<PledgedRoute, NotPublished> {
-        let pledge = publish.retain.then(|| self.pledge());
+        let pledge = publish.retain.then(|| self.proposals.pledge(self.engine));
         let route = match self.routes.cached(publish.topic) {
             Some(route) if !route.is_empty() => route,
             _ if self.needs_read_barrier(key) => return Err(NotPublished::NeedsReadBarrier),
@@ -51,5 +57,21 @@ impl Shard {
             None => self.first_route(publish.topic)?,
         };
         Ok(PledgedRoute { route, pledge })
+    }
+
+    /// Whether a PUBLISH of this client must wait if its route is empty or not cached. See `connection/read_barrier`.
+    fn needs_read_barrier(&self, key: SessionKey) -> bool {
+        let entry = self.deliverer.sessions.get(key);
+        let connection = entry.and_then(|entry| entry.connection.as_deref());
+        self.engine.mailboxes.len() > 1 && connection.is_some_and(|c| !c.has_passed_read_barrier)
+    }
+
+    /// Validates a topic name that is not in the cache, and looks up its route.
+    /// [MQTT-3.3.2-2]
+    fn first_route(&mut self, topic: &str) -> Result<Arc<Route>, ReasonCode> {
+        if topic::validate_name(topic).is_err() {
+            return Err(ReasonCode::TopicNameInvalid);
+        }
+        Ok(self.route(topic))
     }
 }

@@ -5,15 +5,12 @@
 //! after the death of the publisher's node either all have the message and the repeat is known, or none has it.
 
 use super::{
+    Publishing,
     parked::Gate,
     pending_acks::{AckId, ReplyTo},
     route::Route,
 };
-use crate::{
-    config::Durability,
-    log_limit::LogLimit,
-    shard::{Shard, sessions::SessionKey},
-};
+use crate::{config::Durability, log_limit::LogLimit, shard::sessions::SessionKey};
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     publication::Publication,
@@ -28,7 +25,7 @@ static REFUSED: LogLimit = LogLimit::new(1);
 
 /// A persistent session that publishes.
 #[derive(Clone, Copy)]
-pub(super) struct Publisher {
+pub(super) struct PersistentPublisher {
     pub key: SessionKey,
     /// 0 with QoS 1.
     pub packet_id: u16,
@@ -36,7 +33,7 @@ pub(super) struct Publisher {
     durability: Durability,
 }
 
-impl Publisher {
+impl PersistentPublisher {
     pub fn source(self) -> Source {
         Source::Session {
             claim: self.claim,
@@ -45,8 +42,8 @@ impl Publisher {
     }
 }
 
-impl Shard {
-    pub(super) fn persistent_publisher(&self, reply_to: &ReplyTo) -> Option<Publisher> {
+impl Publishing<'_> {
+    pub(super) fn persistent_publisher(&self, reply_to: &ReplyTo) -> Option<PersistentPublisher> {
         let ReplyTo::Client {
             key,
             qos,
@@ -55,8 +52,8 @@ impl Shard {
         else {
             return None;
         };
-        let cursor = self.sessions.get(key)?.cursor.as_ref()?;
-        Some(Publisher {
+        let cursor = self.deliverer.sessions.get(key)?.cursor.as_ref()?;
+        Some(PersistentPublisher {
             key,
             packet_id: if qos == QoS::ExactlyOnce {
                 packet_id
@@ -77,13 +74,11 @@ impl Shard {
         route: &Route,
         reply_to: &ReplyTo,
     ) -> bool {
-        route
-            .queued(&self.engine, self.extensions.get(), topic)
-            .is_some()
+        route.queued(self.engine, self.extensions, topic).is_some()
             || (qos == QoS::ExactlyOnce && self.persistent_publisher(reply_to).is_some())
     }
 
-    /// Like [`Shard::publish`]. Full queues refuse the message before any subscriber has it, so its repeat is no duplicate.
+    /// Like [`Publishing::publish`]. Full queues refuse the message before any subscriber has it, so its repeat is no duplicate.
     pub(super) fn publish_replicated(
         &mut self,
         publication: &Publication<'_>,
@@ -93,48 +88,47 @@ impl Shard {
         pledge: Option<Rc<Pledge>>,
         reason: ReasonCode,
     ) {
-        let queued = route.queued(&self.engine, self.extensions.get(), publication.topic);
+        let queued = route.queued(self.engine, self.extensions, publication.topic);
         let is_delayed = matches!(reply_to, ReplyTo::Delayed(_));
         if queued.is_some() && !is_delayed && self.engine.are_queues_full() {
             self.log_refusal();
             return self.refuse_pending_ack(reply_to);
         }
         let publisher = self.persistent_publisher(&reply_to);
-        let open = self.defer_ack(reply_to);
-        let waiting = open.id();
+        let open = self.acknowledger().defer(reply_to);
+        let ack = open.id();
         if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
-            self.propose_for_everybody(publisher, publication, route, waiting);
+            self.propose_for_everybody(publisher, publication, route, ack);
         } else if let Some(queued) = queued {
-            let source = publisher.map_or(Source::Unchecked, Publisher::source);
-            let mut draft = self.records.draft(publication);
+            let source = publisher.map_or(Source::Unchecked, PersistentPublisher::source);
+            let mut draft = self.deliverer.records.draft(publication);
             for subscriber in queued.subscribers.iter().filter(|_| !is_delayed) {
                 draft.add_subscriber(subscriber);
             }
             if draft.stage_if_addressed(source, self.clock.unix_ms()) && queued.is_awaited {
-                self.defer_to_queues(waiting);
+                self.defer_to_queues(ack);
             }
-            self.deliverer()
-                .deliver_local(publication, &route.own, from);
-            self.stage_for_lanes(publication, &queued.lanes, Some(waiting));
-            self.publish_to_groups(publication, route, source, Some(waiting));
+            self.deliverer.deliver_local(publication, &route.own, from);
+            self.stage_for_lanes(publication, &queued.lanes, Some(ack));
+            self.publish_to_groups(publication, route, source, Some(ack));
         }
         if publication.retain {
-            self.retain(publication, Some(waiting), pledge);
+            self.retain(publication, Some(ack), pledge);
         }
         self.all_conditions_added(open, reason);
     }
 
     fn propose_for_everybody(
         &mut self,
-        publisher: Publisher,
+        publisher: PersistentPublisher,
         publication: &Publication<'_>,
         route: &Route,
-        waiting: AckId,
+        ack: AckId,
     ) {
         let mut is_awaited = publisher.durability == Durability::Disk;
         let chooser = self.chooser(publication);
-        let mut draft = self.records.draft(publication);
-        for subscriber in route.everybody(&self.engine, self.extensions.get(), publication.topic) {
+        let mut draft = self.deliverer.records.draft(publication);
+        for subscriber in route.everybody(self.engine, self.extensions, publication.topic) {
             is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
             draft.add_subscriber(subscriber);
         }
@@ -149,11 +143,11 @@ impl Shard {
                 false => Gate::Open,
             };
             let record = draft.into_record(source, now_ms);
-            return self.park(publisher, record, waiting, gate);
+            return self.park(publisher, record, ack, gate);
         }
         draft.stage(source, now_ms);
         if is_awaited {
-            self.defer_to_queues(waiting);
+            self.defer_to_queues(ack);
         }
     }
 

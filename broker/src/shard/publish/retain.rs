@@ -1,13 +1,12 @@
 //! Proposes retained messages to the replicated table.
 
-use super::pending_acks::AckId;
+use super::{
+    Publishing,
+    pending_acks::{AckId, Condition},
+};
 use crate::{
     log_limit::LogLimit,
-    shard::{
-        Shard,
-        policy::retain_limits::{Candidate, NotRetained, may_retain},
-        proposals::Continuation,
-    },
+    shard::proposals::{Continuation, Decision},
 };
 use raftmq_mqtt::{
     codec::QoS,
@@ -20,16 +19,10 @@ use std::{rc::Rc, time::Instant};
 /// Rate-limited, because every message fails while the cluster has no majority.
 static NOT_STORED: LogLimit = LogLimit::new(1);
 
-impl Shard {
-    /// See [`may_retain`].
-    pub(in crate::shard) fn may_retain(&self, message: &Candidate<'_>) -> Result<(), NotRetained> {
-        let extensions = self.extensions.get();
-        may_retain(&self.engine, extensions.retain.as_ref(), message)
-    }
-
+impl Publishing<'_> {
     /// How long a retained message may be kept, in seconds, given its own expiry.
     fn retained_expiry_seconds(&self, own: Option<u32>) -> Option<u32> {
-        let limits = self.extensions.get().retain?;
+        let limits = self.extensions.retain?;
         let max = limits
             .age_max
             .map(|age| u32::try_from(age.as_secs().max(1)).unwrap_or(u32::MAX));
@@ -39,15 +32,10 @@ impl Shard {
         }
     }
 
-    /// Whether messages may be retained at all.
-    pub(in crate::shard) fn retain_available(&self) -> bool {
-        self.engine.settings.retain_available && self.extensions.get().retain.is_some()
-    }
-
     /// Deletes the topic's retained message, which is outdated when a newer message cannot be retained.
     /// [MQTT-3.3.1-5], 3.1.1 [MQTT-3.3.1-7]
     pub(super) fn delete_retained(&mut self, topic: &str, publisher: &str) {
-        let pledge = Some(self.pledge());
+        let pledge = Some(self.proposals.pledge(self.engine));
         let nothing = Publication {
             topic,
             payload: &[],
@@ -67,11 +55,11 @@ impl Shard {
     pub(in crate::shard) fn retain(
         &mut self,
         publication: &Publication<'_>,
-        waiting: Option<AckId>,
+        ack: Option<AckId>,
         pledge: Option<Rc<Pledge>>,
     ) {
-        if let Some(waiting) = waiting {
-            self.pending_acks.add_condition(waiting);
+        if let Some(ack) = ack {
+            self.pending_acks.add_condition(ack);
         }
         let mut kept = *publication;
         let own = kept.expiry.map(|expiry| expiry.seconds);
@@ -81,11 +69,23 @@ impl Shard {
             received_at_ms,
         });
         let op = set_retained(&kept, received_at_ms);
-        self.propose(Some(op), Continuation::Retain { waiting, pledge });
+        self.propose(op, Continuation::Retain { ack, pledge });
+    }
+
+    /// Answers the publisher of a retained message when the table has decided.
+    pub(in crate::shard) fn retain_decided(&mut self, ack: Option<AckId>, decision: Decision) {
+        if let Some(Err(error)) = &decision {
+            log_not_stored(error);
+        }
+        match (ack, decision) {
+            (Some(ack), Some(Ok(_))) => self.table_decided(ack, Condition::Met),
+            (Some(ack), _) => self.table_decided(ack, Condition::Failed),
+            (None, _) => {}
+        }
     }
 }
 
-pub(in crate::shard) fn log_not_stored(error: &ProposeError) {
+fn log_not_stored(error: &ProposeError) {
     if let Some(left_out) = NOT_STORED.admit(Instant::now()) {
         let left_out = Some(left_out).filter(|count| *count > 0);
         tracing::warn!(%error, left_out, "the cluster could not store a retained message");

@@ -6,11 +6,14 @@ use crate::{
     plugin::Extensions,
     router::{Addressee, Chooser, Destinations, GroupMember, ShareGroup, TopicCache},
     shard::{
-        Shard,
-        deliver::subscriber::{OwnSubscriber, own_subscriber},
-        sessions::Sessions,
+        deliver::{
+            Deliverer,
+            subscriber::{OwnSubscriber, own_subscriber},
+        },
+        sessions::{SessionKey, Sessions},
     },
 };
+use raftmq_mqtt::publication::Publication;
 use std::sync::{
     Arc, OnceLock,
     atomic::{AtomicUsize, Ordering},
@@ -50,6 +53,18 @@ impl Route {
             && self.lanes.links.is_empty()
             && self.others.groups.is_empty()
             && !self.others.has_only_stranded
+    }
+
+    /// The publisher's session key. The lookup is skipped unless a subscriber has No Local set.
+    pub(super) fn publisher_session(
+        &self,
+        publication: &Publication<'_>,
+        sessions: &Sessions,
+    ) -> Option<SessionKey> {
+        match self.own.iter().any(OwnSubscriber::has_no_local) {
+            true => sessions.find(publication.publisher),
+            false => None,
+        }
     }
 
     /// Returns and advances the round-robin counter, which all share groups of the topic use.
@@ -189,6 +204,16 @@ impl Routes {
         }
     }
 
+    /// The route of a valid topic name, from the cache or else from the table.
+    pub fn get(&mut self, topic: &str, deliverer: &mut Deliverer<'_>) -> Arc<Route> {
+        if let Some(route) = self.cached(topic) {
+            return route;
+        }
+        let route = self.resolve(topic, deliverer.engine, deliverer.sessions);
+        deliverer.output.refresh_links(&deliverer.engine.links);
+        route
+    }
+
     #[inline(always)]
     pub fn cached(&mut self, topic: &str) -> Option<Arc<Route>> {
         self.cache.get(topic)
@@ -245,18 +270,6 @@ impl Routes {
         self.first_round_robin = self
             .first_round_robin
             .wrapping_add(usize::from(!route.others.groups.is_empty()));
-        route
-    }
-}
-
-impl Shard {
-    /// The route of a valid topic name, from the cache or else from the table.
-    pub(in crate::shard) fn route(&mut self, topic: &str) -> Arc<Route> {
-        if let Some(route) = self.routes.cached(topic) {
-            return route;
-        }
-        let route = self.routes.resolve(topic, &self.engine, &mut self.sessions);
-        self.refresh_links();
         route
     }
 }

@@ -3,15 +3,16 @@
 //! The publisher's shard chooses. It knows the members from the table, and does not look at the length of their
 //! queues. The table chooses the member for a will, whatever the strategy (`raft-store/src/table/wills.rs`).
 
-use crate::{router::Chooser, shard::Shard};
+use super::Publishing;
+use crate::router::Chooser;
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::queues::Source;
 
-impl Shard {
+impl Publishing<'_> {
     #[inline]
     pub(super) fn chooser<'p>(&self, publication: &Publication<'p>) -> Chooser<'p> {
         Chooser {
-            strategy: self.extensions.get().share_strategy,
+            strategy: self.extensions.share_strategy,
             node: self.engine.node_id.into(),
             publisher: publication.publisher,
             topic: publication.topic,
@@ -20,7 +21,11 @@ impl Shard {
 
     /// Reassigns the waiting messages of a member once the table has ended its session with this `epoch`.
     pub(in crate::shard) fn member_removed(&mut self, client_id: &str, epoch: u64) {
-        for message in self.left_members.removed(client_id, epoch, self.clock.now) {
+        for message in self
+            .deliverer
+            .left_members
+            .removed(client_id, epoch, self.clock.now)
+        {
             self.reassign(client_id, &message.publication());
         }
     }
@@ -37,7 +42,7 @@ impl Shard {
         let member = group
             .and_then(|group| chooser.successor(group, client_id, || route.advance_round_robin()));
         let Some(member) = member else {
-            self.deliverer().lose(client_id, publication);
+            self.deliverer.lose(client_id, publication);
             return;
         };
         let undirected = Publication {

@@ -7,8 +7,9 @@
 
 use super::Reporter;
 use crate::{
+    engine::Engine,
     events::{Notice, NoticeKind, What},
-    shard::{Shard, ShardRef, Turn},
+    shard::{Shard, ShardRef},
 };
 use raftmq_api::event::{Event, EventClient, EventKind};
 use std::{
@@ -110,7 +111,15 @@ impl Reporter<'_> {
     }
 }
 
+/// Queues these clients, and starts to report them.
+pub(crate) fn report_lost_clients(shard: &ShardRef, lost: Vec<LostClient>) {
+    if Shard::enter(shard).reporter().queue_lost(lost) {
+        tokio::task::spawn_local(report_all(shard.clone()));
+    }
+}
+
 async fn report_all(shard: ShardRef) {
+    let engine = shard.borrow().engine.clone();
     let mut patience = Instant::now() + SPACE_WAIT_MAX;
     loop {
         let have_room = shard.borrow().extensions.get().listeners.have_room();
@@ -121,48 +130,39 @@ async fn report_all(shard: ShardRef) {
             tokio::time::sleep(SPACE_POLL).await;
             continue;
         }
-        if !Shard::enter(&shard).report_next_batch() {
+        if !Shard::enter(&shard).reporter().report_next_batch(&engine) {
             return;
         }
         tokio::task::yield_now().await;
     }
 }
 
-impl Turn<'_> {
-    /// Queues these clients, and starts to report them.
-    pub(crate) fn take_lost_clients(&mut self, lost: Vec<LostClient>) {
-        if self.reporter().queue_lost(lost) {
-            self.me.spawn(report_all);
-        }
-    }
-
+impl Reporter<'_> {
     /// Reports the next batch. Returns whether any clients remain.
-    fn report_next_batch(&mut self) -> bool {
+    fn report_next_batch(&mut self, engine: &Engine) -> bool {
         for _ in 0..PIECE {
             let Some((client_id, lost)) = self.reports.lost_clients.pop_first() else {
                 return false;
             };
-            match self.is_connected_again(&client_id) {
-                false => self.reporter().report_dead_node_client(lost),
-                true => self.reporter().report_termination(&lost),
+            match self.is_connected_again(&client_id, engine) {
+                false => self.report_dead_node_client(lost),
+                true => self.report_termination(&lost),
             }
         }
         !self.reports.lost_clients.is_empty()
     }
-}
 
-impl Shard {
     /// Whether the client's new connection was already reported, so that a late disconnection would make it look
     /// offline. For this node the table is not enough: it shows a client as connected before the connection is
     /// established and reported.
-    fn is_connected_again(&self, client_id: &str) -> bool {
+    fn is_connected_again(&self, client_id: &str, engine: &Engine) -> bool {
         let node = {
-            let table = self.engine.store.table().read();
+            let table = engine.store.table().read();
             let session = table.session(client_id).filter(|s| s.connected);
             session.map(|session| u64::from(session.node))
         };
         match node {
-            Some(node) if node == self.engine.node_id => {
+            Some(node) if node == engine.node_id => {
                 let entry = self.sessions.find(client_id);
                 let entry = entry.and_then(|key| self.sessions.get(key));
                 entry.is_some_and(|entry| entry.connection.is_some())

@@ -9,7 +9,11 @@
 //!
 //! [`Sessions`]: crate::shard::sessions::Sessions
 
-use crate::shard::{Shard, sessions::SessionEntry};
+use super::Reports;
+use crate::{
+    metrics::gauges::Gauges,
+    shard::{output::Output, sessions::SessionEntry},
+};
 use raftmq_api::counters::Stat;
 
 /// Deliveries in flight, queued messages, and received QoS 2 publishes that await PUBREL.
@@ -31,24 +35,19 @@ pub(in crate::shard) fn held(entry: &SessionEntry) -> Held {
     .map(|count| count as u32)
 }
 
-impl Shard {
+impl Reports {
     /// Adds the change in this shard's counts to the node's gauges.
-    pub fn update_gauges(&mut self) {
-        let load = self.sessions.load();
-        let told = std::mem::replace(&mut self.reports.load, load);
+    pub fn update_gauges(&mut self, load: Load, gauges: &Gauges) {
+        let told = std::mem::replace(&mut self.load, load);
         for ((stat, before), now) in GAUGES.into_iter().zip(told).zip(load) {
-            self.engine.gauges.change(stat, before, now);
+            gauges.change(stat, before, now);
         }
     }
+}
 
-    /// Samples the number of messages in flight to other nodes, which peaks right after a flush.
-    pub(in crate::shard) fn sample_forwards(&self) {
-        let busy = self
-            .output
-            .links()
-            .iter()
-            .filter(|link| link.held_bytes() > 0);
-        let under_way = busy.map(|link| link.under_way()).sum();
-        self.engine.gauges.reached(Stat::Forwards, under_way);
-    }
+/// Samples the number of messages in flight to other nodes, which peaks right after a flush.
+pub(in crate::shard) fn sample_forwards(output: &Output, gauges: &Gauges) {
+    let busy = output.links().iter().filter(|link| link.held_bytes() > 0);
+    let under_way = busy.map(|link| link.under_way()).sum();
+    gauges.reached(Stat::Forwards, under_way);
 }

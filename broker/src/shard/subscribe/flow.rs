@@ -193,7 +193,7 @@ impl Subscriptions<'_> {
         if replays {
             self.deliverer
                 .replay_retained(key, request.retained_requests(&existed));
-            self.mark_dirty(key);
+            self.deliverer.mark_dirty(key);
         }
         codes
     }

@@ -49,7 +49,27 @@ pub(super) struct Subscriptions<'s> {
     listeners_differ: bool,
 }
 
-impl Subscriptions<'_> {
+impl<'s> Subscriptions<'s> {
+    pub(super) fn new(
+        proposals: &'s mut Proposals,
+        releases: &'s Releases,
+        deliverer: Deliverer<'s>,
+        engine: &'s Arc<Engine>,
+        listeners_differ: bool,
+    ) -> Self {
+        Subscriptions {
+            proposals,
+            releases,
+            engine,
+            me: deliverer.me,
+            counters: deliverer.counters,
+            extensions: deliverer.extensions,
+            clock: deliverer.clock,
+            deliverer,
+            listeners_differ,
+        }
+    }
+
     fn disconnector(&mut self) -> Disconnector<'_> {
         Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
     }
@@ -70,28 +90,16 @@ impl Subscriptions<'_> {
             .submit(op, continuation, self.engine, self.me);
         self.deliverer.output.wake();
     }
-
-    fn mark_dirty(&mut self, key: SessionKey) {
-        self.deliverer
-            .output
-            .mark_dirty(self.deliverer.sessions, key);
-    }
 }
 
 impl Shard {
-    /// Not inlined, which keeps the dispatch of packets small.
-    #[inline(never)]
     pub(super) fn subscriptions(&mut self) -> Subscriptions<'_> {
-        Subscriptions {
-            proposals: &mut self.proposals,
-            releases: &self.releases,
-            deliverer: borrow_deliverer!(self),
-            engine: &self.engine,
-            me: &self.me,
-            counters: &self.counters,
-            extensions: self.extensions.get(),
-            clock: &self.clock,
-            listeners_differ: self.listeners_differ,
-        }
+        Subscriptions::new(
+            &mut self.proposals,
+            &self.releases,
+            borrow_deliverer!(self),
+            &self.engine,
+            self.listeners_differ,
+        )
     }
 }

@@ -111,6 +111,6 @@ impl Subscriptions<'_> {
         if written.is_err() {
             return self.cannot_acknowledge(key);
         }
-        self.mark_dirty(key);
+        self.deliverer.mark_dirty(key);
     }
 }

@@ -58,7 +58,7 @@ fn only_retained_messages_get_a_pledge_and_those_of_a_turn_share_it() {
                 retain,
                 ..publication(QoS::AtMostOnce)
             };
-            shard.pledged_route(&message).into_parts().1
+            shard.publishing().pledged_route(&message).into_parts().1
         });
         assert!(plain.is_none());
         assert!(Rc::ptr_eq(
@@ -80,7 +80,7 @@ fn a_message_that_is_older_than_a_connection_is_not_delivered_to_it() {
             .expect("a session")
             .ownership
             .epoch();
-        let route = shard.route("t");
+        let route = shard.publishing().route("t");
         for (payload, epoch_max) in [(b"old", epoch - 1), (b"new", epoch)] {
             let message = Publication {
                 payload,
@@ -130,7 +130,7 @@ fn a_message_that_is_too_large_to_retain_is_not_acknowledged_as_retained() {
         };
         let large = vec![0; shard.engine.store.op_bytes_max()];
         let decide = |bytes: usize, qos| {
-            shard.policy(key).admit_publish(&Publish {
+            shard.publishing().policy(key).admit_publish(&Publish {
                 payload: &large[..bytes],
                 qos,
                 retain: true,

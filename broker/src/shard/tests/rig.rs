@@ -5,7 +5,7 @@ use crate::{
     engine::Engine,
     node::Node,
     shard::{
-        Shard, ShardRef,
+        Shard, ShardRef, Turn,
         connection::{packets::Next, state::Connection},
         event_loop::mailbox::Mail,
         sessions::SessionKey,
@@ -68,9 +68,9 @@ pub(super) fn connection(shard: &mut Shard, key: SessionKey) -> &mut Connection 
 }
 
 /// Handles bytes as one read from the client's socket. Returns the number of bytes consumed, and the next step.
-pub(super) fn feed(shard: &mut Shard, key: SessionKey, bytes: &[u8]) -> (usize, Next) {
+pub(super) fn feed(shard: &mut Turn<'_>, key: SessionKey, bytes: &[u8]) -> (usize, Next) {
     let id = connection(shard, key).id;
-    shard.packets(key, id, bytes)
+    shard.reader().packets(key, id, bytes)
 }
 
 /// Stops its node when it is dropped.
@@ -214,7 +214,7 @@ impl Client {
     /// Runs `work` in one turn of the client's shard, at a moment when the node serves.
     pub(super) fn turn<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Shard, SessionKey) -> T + Send + 'static,
+        work: impl FnOnce(&mut Turn<'_>, SessionKey) -> T + Send + 'static,
     ) -> T {
         let (id, engine) = (self.id.clone(), self.engine.clone());
         self.task(|shard| async move {

@@ -11,9 +11,9 @@ fn a_cached_route_has_a_new_subscriber_before_the_table_decides() {
     let rig = Rig::start();
     let client = rig.client("a");
     client.turn(|shard, key| {
-        assert!(shard.route("t").is_empty());
+        assert!(shard.publishing().route("t").is_empty());
         feed(shard, key, &subscribe("t"));
-        assert_eq!(shard.route("t").own.len(), 1);
+        assert_eq!(shard.publishing().route("t").own.len(), 1);
     });
 }
 
@@ -60,5 +60,5 @@ fn the_client_and_the_api_remove_the_same_subscriptions() {
     // No subscription existed, Success.
     assert!(client.receive(UNSUBACK).ends_with(&[0x11, 0]));
     assert_eq!(by_api("a", "t"), Ok(false));
-    assert!(client.turn(|shard, _| shard.route("t").is_empty()));
+    assert!(client.turn(|shard, _| shard.publishing().route("t").is_empty()));
 }

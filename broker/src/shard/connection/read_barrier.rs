@@ -4,32 +4,17 @@
 //! cached waits until the other shards have read the bytes that they have already received. The packets of one read
 //! wait only once, and all waiting connections of the shard share a round.
 
+use super::{Reader, state::ConnectionId};
 use crate::shard::{
-    Shard, ShardRef,
-    connection::state::ConnectionId,
+    ShardRef,
     event_loop::mailbox::{Mail, Mailbox},
-    sessions::SessionKey,
+    sessions::{SessionKey, Sessions},
 };
-use raftmq_mqtt::codec::ReasonCode;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
 /// The longest wait for the other shards in one round.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-
-/// Why a PUBLISH was not handled.
-pub(in crate::shard) enum NotPublished {
-    /// The caller must close the connection with this reason.
-    Refused(ReasonCode),
-    /// The PUBLISH must wait at the read barrier first.
-    NeedsReadBarrier,
-}
-
-impl From<ReasonCode> for NotPublished {
-    fn from(reason: ReasonCode) -> NotPublished {
-        NotPublished::Refused(reason)
-    }
-}
 
 /// Connections that wait for the other shards.
 #[derive(Default)]
@@ -51,23 +36,32 @@ impl ReadBarrier {
         self.is_under_way = !self.waiting.is_empty();
         std::mem::take(&mut self.waiting)
     }
+
+    /// Resumes the connections of a finished round, and returns the connections for the next round.
+    fn finish_round(
+        &mut self,
+        waited: Vec<(SessionKey, ConnectionId)>,
+        sessions: &mut Sessions,
+    ) -> Vec<(SessionKey, ConnectionId)> {
+        for (key, id) in waited {
+            if let Some(connection) = sessions.connection_of(key, id) {
+                connection.is_at_read_barrier = false;
+                connection.has_passed_read_barrier = true;
+                connection.unpause();
+            }
+        }
+        self.next_round()
+    }
 }
 
-impl Shard {
-    /// Whether a PUBLISH of this client must wait if its route is empty or not cached.
-    pub(super) fn needs_read_barrier(&self, key: SessionKey) -> bool {
-        let entry = self.sessions.get(key);
-        let connection = entry.and_then(|entry| entry.connection.as_deref());
-        self.engine.mailboxes.len() > 1 && connection.is_some_and(|c| !c.has_passed_read_barrier)
-    }
+/// Whether the client's connection has packets that wait for the other shards.
+pub(in crate::shard) fn holds(sessions: &Sessions, client_id: &str) -> bool {
+    let entry = sessions.of_client(client_id);
+    let connection = entry.and_then(|entry| entry.connection.as_deref());
+    connection.is_some_and(|connection| connection.is_at_read_barrier)
+}
 
-    /// Whether the client's connection has packets that wait for the other shards.
-    pub(in crate::shard) fn is_at_read_barrier(&self, client_id: &str) -> bool {
-        let entry = self.sessions.of_client(client_id);
-        let connection = entry.and_then(|entry| entry.connection.as_deref());
-        connection.is_some_and(|connection| connection.is_at_read_barrier)
-    }
-
+impl Reader<'_> {
     /// Pauses the connection until the other shards have read all bytes received so far.
     pub(in crate::shard) fn start_read_barrier(&mut self, key: SessionKey, id: ConnectionId) {
         let Some(connection) = self.connection_of(key, id) else {
@@ -76,28 +70,13 @@ impl Shard {
         connection.paused = true;
         connection.is_at_read_barrier = true;
         if self.read_barrier.join(key, id) {
-            self.me.spawn(hear);
+            self.deliverer().me.spawn(run_rounds);
         }
-    }
-
-    /// Resumes the connections of a finished round, and returns the connections for the next round.
-    fn finish_round(
-        &mut self,
-        waited: Vec<(SessionKey, ConnectionId)>,
-    ) -> Vec<(SessionKey, ConnectionId)> {
-        for (key, id) in waited {
-            if let Some(connection) = self.connection_of(key, id) {
-                connection.is_at_read_barrier = false;
-                connection.has_passed_read_barrier = true;
-                connection.unpause();
-            }
-        }
-        self.read_barrier.next_round()
     }
 }
 
 /// Runs rounds until no connection waits. Each connection needs a round that began after its bytes were read.
-async fn hear(shard: ShardRef) {
+async fn run_rounds(shard: ShardRef) {
     let mut waiting = shard.borrow_mut().read_barrier.next_round();
     while !waiting.is_empty() {
         let others: Vec<_> = {
@@ -108,7 +87,10 @@ async fn hear(shard: ShardRef) {
         };
         let all = futures::future::join_all(others.iter().map(has_read));
         let _ = tokio::time::timeout(WAIT_MAX, all).await;
-        waiting = shard.borrow_mut().finish_round(waiting);
+        let shard = &mut *shard.borrow_mut();
+        waiting = shard
+            .read_barrier
+            .finish_round(waiting, &mut shard.sessions);
     }
 }
 

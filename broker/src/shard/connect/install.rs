@@ -1,0 +1,182 @@
+//! The last step of CONNECT: attaches the connection to its session, and writes CONNACK.
+
+use super::{
+    Claimant, authorize::Authorized, connack::ConnAckInputs, establish::WonClaim,
+    old_connection::Arrivals,
+};
+use crate::{
+    clock::CoarseClock,
+    connect_request::ConnectRequest,
+    engine::Engine,
+    listener::{Listener, client_rate::ClientRate},
+    metrics::counters::ShardCounters,
+    plugin::Extensions,
+    shard::{
+        Turn,
+        connection::state::{Connection, ConnectionId},
+        deliver::{Deliverer, borrow_deliverer},
+        policy::{access::ClientIdentity, retain_limits::retain_available},
+        sessions::ownership::ClaimInFlight,
+    },
+    transport::Transport,
+};
+use raftmq_api::counters::{Metric, Stat};
+use raftmq_mqtt::{
+    codec::{PACKET_SIZE_MAX, ReasonCode, Version},
+    topic_alias::OutboundAliases,
+};
+use std::{rc::Rc, sync::Arc};
+
+/// Creates connections. It cannot route, subscribe or read from a socket.
+pub(super) struct Installer<'s> {
+    arrivals: &'s mut Arrivals,
+    claimant: Claimant<'s>,
+    engine: &'s Engine,
+    counters: &'s ShardCounters,
+    extensions: &'s Extensions,
+    clock: &'s CoarseClock,
+}
+
+impl Turn<'_> {
+    pub(super) fn installer(&mut self) -> Installer<'_> {
+        let shard = &mut **self;
+        Installer {
+            arrivals: &mut shard.arrivals,
+            claimant: Claimant {
+                releases: &shard.releases,
+                deliverer: borrow_deliverer!(shard),
+                engine: &shard.engine,
+                clock: &shard.clock,
+                stopping: shard.stopping,
+            },
+            engine: &shard.engine,
+            counters: &shard.counters,
+            extensions: shard.extensions.get(),
+            clock: &shard.clock,
+        }
+    }
+}
+
+impl Installer<'_> {
+    /// Installs the connection of a won claim, and sends CONNACK. Returns `None` if a later claim has already taken
+    /// over, or if the node is stopping.
+    /// [MQTT-3.1.2-4], [MQTT-3.1.2-5], [MQTT-3.1.2-6], [MQTT-3.1.3-2], [MQTT-3.1.4-4],
+    /// [MQTT-3.1.4-5], [MQTT-3.2.0-1], [MQTT-3.2.0-2], [MQTT-3.2.2-2], [MQTT-3.2.2-3]
+    pub(super) fn install(
+        &mut self,
+        in_flight: ClaimInFlight,
+        request: &ConnectRequest,
+        won: &WonClaim,
+        endpoint: Endpoint,
+        rest: Vec<u8>,
+        authorized: Authorized,
+    ) -> Option<ConnectionId> {
+        let listener = endpoint.1.clone();
+        let settings = &listener.settings;
+        let key = in_flight.key();
+        self.claimant.own(in_flight, request, won, settings)?;
+        self.count_connected(request);
+        let peer = authorized.identity.peer;
+        self.claimant
+            .deliverer
+            .reporter()
+            .notify_connack(request, peer, ReasonCode::Success);
+        self.claimant
+            .deliverer
+            .reporter()
+            .notify_connected(request, peer, won.session_present);
+        let id = self.arrivals.connection_id();
+        let (authentication, proof) = authorized.authentication.unzip();
+        let cluster_id = request.is_bridge.then(|| self.engine.cluster_id());
+        let acceptance = ConnAckInputs {
+            request,
+            settings,
+            session_present: won.session_present,
+            retain_available: retain_available(self.engine, self.extensions),
+            proof: proof.as_ref(),
+            cluster_id: cluster_id.as_deref(),
+        };
+        let identity = authorized.identity;
+        let mut connection = Box::new(self.connection(id, request, endpoint, rest, identity));
+        connection.authentication = authentication;
+        let written = acceptance.write(connection.max_packet_size, &mut connection.out);
+        let sessions = &mut *self.claimant.deliverer.sessions;
+        sessions.connect(key, connection);
+        if let Some(entry) = sessions.get_mut(key) {
+            entry.renew_read_filter(self.extensions);
+        }
+        self.claimant.deliverer.reporter().report_connected(
+            key,
+            request.version,
+            won.session_present,
+        );
+        if written.is_err() {
+            // Nothing may be sent before CONNACK [MQTT-3.2.0-1].
+            self.claimant.disconnector().lost(
+                key,
+                "no CONNACK is as small as the client's Maximum Packet Size",
+            );
+            return Some(id);
+        }
+        self.claimant.deliverer.resume_deliveries(key);
+        self.claimant.deliverer.mark_dirty(key);
+        Some(id)
+    }
+
+    fn count_connected(&self, request: &ConnectRequest) {
+        self.counters.add(Metric::ClientConnack, 1);
+        self.counters.add(Metric::ClientConnected, 1);
+        if request.user_name.is_none() {
+            self.counters.add(Metric::ClientAuthAnonymous, 1);
+        }
+    }
+
+    fn connection(
+        &self,
+        id: ConnectionId,
+        request: &ConnectRequest,
+        (stream, listener): Endpoint,
+        rest: Vec<u8>,
+        identity: ClientIdentity,
+    ) -> Connection {
+        let settings = &listener.settings;
+        let rate = listener.rate_limits;
+        Connection {
+            id,
+            stream,
+            rate: rate.map(|limits| Box::new(ClientRate::new(limits, self.clock.now))),
+            waker: None,
+            version: request.version,
+            is_plain_bridge: request.is_bridge && request.version != Version::V5,
+            identity: Box::new(identity),
+            window: request.receive_maximum.min(settings.max_inflight),
+            max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
+            mount_bytes: u16::try_from(settings.mount_point.len()).unwrap_or(u16::MAX),
+            congested_bytes: settings.out_buffer_bytes,
+            inbound_aliases: None,
+            outbound_aliases: OutboundAliases::new(
+                request.topic_alias_maximum.min(settings.topic_alias_max),
+            )
+            .map(Box::new),
+            authentication: None,
+            wants_reason_strings: request.wants_reason_strings,
+            _counted: self.engine.gauges.counted(Stat::Connections),
+            keep_alive_timeout_ms: settings.keep_alive_timeout_ms(request),
+            received_at_ms: self.clock.wrapping_ms(),
+            partial: rest,
+            out: Vec::new(),
+            sent: 0,
+            holds: Default::default(),
+            requests: 0,
+            dirty: false,
+            blocked: false,
+            paused: false,
+            is_at_read_barrier: false,
+            has_passed_read_barrier: false,
+            listener,
+        }
+    }
+}
+
+/// A connection's transport, and the listener that accepted it.
+type Endpoint = (Rc<Transport>, Arc<Listener>);

@@ -1,0 +1,66 @@
+//! A subscriber's acknowledgements, which end deliveries and open the window.
+
+use super::Deliverer;
+use crate::{metrics::counters, shard::sessions::SessionKey};
+use raftmq_mqtt::{
+    codec::{AckType, ReasonCode},
+    session::Waiting,
+};
+
+impl Deliverer<'_> {
+    /// Whether the delivery with this packet identifier awaits another kind of acknowledgement.
+    pub(in crate::shard) fn is_out_of_order(
+        &self,
+        key: SessionKey,
+        answer: AckType,
+        packet_id: u16,
+    ) -> bool {
+        let outbound = self.sessions.get(key).map(|entry| &entry.session.outbound);
+        outbound.is_some_and(|outbound| outbound.is_out_of_order(answer, packet_id))
+    }
+
+    pub(in crate::shard) fn puback(&mut self, key: SessionKey, packet_id: u16) {
+        let Some(entry) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let acked = entry.puback(packet_id, self.records);
+        self.acked(key, packet_id, acked);
+        self.window_opened(key);
+    }
+
+    pub(in crate::shard) fn pubrec(&mut self, key: SessionKey, packet_id: u16, reason: ReasonCode) {
+        let Some(entry) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let acked = entry.pubrec(key, packet_id, reason, self.records);
+        self.acked(key, packet_id, acked);
+        self.mark_dirty(key);
+        self.window_opened(key);
+    }
+
+    pub(in crate::shard) fn pubcomp(&mut self, key: SessionKey, packet_id: u16) {
+        if let Some(entry) = self.sessions.get_mut(key) {
+            entry.pubcomp(packet_id, self.records);
+        }
+        self.window_opened(key);
+    }
+
+    fn acked(&mut self, key: SessionKey, packet_id: u16, delivery: Option<Waiting>) {
+        if let Some(delivery) = delivery {
+            let origin = delivery.message().origin();
+            self.counters.add(counters::acked(origin), 1);
+            self.reporter().notify_acked(key, packet_id, &delivery);
+        }
+    }
+
+    /// Sends from the queue in memory at once, because the client's next packet may add to it.
+    fn window_opened(&mut self, key: SessionKey) {
+        if self
+            .sessions
+            .get(key)
+            .is_some_and(|entry| entry.session.outbound.queue_len() > 0)
+        {
+            self.send_pending(key);
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Sends PUBACK and PUBREC to publishers.
+//!
+//! The acknowledgement goes out in the turn of the PUBLISH, unless routing adds one of these conditions:
+//!
+//! | the message | waits until | added in | resolved by |
+//! | --- | --- | --- | --- |
+//! | goes over a link | the other node confirms it | `routing` | [`Publishing::links_acknowledged`] |
+//! | has a record, unless `sessions = "memory"` | this node has applied the record | `replicate` | `event_loop/queue_events` |
+//! | is retained or delayed | the table has it | `retain`, `delay` | [`Publishing::table_decided`] |
+//!
+//! It never waits for a subscriber, or for another shard of this node. The session keeps a client's acknowledgements in
+//! the order of its messages, so one that waits also holds back the later ones.
+
+use super::{
+    Publishing,
+    pending_acks::{
+        AckId, Condition, OpenAck, PendingAcks, PublishOutcome, ReplyTo, ReservedReply,
+    },
+};
+use crate::{
+    metrics::counters::ShardCounters,
+    shard::{
+        output::Output,
+        records::Wait,
+        sessions::{SessionKey, Sessions},
+    },
+};
+use raftmq_api::counters::Metric;
+use raftmq_mqtt::{
+    codec::{QoS, ReasonCode, Version},
+    session::AckTicket,
+};
+use std::sync::atomic::Ordering;
+
+/// Writes acknowledgements. It cannot route, deliver or end a connection.
+pub(super) struct Acknowledger<'s> {
+    pending_acks: &'s mut PendingAcks,
+    output: &'s mut Output,
+    sessions: &'s mut Sessions,
+    counters: &'s ShardCounters,
+}
+
+/// A publisher whose message was not stored, and who cannot be told so. The caller must disconnect it.
+struct MustResend(SessionKey);
+
+impl Acknowledger<'_> {
+    /// Answers a request that has no conditions to wait for.
+    #[inline(always)]
+    pub fn answer(&mut self, reply_to: ReplyTo, reason: ReasonCode) {
+        match reply_to {
+            ReplyTo::Admin(answer) | ReplyTo::Delayed(answer) => {
+                let _ = answer.send(PublishOutcome::Kept);
+            }
+            ReplyTo::Client {
+                qos: QoS::AtMostOnce,
+                ..
+            } => {}
+            ReplyTo::Client {
+                key,
+                qos,
+                packet_id,
+            } => {
+                let Some(entry) = self.sessions.get_mut(key) else {
+                    return;
+                };
+                let Some(connection) = entry.connection.as_deref_mut() else {
+                    return;
+                };
+                let inbound = &mut entry.session.inbound;
+                inbound.acknowledge(qos, packet_id, reason, &mut connection.wire());
+                self.output.mark_dirty(self.sessions, key);
+            }
+        }
+    }
+
+    /// Creates a pending acknowledgement, and reserves its position in the order of acknowledgements. It starts with
+    /// one condition, the routing itself, which [`Publishing::all_conditions_added`] resolves.
+    #[inline(always)]
+    pub fn defer(&mut self, reply_to: ReplyTo) -> OpenAck {
+        let reply_to = match reply_to {
+            ReplyTo::Admin(answer) | ReplyTo::Delayed(answer) => ReservedReply::Admin(answer),
+            ReplyTo::Client {
+                key,
+                qos,
+                packet_id,
+            } => {
+                let ticket = self
+                    .sessions
+                    .get_mut(key)
+                    .map(|entry| entry.session.inbound.defer(qos, packet_id));
+                // Without a session entry there is no client to answer, so the default ticket is never used.
+                ReservedReply::Client {
+                    key,
+                    ticket: ticket.unwrap_or_default(),
+                }
+            }
+        };
+        self.pending_acks.open(reply_to)
+    }
+
+    /// Resolves one condition, and sends the acknowledgement if it was the last.
+    #[inline(always)]
+    #[must_use]
+    fn resolve(&mut self, ack: AckId, outcome: Condition) -> Option<MustResend> {
+        let due = self.pending_acks.resolve(ack, outcome)?;
+        match due.reply_to {
+            ReservedReply::Admin(answer) => {
+                let _ = answer.send(match due.failed {
+                    true => PublishOutcome::Failed,
+                    false => PublishOutcome::Kept,
+                });
+                None
+            }
+            ReservedReply::Client { key, ticket } => {
+                self.complete(key, ticket, (!due.failed).then_some(due.reason))
+            }
+        }
+    }
+
+    /// `reason` is `None` if the message was not stored.
+    #[inline(always)]
+    fn complete(
+        &mut self,
+        key: SessionKey,
+        ticket: AckTicket,
+        reason: Option<ReasonCode>,
+    ) -> Option<MustResend> {
+        let entry = self.sessions.get_mut(key)?;
+        let inbound = &mut entry.session.inbound;
+        let connection = entry.connection.as_deref_mut()?;
+        if !inbound.awaits(ticket) {
+            return None;
+        }
+        if reason.is_none() {
+            self.counters.add(Metric::ClientPublishError, 1);
+            // Before MQTT 5 an acknowledgement cannot report a failure. The client is disconnected instead, so that it
+            // reconnects and resends: 3.1.1 [MQTT-4.8.0-2]. Internal bridges are treated alike, because they would
+            // discard a refused message.
+            if connection.listener.is_internal || connection.version != Version::V5 {
+                return Some(MustResend(key));
+            }
+        }
+        inbound.complete(ticket, reason.unwrap_or(NOT_STORED), &mut connection.wire());
+        self.output.mark_dirty(self.sessions, key);
+        None
+    }
+}
+
+const NOT_STORED: ReasonCode = ReasonCode::QuotaExceeded;
+
+impl Publishing<'_> {
+    #[inline(always)]
+    pub(super) fn acknowledger(&mut self) -> Acknowledger<'_> {
+        Acknowledger {
+            pending_acks: self.pending_acks,
+            output: self.deliverer.output,
+            sessions: self.deliverer.sessions,
+            counters: self.counters,
+        }
+    }
+
+    /// Resolves the initial condition once routing is done. `reason` is the reason code to send if all conditions
+    /// are met.
+    pub(super) fn all_conditions_added(&mut self, open: OpenAck, reason: ReasonCode) {
+        let ack = self.pending_acks.close(open, reason);
+        self.resolve_condition(ack, Condition::Met);
+    }
+
+    /// Resolves one condition, and answers the publisher if it was the last.
+    pub(in crate::shard) fn resolve_condition(&mut self, ack: AckId, outcome: Condition) {
+        if let Some(MustResend(key)) = self.acknowledger().resolve(ack, outcome) {
+            let why = "a message could not be stored by all nodes of its subscribers";
+            self.disconnector().close(key, NOT_STORED, why);
+        }
+    }
+
+    /// Adds the condition that the record that was just staged is applied.
+    pub(super) fn defer_to_queues(&mut self, ack: AckId) {
+        self.pending_acks.add_condition(ack);
+        self.deliverer.records.wait(Wait::Ack(ack));
+    }
+
+    /// Refuses a publish that cannot be stored, keeping the order of acknowledgements.
+    pub(super) fn refuse_pending_ack(&mut self, reply_to: ReplyTo) {
+        let ack = self.acknowledger().defer(reply_to).into_condition();
+        self.resolve_condition(ack, Condition::Failed);
+    }
+
+    /// Resolves the conditions that the links have confirmed.
+    pub(in crate::shard) fn links_acknowledged(&mut self) {
+        for link in 0..self.deliverer.output.links().len() {
+            let position = self.deliverer.output.links()[link]
+                .acknowledged(self.deliverer.id)
+                .load(Ordering::Acquire);
+            while let Some(ack) = self.pending_acks.pop_confirmed(link, position) {
+                self.resolve_condition(ack, Condition::Met);
+            }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Checks a client's PUBLISH, and turns it into a publication.
+
+use super::{Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo};
+use crate::shard::{
+    policy::{access::PublishDecision, retain_limits::retain_available},
+    sessions::SessionKey,
+};
+use raftmq_api::counters::Metric;
+use raftmq_mqtt::{
+    codec::{Publish, QoS, ReasonCode},
+    publication::{Expiry, Origin, Publication},
+};
+use std::rc::Rc;
+
+/// Why a PUBLISH was not handled.
+pub(in crate::shard) enum NotPublished {
+    /// The caller must close the connection with this reason.
+    Refused(ReasonCode),
+    /// The PUBLISH must wait at the read barrier first.
+    NeedsReadBarrier,
+}
+
+impl From<ReasonCode> for NotPublished {
+    fn from(reason: ReasonCode) -> NotPublished {
+        NotPublished::Refused(reason)
+    }
+}
+
+impl Publishing<'_> {
+    /// Handles a client's PUBLISH.
+    pub(in crate::shard) fn publish_packet(
+        &mut self,
+        key: SessionKey,
+        publish: &Publish<'_>,
+    ) -> Result<(), NotPublished> {
+        let named = self.unaliased_name(key, publish)?;
+        let name = named.as_deref().unwrap_or(publish.topic);
+        let Ok((name, delay_seconds)) = self.undelayed_name(name) else {
+            return Ok(self.refuse_name(key, publish)?);
+        };
+        let topic = self.policy(key).rewritten_name(name);
+        let publish = &Publish {
+            topic: &topic,
+            ..*publish
+        };
+        if self.limits_levels && !self.policy(key).settings().allows_levels(publish.topic) {
+            return Err(ReasonCode::TopicNameInvalid.into());
+        }
+        let route = self.pledged_route_of_packet(key, publish)?;
+        self.check_publish(key, publish)?;
+        let Some(entry) = self.deliverer.sessions.get(key) else {
+            return Ok(());
+        };
+        let client_id = entry.client_id.clone();
+        let origin = match &entry.connection {
+            Some(connection) if connection.listener.is_internal => Origin::Bridge,
+            _ => Origin::Client,
+        };
+        if self.accept_packet_id(key, publish)? == PacketIdUse::Known {
+            return Ok(());
+        }
+        let reply_to = ReplyTo::Client {
+            key,
+            qos: publish.qos,
+            packet_id: publish.packet_id.map_or(0, |id| id.get()),
+        };
+        let retain = match self.policy(key).admit_publish(publish) {
+            PublishDecision::Accepted => publish.retain,
+            PublishDecision::WithoutRetaining => {
+                self.delete_retained(publish.topic, &client_id);
+                false
+            }
+            PublishDecision::Refused(reason) => {
+                return Ok(self.refuse_publish(key, publish, reason)?);
+            }
+            PublishDecision::NotKept => {
+                self.refuse_pending_ack(reply_to);
+                return Ok(());
+            }
+        };
+        let mut collected = Vec::new();
+        let publication = Publication {
+            topic: publish.topic,
+            payload: publish.payload,
+            properties: match publish.properties.forwardable() {
+                Some(bytes) => bytes,
+                None => {
+                    publish.properties.append_forwardable(&mut collected);
+                    &collected
+                }
+            },
+            qos: publish.qos,
+            retain,
+            expiry: self.expiry(publish.properties.message_expiry_interval()),
+            origin,
+            publisher: &client_id,
+            target: None,
+        };
+        if delay_seconds > 0 {
+            self.delay(&publication, delay_seconds, reply_to);
+            return Ok(());
+        }
+        self.deliverer
+            .reporter()
+            .notify_publish(key, publish, &publication);
+        self.publish(&publication, route, Some(key), reply_to);
+        Ok(())
+    }
+
+    /// Resolves the packet's topic alias to a topic name. Returns `None` if the packet has no alias.
+    fn unaliased_name(
+        &mut self,
+        key: SessionKey,
+        publish: &Publish<'_>,
+    ) -> Result<Option<Rc<str>>, ReasonCode> {
+        let Some(alias) = publish.properties.topic_alias() else {
+            return Ok(None);
+        };
+        let maximum = self.policy(key).settings().topic_alias_max;
+        let entry = self.deliverer.sessions.get_mut(key);
+        let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) else {
+            return Ok(None);
+        };
+        let aliases = connection.inbound_aliases.get_or_insert_default();
+        aliases.resolve(alias, publish.topic, maximum).map(Some)
+    }
+
+    fn expiry(&self, seconds: Option<u32>) -> Option<Expiry> {
+        Some(Expiry {
+            seconds: seconds?,
+            received_at_ms: self.clock.unix_ms(),
+        })
+    }
+
+    /// Checks the rules for a PUBLISH that do not depend on its topic.
+    /// [MQTT-3.3.4-6]
+    fn check_publish(&self, key: SessionKey, publish: &Publish<'_>) -> Result<(), ReasonCode> {
+        let settings = match self.listeners_differ {
+            true => self.policy(key).settings(),
+            false => &self.engine.settings,
+        };
+        if publish.qos > settings.max_qos {
+            return Err(ReasonCode::QosNotSupported);
+        }
+        if publish.retain && !retain_available(self.engine, self.extensions) {
+            return Err(ReasonCode::RetainNotSupported);
+        }
+        if publish.properties.has_subscription_identifier() {
+            return Err(ReasonCode::ProtocolError);
+        }
+        Ok(())
+    }
+
+    /// Refuses a PUBLISH, with a reason code if the client's version has one. On `Err`, the caller must close the
+    /// connection with that reason.
+    /// 3.1.1 [MQTT-3.3.5-2]
+    pub(in crate::shard) fn refuse_publish(
+        &mut self,
+        key: SessionKey,
+        publish: &Publish<'_>,
+        reason: ReasonCode,
+    ) -> Result<(), ReasonCode> {
+        if reason == ReasonCode::NotAuthorized && self.policy(key).disconnects_for(publish) {
+            let entry = self.deliverer.sessions.get_mut(key);
+            let packet_id = publish
+                .packet_id
+                .filter(|_| publish.qos == QoS::ExactlyOnce);
+            if let Some((entry, packet_id)) = entry.zip(packet_id) {
+                entry.session.inbound.forget(packet_id.get());
+            }
+            return Err(reason);
+        }
+        // QoS 0 has no acknowledgement that could carry the reason code (§3.3.2.3.2).
+        if reason == ReasonCode::PayloadFormatInvalid && publish.qos == QoS::AtMostOnce {
+            return Err(reason);
+        }
+        self.counters.add(Metric::ClientPublishError, 1);
+        let reply_to = ReplyTo::Client {
+            key,
+            qos: publish.qos,
+            packet_id: publish.packet_id.map_or(0, |id| id.get()),
+        };
+        self.acknowledger().answer(reply_to, reason);
+        Ok(())
+    }
+}
