@@ -168,7 +168,7 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     ),
 ];
 
-/// These crates may use only the `topic` module of the core.
+/// These crates may use only the modules `topic` and `share` of the core.
 const TOPIC_RULES_ONLY: [&str; 2] = ["raft-store/src", "api/src"];
 
 /// Maximum number of lines in a source file, without its tests.
@@ -316,18 +316,18 @@ fn no_module_uses_a_name_that_is_forbidden_there() {
 }
 
 #[test]
-fn the_store_and_the_api_use_only_the_topic_module_of_the_core() {
+fn the_store_and_the_api_use_only_topics_and_shares_of_the_core() {
     let mut faults = Vec::new();
     for file in TOPIC_RULES_ONLY.iter().flat_map(|place| sources_in(place)) {
         for (number, line) in code_lines(&read(&file)) {
             for used in line.split("raftmq_mqtt::").skip(1) {
-                if !used.starts_with("topic") {
+                if !used.starts_with("topic") && !used.starts_with("share") {
                     faults.push(format!("{}:{number}: {}", file.display(), line.trim()));
                 }
             }
         }
     }
-    report("a use of the core beyond its topics", &faults);
+    report("a use of the core beyond `topic` and `share`", &faults);
 }
 
 #[test]

@@ -6,11 +6,13 @@
 //! - [`publication`]: a message on its way through the broker.
 //! - [`fanout`]: one publication, encoded once for many subscribers.
 //! - [`session`]: state that outlives a connection: inflight windows, queues, packet identifiers.
+//! - [`share`]: the choice of a share group's member, and its strategies.
 //! - [`topic_alias`]: numbers that stand for topic names on one connection.
 
 pub mod codec;
 pub mod fanout;
 pub mod publication;
 pub mod session;
+pub mod share;
 pub mod topic;
 pub mod topic_alias;

@@ -9,7 +9,10 @@ use crate::{
     router::{GroupMember, Resolver},
     shard::{event_loop::mailbox::Mail, publication_of},
 };
-use raftmq_mqtt::publication::{Origin, Publication};
+use raftmq_mqtt::{
+    publication::{Origin, Publication},
+    share::Choice,
+};
 use raftmq_proto::v1;
 use raftmq_store::{
     queues::{Delivery, Message, Queues, Record, Records, Source, TABLE_LOG},
@@ -97,7 +100,7 @@ pub(super) fn reassign(
     unwanted
 }
 
-/// The members take turns, whatever the strategy of share groups.
+/// The member that gets an orphan.
 fn heir(
     queues: &Queues,
     table: &Table,
@@ -118,8 +121,7 @@ fn heir(
             || member.recipient.is_inherited
             || queues.queue(member.recipient.session).is_some()
     });
-    let turn = (orphan.number as usize).checked_rem(members.len())?;
-    Some(members.swap_remove(turn))
+    Choice::in_turn(orphan.number).among(&members).cloned()
 }
 
 pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {

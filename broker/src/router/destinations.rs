@@ -5,7 +5,7 @@ use super::{
     merging::{merge_overlapping, own_messages},
 };
 use crate::ids::{ShardId, shard_of};
-use raftmq_mqtt::codec::SubscriptionIdentifier;
+use raftmq_mqtt::{codec::SubscriptionIdentifier, share::candidates};
 use raftmq_store::table::{self, NodeId, ShareMember, Table};
 use std::sync::Arc;
 
@@ -236,29 +236,19 @@ impl table::Visitor for Collector<'_> {
         if self.shard.is_none() {
             return;
         }
-        let mut name = None;
-        let (connected, offline): (Vec<_>, Vec<_>) = members
-            .map(|m| {
-                name.get_or_insert_with(|| format!("{share}/{}", m.filter).into());
-                (
-                    m.connected,
-                    GroupMember {
-                        client_id: m.client_id.clone(),
-                        recipient: Recipient::of(self.table, m.client_id),
-                        is_stranded: !m.connected && !self.table.is_node_up(m.node),
-                        node: m.node,
-                        options: m.options,
-                        subscription_id: m.subscription_id,
-                    },
-                )
-            })
-            .partition(|(connected, _)| *connected);
-        let chosen = if connected.is_empty() {
-            offline
-        } else {
-            connected
-        };
-        let members: Vec<_> = chosen.into_iter().map(|(_, member)| member).collect();
+        let candidates = candidates(members.collect(), |m: &ShareMember<'_>| m.connected);
+        let name = candidates
+            .first()
+            .map(|m| format!("{share}/{}", m.filter).into());
+        let members = candidates.iter().map(|m| GroupMember {
+            client_id: m.client_id.clone(),
+            recipient: Recipient::of(self.table, m.client_id),
+            is_stranded: !m.connected && !self.table.is_node_up(m.node),
+            node: m.node,
+            options: m.options,
+            subscription_id: m.subscription_id,
+        });
+        let members = members.collect();
         if let Some(name) = name {
             self.found.groups.push(ShareGroup {
                 share: share.into(),

@@ -5,20 +5,20 @@
 
 mod addressees;
 mod cache;
+mod chooser;
 mod destinations;
 mod explain;
 mod merging;
 mod pending;
-mod share_strategy;
 #[cfg(test)]
 pub(crate) mod testing;
 
 pub use addressees::{Addressee, Recipient};
 pub use cache::TopicCache;
+pub(crate) use chooser::Chooser;
 pub use destinations::{
     Destinations, GroupMember, LocalSubscriber, Resolver, ShardSet, ShareGroup,
 };
 pub use explain::{DryRun, Explained, ExplainedGroup, Explanation, explain};
 pub use pending::{PendingRequest, PendingSubscription, PendingSubscriptions};
-pub(crate) use share_strategy::Chooser;
-pub use share_strategy::ShareStrategy;
+pub use raftmq_mqtt::share::ShareStrategy;

@@ -102,13 +102,13 @@ impl Table {
     pub(super) fn for_each_share_group(
         &self,
         topic: &str,
-        mut visit: impl FnMut(&Arc<str>, &[ShareMember<'_>]),
+        mut visit: impl FnMut(&Arc<str>, Vec<ShareMember<'_>>),
     ) {
         self.subscribers.for_each_match(topic, |entry| {
             for group in entry.groups() {
                 let able = group.members.iter().filter(|m| self.can_receive(m));
                 let members: Vec<_> = able.map(|m| self.share_member(entry, m)).collect();
-                visit(&group.share, &members);
+                visit(&group.share, members);
             }
         });
     }

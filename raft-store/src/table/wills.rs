@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use raftmq_mqtt::share::{self, Choice, Member};
 use raftmq_proto::v1::Message;
 
 use super::{NodeId, ShareMember, Table};
@@ -46,23 +47,27 @@ impl Table {
         }
     }
 
-    /// Chooses one member of each group: a connected member if there is one, otherwise an offline member.
+    /// Chooses one member of each group. The strategy is a setting of each node, so it cannot decide here.
     fn choose_members(&self, topic: &str, turn: u64) -> Vec<ChosenMember> {
         let mut chosen: Vec<ChosenMember> = Vec::new();
         self.for_each_share_group(topic, |share, members| {
-            let connected: Vec<_> = members.iter().filter(|member| member.connected).collect();
-            let waiting: Vec<_> = members.iter().collect();
-            let candidates = match connected.is_empty() {
-                true => waiting,
-                false => connected,
-            };
-            let place = turn.checked_rem(candidates.len() as u64);
-            let member = place.and_then(|place| candidates.get(place as usize));
+            let candidates = share::candidates(members, |member| member.connected);
+            let member = Choice::in_turn(turn).among(&candidates);
             chosen.extend(member.map(|member| chosen_member(share, member)));
         });
         // The routing index has the groups in another order after it was read from a snapshot.
         chosen.sort_unstable_by(|one, other| one.group.cmp(&other.group));
         chosen
+    }
+}
+
+impl Member for ShareMember<'_> {
+    fn client_id(&self) -> &str {
+        self.client_id
+    }
+
+    fn node(&self) -> u64 {
+        self.node.into()
     }
 }
 

@@ -2,23 +2,22 @@
 
 use super::verdict::Choice;
 use crate::node::{ExplainedGroup, ExplainedSubscriber};
-
-/// A strategy name in the settings of rmqtt-shared-subscription.
-const RANDOM: &str = "random";
+use raftmq_mqtt::share::ShareStrategy;
 
 /// The choice in one group.
 pub(super) struct Picking<'a> {
     group: &'a ExplainedGroup,
-    strategy: &'a str,
+    strategy: ShareStrategy,
     /// Connected members are preferred.
     somebody_is_connected: bool,
 }
 
 impl<'a> Picking<'a> {
-    pub(super) fn new(group: &'a ExplainedGroup, strategy: &'a str) -> Self {
+    pub(super) fn new(group: &'a ExplainedGroup, strategy: &str) -> Self {
         Self {
             group,
-            strategy,
+            // A newer node may name a strategy that this one does not know.
+            strategy: ShareStrategy::named(strategy).unwrap_or_default(),
             somebody_is_connected: group.members.iter().any(|m| m.connected && m.node_is_up),
         }
     }
@@ -27,7 +26,7 @@ impl<'a> Picking<'a> {
         let can_be_chosen = (member.node_is_up && member.connected) || !self.somebody_is_connected;
         match &self.group.picked {
             Some(picked) if *picked == member.client_id => Choice::ThisMember,
-            None if can_be_chosen && self.strategy == RANDOM => Choice::AnyMember,
+            None if can_be_chosen && self.strategy == ShareStrategy::Random => Choice::AnyMember,
             _ => Choice::AnotherMember,
         }
     }
@@ -39,23 +38,25 @@ impl<'a> Picking<'a> {
             (_, 0, _) => {
                 "no member is on a node that is up, and none has a persistent session".to_owned()
             }
-            (None, ..) => format!("each message goes to any of {n} members, at random"),
+            (None, ..) | (_, 2.., ShareStrategy::Random) => {
+                format!("each message goes to any of {n} members, at random")
+            }
             (Some(_), 1, _) => {
                 "it is the only one that can be chosen: connected members come first".to_owned()
             }
-            (Some(_), _, "sticky") => format!(
+            (Some(_), _, ShareStrategy::Sticky) => format!(
                 "it gets everything for as long as it is connected: one of {n} members, chosen by the group's name"
             ),
-            (Some(_), _, "hash_clientid") => format!(
+            (Some(_), _, ShareStrategy::HashClientid) => format!(
                 "it gets everything from this publisher: one of {n} members, chosen by the publisher's client identifier"
             ),
-            (Some(_), _, "hash_topic") => {
+            (Some(_), _, ShareStrategy::HashTopic) => {
                 format!("it gets everything on this topic: one of {n} members, chosen by the topic")
             }
-            (Some(_), _, "local_first") => format!(
+            (Some(_), _, ShareStrategy::LocalFirst) => format!(
                 "it is its turn among {n} members: those on the publisher's node come first, and each topic goes round them"
             ),
-            (Some(_), ..) => format!(
+            (Some(_), _, ShareStrategy::RoundRobin) => format!(
                 "it is its turn among {n} members: connected ones come first, and each topic goes round them"
             ),
         }
@@ -84,14 +85,9 @@ mod tests {
     #[test]
     fn each_strategy_has_a_reason_of_its_own() {
         let group = group(Some("a"), 2);
-        let strategies = [
-            "round_robin",
-            "local_first",
-            "sticky",
-            "hash_clientid",
-            "hash_topic",
-        ];
-        let reasons = strategies.map(|strategy| Picking::new(&group, strategy).why());
+        let strategies = ShareStrategy::ALL;
+        let why = |strategy: &ShareStrategy| Picking::new(&group, strategy.name()).why();
+        let reasons: Vec<_> = strategies.iter().map(why).collect();
         let different: std::collections::BTreeSet<_> = reasons.iter().collect();
         assert_eq!(different.len(), strategies.len(), "{reasons:?}");
     }
@@ -99,7 +95,7 @@ mod tests {
     #[test]
     fn the_random_strategy_may_pick_any_eligible_member() {
         let group = group(None, 2);
-        let picking = Picking::new(&group, RANDOM);
+        let picking = Picking::new(&group, "random");
         let choices: Vec<_> = group.members.iter().map(|m| picking.choice(m)).collect();
         let (any, other) = (Choice::AnyMember, Choice::AnotherMember);
         assert_eq!(choices, [any, any, other]);

@@ -3,7 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `retainer` | `rmqtt-retainer` |
-//! | `shared_subscription` | `rmqtt-shared-subscription`; the strategies are in `router/share_strategy` |
+//! | `shared_subscription` | `rmqtt-shared-subscription`; the strategies are in `raftmq_mqtt::share` |
 //! | `auto_subscription` | `rmqtt-auto-subscription` |
 //! | `topic_rewrite` | `rmqtt-topic-rewrite` |
 //! | `flapping_detect` | `rmqtt-flapping-detect` |

@@ -1,4 +1,4 @@
-//! `rmqtt-shared-subscription`: how a member of a share group is chosen.
+//! `rmqtt-shared-subscription`: reads the setting for the strategies in [`raftmq_mqtt::share`].
 //!
 //! ```toml
 //! strategy = "round_robin"   # random, round_robin, local_first, sticky, hash_clientid, hash_topic
@@ -31,7 +31,25 @@ const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
 #[serde(deny_unknown_fields, default)]
 struct File {
     #[serde(deserialize_with = "file::word")]
-    strategy: ShareStrategy,
+    strategy: Word,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Word(#[serde(with = "Spellings")] ShareStrategy);
+
+/// The words for the strategies in the file. The compiler checks that each strategy is here.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "ShareStrategy", rename_all = "snake_case")]
+enum Spellings {
+    Random,
+    #[serde(alias = "round_robin_per_group")]
+    RoundRobin,
+    #[serde(alias = "local")]
+    LocalFirst,
+    Sticky,
+    HashClientid,
+    HashTopic,
 }
 
 struct PreparedStrategy {
@@ -57,7 +75,7 @@ impl Plugin for SharedSubscription {
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
         let file: File = file::parse_without(&FOREIGN, text)?;
         let mut differences = Vec::new();
-        let strategy = match (file.strategy, self.compatibility) {
+        let strategy = match (file.strategy.0, self.compatibility) {
             (ShareStrategy::Sticky, Compatibility::Rmqtt) => ShareStrategy::HashClientid,
             (ShareStrategy::Sticky, Compatibility::Off) => {
                 let meaning = "\"sticky\" gives all messages of a group to one member; in RMQTT each publisher has a \
@@ -99,6 +117,14 @@ mod tests {
         let mut extensions = Extensions::default();
         prepared.extend(&mut extensions);
         (extensions.share_strategy, prepared.differences())
+    }
+
+    #[test]
+    fn each_strategy_is_read_by_its_name() {
+        for strategy in ShareStrategy::ALL {
+            let text = format!("strategy = '{}'", strategy.name());
+            assert_eq!(read(Compatibility::Off, &text).0, *strategy);
+        }
     }
 
     #[test]

@@ -1,7 +1,5 @@
-//! Chooses the member of a share group that gets a message. `router/share_strategy` has the strategies.
-//!
-//! The publisher's shard chooses. It knows the members from the table, and does not look at the length of their
-//! queues. The table chooses the member for a will, whatever the strategy (`raft-store/src/table/wills.rs`).
+//! Chooses the members of share groups for this shard's messages, and again when a member has left.
+//! [`raftmq_mqtt::share`] has the strategies.
 
 use super::Publishing;
 use crate::router::Chooser;
