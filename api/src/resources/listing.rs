@@ -111,12 +111,42 @@ fn shown(mut row: ClientRow, answering: &BTreeSet<u64>) -> ShownClient {
     ShownClient { row, node_answers }
 }
 
+/// Takes the fields that only the session's node knows from its row. The others come from this node's table. The
+/// pattern names every field, so a new one cannot be forgotten here.
 fn complete(row: &mut ClientRow, live: &ClientRow) {
-    row.connected &= live.connected;
-    row.inflight = live.inflight;
-    row.inflight_max = live.inflight_max;
-    row.queue = live.queue;
-    row.dropped_recently = live.dropped_recently;
+    let ClientRow {
+        connected,
+        inflight,
+        inflight_max,
+        queue,
+        dropped_recently,
+        node_id: _,
+        client_id: _,
+        username: _,
+        superuser: _,
+        protocol_version: _,
+        peer_address: _,
+        connected_at_ms: _,
+        disconnected_at_ms: _,
+        disconnected_reason: _,
+        keep_alive_seconds: _,
+        clean_start: _,
+        session_present: _,
+        expiry_seconds: _,
+        created_at_ms: _,
+        subscriptions: _,
+        subscriptions_max: _,
+        queue_max: _,
+        extra_attributes: _,
+        will: _,
+        listener: _,
+        queue_is_replicated: _,
+    } = *live;
+    row.connected &= connected;
+    row.inflight = inflight;
+    row.inflight_max = inflight_max;
+    row.queue = queue;
+    row.dropped_recently = dropped_recently;
 }
 
 /// The results of querying the nodes.

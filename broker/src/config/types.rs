@@ -1,5 +1,6 @@
-//! The types of settings that are more than a number, a flag or a word.
+//! The types of settings that are more than a number, a flag or free text.
 
+use super::value::choice::words;
 use std::fmt;
 
 /// A number of bytes. Written as `"64KiB"`, `"1MiB"`, `"1GiB"` or a bare integer.
@@ -72,17 +73,18 @@ impl fmt::Display for Peer {
     }
 }
 
-/// Whether a load balancer may pass on the client's address in a PROXY protocol header.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProxyProtocol {
-    /// The address of a client is the address of its socket.
-    Off,
-    /// A connection from a trusted source must begin with a version 1 header, which gives the client's address.
-    V1,
-    /// A connection from a trusted source must begin with a version 2 header.
-    V2,
-    /// A connection from a trusted source may begin with a header of either version.
-    Any,
+words! {
+    /// Whether a load balancer may pass on the client's address in a PROXY protocol header.
+    pub enum ProxyProtocol {
+        /// The address of a client is the address of its socket.
+        Off = "off",
+        /// A connection from a trusted source must begin with a version 1 header, which gives the client's address.
+        V1 = "v1",
+        /// A connection from a trusted source must begin with a version 2 header.
+        V2 = "v2",
+        /// A connection from a trusted source may begin with a header of either version.
+        Any = "any",
+    }
 }
 
 /// Paths of URLs. Written as one string, or as a list.
@@ -103,36 +105,25 @@ pub struct WebOrigins(pub Vec<String>);
 /// Name of the listener at `mqtt.addr`.
 pub const MQTT_LISTENER: &str = "mqtt";
 
-/// The protocol below MQTT on a listener.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransportKind {
-    /// TCP.
-    Tcp,
-    /// TLS over TCP.
-    Tls,
-    /// WebSocket over TCP.
-    WebSocket,
-    /// WebSocket over TLS.
-    SecureWebSocket,
-    /// A Unix socket of this machine.
-    Unix,
-    /// A bidirectional stream of QUIC.
-    Quic,
+words! {
+    /// The protocol below MQTT on a listener.
+    pub enum TransportKind {
+        /// TCP.
+        Tcp = "tcp",
+        /// TLS over TCP.
+        Tls = "tls",
+        /// WebSocket over TCP.
+        WebSocket = "ws",
+        /// WebSocket over TLS.
+        SecureWebSocket = "wss",
+        /// A Unix socket of this machine.
+        Unix = "unix",
+        /// A bidirectional stream of QUIC.
+        Quic = "quic",
+    }
 }
 
 impl TransportKind {
-    /// The name of the transport in the configuration.
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Tls => "tls",
-            Self::WebSocket => "ws",
-            Self::SecureWebSocket => "wss",
-            Self::Unix => "unix",
-            Self::Quic => "quic",
-        }
-    }
-
     /// Whether the transport uses TLS, and so needs a certificate.
     pub const fn has_tls(self) -> bool {
         match self {
@@ -162,48 +153,52 @@ pub enum SocketKind {
     Unix,
 }
 
-/// A version of TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TlsVersion {
-    /// TLS 1.2.
-    V1_2,
-    /// TLS 1.3.
-    V1_3,
+words! {
+    /// A version of TLS.
+    pub enum TlsVersion {
+        /// TLS 1.2.
+        V1_2 = "1.2",
+        /// TLS 1.3.
+        V1_3 = "1.3",
+    }
 }
 
-/// Whether clients must present a certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientCertificates {
-    /// The node does not request a certificate.
-    Off,
-    /// The node requests a certificate, admits clients without one, and refuses an invalid one.
-    Optional,
-    /// The node refuses clients without a valid certificate.
-    Required,
+words! {
+    /// Whether clients must present a certificate.
+    pub enum ClientCertificates {
+        /// The node does not request a certificate.
+        Off = "off",
+        /// The node requests a certificate, admits clients without one, and refuses an invalid one.
+        Optional = "optional",
+        /// The node refuses clients without a valid certificate.
+        Required = "required",
+    }
 }
 
-/// The certificate field that identifies a client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CertificateName {
-    /// No field is used.
-    Off,
-    /// The common name of the subject.
-    CommonName,
-    /// The first subject alternative name.
-    AlternativeName,
-    /// The whole subject (RFC 4514).
-    Subject,
+words! {
+    /// The certificate field that identifies a client.
+    pub enum CertificateName {
+        /// No field is used.
+        Off = "off",
+        /// The common name of the subject.
+        CommonName = "cn",
+        /// The first subject alternative name.
+        AlternativeName = "san",
+        /// The whole subject (RFC 4514).
+        Subject = "subject",
+    }
 }
 
-/// The CONNECT field that the name in a client's certificate supplies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CertificateUse {
-    /// The user name.
-    UserName,
-    /// The client identifier.
-    ClientId,
-    /// Both.
-    Both,
+words! {
+    /// The CONNECT field that the name in a client's certificate supplies.
+    pub enum CertificateUse {
+        /// The user name.
+        UserName = "user_name",
+        /// The client identifier.
+        ClientId = "client_id",
+        /// Both.
+        Both = "both",
+    }
 }
 
 impl CertificateUse {
@@ -218,49 +213,57 @@ impl CertificateUse {
     }
 }
 
-/// Selects another broker's meaning of files and responses where RaftMQ's differs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Compatibility {
-    /// Files and responses have the meaning that this project documents.
-    #[default]
-    Off,
-    /// Files and responses have the meaning that they have in RMQTT.
-    Rmqtt,
+words! {
+    /// Selects another broker's meaning of files and responses where RaftMQ's differs.
+    #[derive(Default)]
+    pub enum Compatibility {
+        /// Files and responses have the meaning that this project documents.
+        #[default]
+        Off = "off",
+        /// Files and responses have the meaning that they have in RMQTT.
+        Rmqtt = "rmqtt",
+    }
 }
 
-/// The QoS 1 or 2 message that a full queue drops.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum QueueDrop {
-    /// The message that arrives.
-    Newest,
-    /// The message that has waited longest.
-    Oldest,
+words! {
+    /// The QoS 1 or 2 message that a full queue drops.
+    pub enum QueueDrop {
+        /// The message that arrives.
+        Newest = "newest",
+        /// The message that has waited longest.
+        Oldest = "oldest",
+    }
 }
 
-/// Whether acknowledgements wait for the replicated queue of a persistent session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// They wait until a majority of the nodes has the record on disk.
-    Disk,
-    /// They do not wait.
-    Memory,
+words! {
+    /// Whether acknowledgements wait for the replicated queue of a persistent session.
+    pub enum Durability {
+        /// They wait until a majority of the nodes has the record on disk.
+        Disk = "durable",
+        /// They do not wait.
+        Memory = "memory",
+    }
 }
 
-/// A node's treatment of its clients while it is cut off from the majority.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PartitionPolicy {
-    /// The node accepts no CONNECT and no SUBSCRIBE, and acknowledges no QoS 1 or 2 PUBLISH. After the grace period it
-    /// disconnects its clients, so that they reconnect to the majority through the load balancer.
-    Pause,
+words! {
+    /// A node's treatment of its clients while it is cut off from the majority.
+    pub enum PartitionPolicy {
+        /// The node accepts no CONNECT and no SUBSCRIBE, and acknowledges no QoS 1 or 2 PUBLISH. After the grace period it
+        /// disconnects its clients, so that they reconnect to the majority through the load balancer.
+        Pause = "pause",
+    }
+    refused "serve-local" =>
+        "\"serve-local\" is not offered yet: a node that is cut off from the majority can only \"pause\"";
 }
 
-/// The form of a log line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogFormat {
-    /// One readable line per event.
-    Text,
-    /// One JSON object per line.
-    Json,
+words! {
+    /// The form of a log line.
+    pub enum LogFormat {
+        /// One readable line per event.
+        Text = "text",
+        /// One JSON object per line.
+        Json = "json",
+    }
 }
 
 /// The log filter: comma-separated levels, each global or for one target (`info`, `info,raftmq=debug`). Validated when

@@ -1,6 +1,6 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
-use super::{drain, local::LocalNode, queue_view, share_members, vitals};
+use super::{drain, local::LocalNode, longest_queues, queue_view, vitals};
 use crate::{config::Config, engine::Engine, link::LinkStatus, plugin::HttpControl};
 use raftmq_api::{
     TlsFiles, Validity, machine,
@@ -44,7 +44,7 @@ impl Posture {
 impl LocalNode {
     pub(super) async fn inspection(&self) -> InspectReply {
         let (engine, posture) = (&self.engine, &self.posture);
-        let share_members = share_members::longest_queues(engine).await;
+        let share_members = longest_queues::of_share_members(engine).await;
         let http = posture.http.settings();
         let status = engine.store.status();
         let data_dir = self.data_dir.clone();

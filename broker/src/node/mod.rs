@@ -2,6 +2,7 @@
 //! the parts is here.
 
 mod bans;
+mod client_row;
 mod cluster_watch;
 mod data_dir;
 mod drain;
@@ -12,6 +13,7 @@ mod history;
 mod http;
 mod listing;
 mod local;
+mod longest_queues;
 mod member_status;
 mod preparation;
 mod query_threads;
@@ -20,7 +22,6 @@ mod reload;
 mod replicated;
 mod retained;
 mod sampling;
-mod share_members;
 mod start;
 mod start_error;
 mod stop;

@@ -1,13 +1,12 @@
 //! The replicated table, as the HTTP API reads it.
 
-use super::{bans, drain, listing, queue_view, retained, vitals};
-use crate::{engine::Engine, events::worded};
+use super::{bans, client_row, drain, listing, queue_view, retained, vitals};
+use crate::engine::Engine;
 use futures::future::BoxFuture;
 use raftmq_api::{
     BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode, KnownRetained,
     KnownSession, ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, SubscriptionPiece,
     SubscriptionPlace, SubscriptionScope,
-    node::{ClientRow, WillRow},
 };
 use raftmq_proto::v1;
 use raftmq_store::{
@@ -30,61 +29,6 @@ impl TableView {
     }
 }
 
-/// The row of a session as far as the table knows it; queue lengths are unknown and 0.
-pub(super) fn row(session: &Session, engine: &Engine, now_ms: u64) -> ClientRow {
-    let settings = &engine.settings;
-    let attributes = session.attributes();
-    ClientRow {
-        node_id: session.node.into(),
-        client_id: session.client_id.to_string(),
-        username: attributes.username,
-        superuser: attributes.superuser,
-        protocol_version: attributes.protocol_version,
-        peer_address: attributes.peer_address,
-        connected: session.connected,
-        connected_at_ms: attributes.connected_at_ms,
-        disconnected_at_ms: session.disconnected_at_ms,
-        disconnected_reason: worded(&session.disconnected_reason, settings.compatibility)
-            .to_owned(),
-        keep_alive_seconds: attributes.keep_alive_seconds,
-        clean_start: session.clean_start,
-        session_present: session.session_present,
-        expiry_seconds: expiry_left(session, now_ms),
-        created_at_ms: session.created_at_ms,
-        subscriptions: session.subscription_count() as u64,
-        subscriptions_max: settings.max_subscriptions as u64,
-        inflight: 0,
-        inflight_max: u64::from(settings.max_inflight),
-        queue: 0,
-        queue_max: u64::from(settings.outbound_limits.queue_messages_max),
-        extra_attributes: 0,
-        will: session.will().and_then(will_row),
-        listener: attributes.listener,
-        dropped_recently: 0,
-        queue_is_replicated: false,
-    }
-}
-
-fn expiry_left(session: &Session, now_ms: u64) -> u32 {
-    if session.connected || session.expiry_seconds == crate::engine_settings::EXPIRY_NEVER {
-        return session.expiry_seconds;
-    }
-    let waited = now_ms.saturating_sub(session.disconnected_at_ms) / 1000;
-    session
-        .expiry_seconds
-        .saturating_sub(u32::try_from(waited).unwrap_or(u32::MAX))
-}
-
-fn will_row(will: &v1::Will) -> Option<WillRow> {
-    let message = will.message.as_ref()?;
-    Some(WillRow {
-        topic: message.topic.clone(),
-        message: message.payload.clone(),
-        qos: message.qos,
-        retain: message.retain,
-    })
-}
-
 impl TableView {
     fn with_queues(&self, mut sessions: Vec<KnownSession>) -> Vec<KnownSession> {
         queue_view::complete_rows(
@@ -96,7 +40,7 @@ impl TableView {
 
     fn known(&self, session: &Session) -> KnownSession {
         KnownSession {
-            row: row(session, &self.engine, crate::clock::wall_clock_ms()),
+            row: client_row::from_table(session, &self.engine, crate::clock::wall_clock_ms()),
             local_address: session.attributes().local_address,
             epoch: session.epoch.into(),
         }

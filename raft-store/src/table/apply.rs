@@ -149,7 +149,8 @@ impl Run<'_> {
             Some(Kind::Checkpoint(_)) => Outcome::Checkpoint {
                 index: epoch.index(),
             },
-            _ => Outcome::Refused(Refusal::Malformed),
+            // An older node decodes a new command as `None`, so `versions::needed_for` must hold that command back.
+            Some(Kind::ClaimSession(_)) | None => Outcome::Refused(Refusal::Malformed),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Parsing and formatting of setting values: one implementation of [`Value`] per type.
 
 mod address;
-mod choice;
+pub(super) mod choice;
 mod measure;
 mod number;
 mod optional;

@@ -4,7 +4,7 @@ use super::LocalNode;
 use crate::{
     clock::wall_clock_ms,
     ids::shard_of,
-    node::{queue_view, replicated::row},
+    node::{client_row, queue_view},
     shard::LiveSession,
 };
 use futures::future::join_all;
@@ -49,7 +49,11 @@ impl LocalNode {
             if u64::from(session.node) != self.engine.node_id {
                 return None;
             }
-            [row(session, &self.engine, wall_clock_ms())]
+            [client_row::from_table(
+                session,
+                &self.engine,
+                wall_clock_ms(),
+            )]
         };
         self.complete(&mut found).await;
         let [found] = found;
@@ -67,13 +71,13 @@ impl LocalNode {
             count += 1;
             last = Some(session.client_id.to_string());
             if u64::from(session.node) == self.engine.node_id {
-                rows.push(row(session, &self.engine, now_ms));
+                rows.push(client_row::from_table(session, &self.engine, now_ms));
             }
         }
         (rows, last.filter(|_| count == PIECE_SESSIONS))
     }
 
-    /// Fills in the fields that the table lacks. For a connected client, its shard's counts replace those of the replica.
+    /// Fills in the fields that the table lacks.
     async fn complete(&self, rows: &mut [ClientRow]) {
         let live = self.live_sessions(rows).await;
         queue_view::complete_rows(&self.engine, rows.iter_mut());
@@ -86,9 +90,7 @@ impl LocalNode {
         for row in rows {
             row.dropped_recently = dropped.get(row.client_id.as_str()).copied().unwrap_or(0);
             if let Some(live) = live.get(row.client_id.as_str()) {
-                row.inflight = live.inflight as u64;
-                row.inflight_max = u64::from(live.inflight_max);
-                row.queue = live.queue as u64;
+                client_row::add_live(row, live);
             }
             if let Some(connected) = &connected {
                 row.connected &= connected.contains(row.client_id.as_str());

@@ -1,5 +1,5 @@
-//! Finds the members of share groups that have queued messages. The shards know the queues, and the table knows the
-//! groups.
+//! For the doctor: the members of share groups with the longest queues. The shards know the queues, and the table knows
+//! the groups. Routing does not use this.
 
 use crate::engine::Engine;
 use futures::future::join_all;
@@ -12,7 +12,7 @@ const MEMBERS_TOLD: usize = 64;
 const SESSIONS_MAX: usize = 256;
 
 /// This node's members with the longest queues, at most [`MEMBERS_TOLD`].
-pub(super) async fn longest_queues(engine: &Engine) -> Vec<ShareMemberState> {
+pub(super) async fn of_share_members(engine: &Engine) -> Vec<ShareMemberState> {
     let mailboxes = engine.mailboxes.iter();
     let asked = mailboxes
         .map(|mailbox| mailbox.ask(|shard| shard.inspector().longest_queues(SESSIONS_MAX)));
