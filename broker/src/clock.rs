@@ -1,6 +1,6 @@
 //! The wall clock, and the clock that a shard reads once per turn.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time as of the beginning of the current turn.
 pub(crate) struct CoarseClock {
@@ -10,6 +10,8 @@ pub(crate) struct CoarseClock {
     since_start_ms: u64,
     /// Unix milliseconds at `started`, refreshed by the shard's timers.
     wall_base_ms: u64,
+    #[cfg(test)]
+    is_stopped: bool,
 }
 
 impl CoarseClock {
@@ -20,15 +22,30 @@ impl CoarseClock {
             now,
             since_start_ms: 0,
             wall_base_ms: wall_clock_ms(),
+            #[cfg(test)]
+            is_stopped: false,
         }
     }
 
     pub fn tick(&mut self) {
-        self.now = Instant::now();
+        #[cfg(test)]
+        if self.is_stopped {
+            return;
+        }
+        self.set(Instant::now());
+    }
+
+    #[inline(always)]
+    fn set(&mut self, now: Instant) {
+        self.now = now;
         self.since_start_ms = self.now.duration_since(self.started).as_millis() as u64;
     }
 
     pub fn refresh_wall(&mut self) {
+        #[cfg(test)]
+        if self.is_stopped {
+            return;
+        }
         self.tick();
         self.wall_base_ms = wall_clock_ms() - self.since_start_ms();
     }
@@ -41,6 +58,10 @@ impl CoarseClock {
         self.wall_base_ms + self.since_start_ms()
     }
 
+    pub fn wall(&self) -> SystemTime {
+        UNIX_EPOCH + Duration::from_millis(self.unix_ms())
+    }
+
     /// Milliseconds since the shard started, for keep alive. Wraps every 49 days.
     pub fn wrapping_ms(&self) -> u32 {
         self.since_start_ms() as u32
@@ -49,6 +70,18 @@ impl CoarseClock {
     /// Seconds since the shard started.
     pub fn seconds(&self) -> u32 {
         self.now.duration_since(self.started).as_secs() as u32
+    }
+}
+
+#[cfg(test)]
+impl CoarseClock {
+    /// From now on only [`CoarseClock::advance`] moves the clock.
+    pub fn stop(&mut self) {
+        self.is_stopped = true;
+    }
+
+    pub fn advance(&mut self, time: Duration) {
+        self.set(self.now + time);
     }
 }
 

@@ -9,28 +9,20 @@ use raftmq_mqtt::codec::ReasonCode;
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
-/// The interval of the sweep, which checks all sessions.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// Timer ticks per sweep. The ticks between sweeps check only connections whose keep alive is about to expire.
+/// The interval of the timer.
+pub(in crate::shard) const TICK: Duration = Duration::from_millis(200);
 const TICKS_PER_SWEEP: u32 = 5;
+const SWEEP_INTERVAL: Duration = TICK.saturating_mul(TICKS_PER_SWEEP);
 /// The polling interval for paused connections.
 const PAUSE_POLL: Duration = Duration::from_millis(5);
 
-/// The task that runs the sweep once a second. It never returns.
+/// The task that calls [`Shard::timer_tick`]. It never returns.
 pub(super) async fn sweeper(shard: ShardRef) {
-    let mut interval = tokio::time::interval(SWEEP_INTERVAL / TICKS_PER_SWEEP);
+    let mut interval = tokio::time::interval(TICK);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut stalls = Stalls::new(Instant::now());
-    for look in (0..TICKS_PER_SWEEP).cycle() {
+    loop {
         interval.tick().await;
-        if stalls.skips_tick(Instant::now()) {
-            continue;
-        }
-        let mut shard = shard.borrow_mut();
-        match look {
-            0 => shard.sweep(),
-            _ => shard.check_keep_alive(),
-        }
+        shard.borrow_mut().timer_tick();
     }
 }
 
@@ -43,38 +35,49 @@ pub(super) async fn resumer(shard: ShardRef) {
     }
 }
 
-/// Detects that the thread has not run for a while.
-struct Stalls {
-    last_tick: Instant,
-    has_skipped: bool,
+/// The work of one timer tick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Due {
+    Nothing,
+    /// Check all sessions.
+    Sweep,
+    /// Check the connections whose keep alive is about to expire.
+    KeepAlive,
 }
 
-impl Stalls {
-    fn new(now: Instant) -> Stalls {
-        Stalls {
-            last_tick: now,
-            has_skipped: false,
-        }
-    }
-
-    /// After a stall, one tick is skipped so that the sockets are read first. Otherwise active clients would time out.
-    fn skips_tick(&mut self, now: Instant) -> bool {
-        let has_stalled = now.duration_since(self.last_tick) > SWEEP_INTERVAL;
-        self.last_tick = now;
-        self.has_skipped = has_stalled && !self.has_skipped;
-        self.has_skipped
-    }
-}
-
-/// The deadlines that the shard watches between sweeps.
+/// The rhythm of the sweeps, and the deadlines that the shard watches between them.
 #[derive(Default)]
 pub(in crate::shard) struct Timers {
+    last_tick: Option<Instant>,
+    /// The ticks since the last one that was due for a sweep.
+    phase: u32,
+    has_skipped: bool,
     lease_lost_at: Option<Instant>,
     /// Sessions whose keep alive may expire before the next sweep.
     near_timeout: Vec<SessionKey>,
 }
 
 impl Timers {
+    /// After a stall of the thread, one tick is skipped so that the sockets are read first. Otherwise active clients
+    /// would time out.
+    fn tick(&mut self, now: Instant) -> Due {
+        let passed = self
+            .last_tick
+            .replace(now)
+            .map(|last| now.duration_since(last));
+        if passed == Some(Duration::ZERO) {
+            return Due::Nothing;
+        }
+        let phase = self.phase;
+        self.phase = (phase + 1) % TICKS_PER_SWEEP;
+        self.has_skipped = passed > Some(SWEEP_INTERVAL) && !self.has_skipped;
+        match (self.has_skipped, phase) {
+            (true, _) => Due::Nothing,
+            (false, 0) => Due::Sweep,
+            (false, _) => Due::KeepAlive,
+        }
+    }
+
     fn lease_held(&mut self) {
         self.lease_lost_at = None;
     }
@@ -95,6 +98,16 @@ impl Timers {
 }
 
 impl Shard {
+    /// Does the periodic work that is due by the shard's clock. Call it every [`TICK`].
+    pub(in crate::shard) fn timer_tick(&mut self) {
+        self.clock.tick();
+        match self.timers.tick(self.clock.now) {
+            Due::Nothing => {}
+            Due::Sweep => self.sweep(),
+            Due::KeepAlive => self.check_keep_alive(),
+        }
+    }
+
     fn sweep(&mut self) {
         self.clock.refresh_wall();
         self.check_lease();
@@ -127,7 +140,7 @@ impl Shard {
     fn check_connections(&mut self) {
         let (now, now_ms) = (self.clock.seconds(), self.clock.wrapping_ms());
         self.timers.near_timeout.clear();
-        let wall = std::time::SystemTime::now();
+        let wall = self.clock.wall();
         let connect_timeout = self.engine.settings.connect_timeout;
         let authentication_seconds_max = connect_timeout.as_secs() as u32;
         for key in self.sessions.connected_keys() {
@@ -170,10 +183,6 @@ impl Shard {
     /// Checks the connections whose keep alive expires between two sweeps. With sweeps alone, a short keep alive could
     /// last twice as long.
     fn check_keep_alive(&mut self) {
-        if self.timers.near_timeout.is_empty() {
-            return;
-        }
-        self.clock.tick();
         let now_ms = self.clock.wrapping_ms();
         for key in std::mem::take(&mut self.timers.near_timeout) {
             let entry = self.sessions.get(key);
@@ -230,10 +239,10 @@ mod tests {
 
     #[test]
     fn a_stall_skips_a_tick_but_never_two_in_a_row() {
-        let start = Instant::now();
-        let mut stalls = Stalls::new(start);
-        let skipped = [200, 5_000, 10_000, 10_200]
-            .map(|ms| stalls.skips_tick(start + Duration::from_millis(ms)));
-        assert_eq!(skipped, [false, true, false, false]);
+        let (mut timers, start) = (Timers::default(), Instant::now());
+        let due = [0, 5_000, 10_000, 10_200, 10_400, 10_600]
+            .map(|ms| timers.tick(start + Duration::from_millis(ms)));
+        let (sweep, between) = (Due::Sweep, Due::KeepAlive);
+        assert_eq!(due, [sweep, Due::Nothing, between, between, between, sweep]);
     }
 }

@@ -1,6 +1,7 @@
 //! The beginning and the end of connections, and the tasks of a shard.
 
 use super::rig::*;
+use crate::clock::CoarseClock;
 use crate::shard::{
     event_loop::{
         mailbox::Mail,
@@ -108,6 +109,8 @@ fn a_task_that_comes_back_sees_the_present_time_and_schedules_the_flusher() {
         // The real flusher registers itself again when it runs.
         shard.borrow_mut().output.wake();
         shard.borrow_mut().output.set_flusher(&waker);
+        // This is the one test of a running clock.
+        shard.borrow_mut().clock = CoarseClock::new();
         shard.borrow_mut().clock.now -= Duration::from_secs(1);
         me.enter(|shard| assert!(shard.clock.now >= before));
         assert_eq!(wakes.count(), 1);

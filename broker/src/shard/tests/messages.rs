@@ -1,34 +1,14 @@
 //! The way of a message: policy, route, delivery and acknowledgements.
 
 use super::rig::*;
-use crate::{
-    ids::shard_of,
-    shard::{connection::state::Written, policy::access::PublishDecision, testing::publication},
+use crate::shard::{
+    connection::state::Written, policy::access::PublishDecision, testing::publication,
 };
 use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,
 };
 use std::rc::Rc;
-
-#[test]
-fn a_message_reaches_the_subscribers_of_three_shards_once_and_in_order() {
-    let rig = Rig::with(|mqtt| mqtt.shards = 3);
-    let clients = [0, 1, 2].map(|shard| {
-        let id = (0..1_000)
-            .map(|n| n.to_string())
-            .find(|id| shard_of(id, 3).index() == shard);
-        let client = rig.client(&id.expect("an identifier for each shard"));
-        client.subscribe("#");
-        client
-    });
-    clients[0].send(&[publish("first"), publish("second")].concat());
-    for client in &clients {
-        for topic in ["first", "second"] {
-            assert!(client.receive(PUBLISH).starts_with(&string(topic)));
-        }
-    }
-}
 
 #[test]
 fn members_of_a_share_group_take_turns_although_no_topic_is_used_twice() {

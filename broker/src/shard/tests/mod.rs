@@ -7,3 +7,5 @@ mod connections;
 mod messages;
 mod rig;
 mod subscriptions;
+mod three_shards;
+mod time;

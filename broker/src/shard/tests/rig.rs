@@ -1,16 +1,23 @@
-//! A node of its own cluster in this process, and MQTT 5 clients whose shard a test can enter.
+//! A node of its own cluster in this process, and clients whose shard a test can enter.
+//!
+//! The clocks of the shards stand still, and only [`Rig::pass`] moves them. Raft and its lease keep the real time.
 
 use crate::{
     config::{self, MqttConfig, Sources},
     engine::Engine,
+    ids::shard_of,
     node::Node,
     shard::{
         Shard, ShardRef, Turn,
         connection::{packets::Next, state::Connection},
-        event_loop::mailbox::Mail,
+        event_loop::{
+            mailbox::{Mail, Mailbox},
+            timers::TICK,
+        },
         sessions::SessionKey,
     },
 };
+use raftmq_mqtt::codec::Version;
 use raftmq_store::Readiness;
 use std::{
     io::{Read, Write},
@@ -27,16 +34,20 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const CONNECT: u8 = 0x10;
 const CONNACK: u8 = 0x20;
 pub(super) const PUBLISH: u8 = 0x30;
+pub(super) const PUBLISH_QOS_1: u8 = 0x32;
 pub(super) const PUBLISH_QOS_2: u8 = 0x34;
+pub(super) const PUBACK: u8 = 0x40;
 pub(super) const PUBREC: u8 = 0x50;
 pub(super) const PUBREL: u8 = 0x62;
 pub(super) const PUBCOMP: u8 = 0x70;
 const SUBSCRIBE: u8 = 0x82;
-const SUBACK: u8 = 0x90;
+pub(super) const SUBACK: u8 = 0x90;
 pub(super) const UNSUBSCRIBE: u8 = 0xA2;
 pub(super) const UNSUBACK: u8 = 0xB0;
 pub(super) const DISCONNECT: u8 = 0xE0;
 
+pub(super) const RETAIN: u8 = 0x01;
+const CLEAN_SESSION: u8 = 0x02;
 pub(super) const PACKET_ID: &[u8] = &[0, 1];
 pub(super) const NO_PROPERTIES: &[u8] = &[0];
 
@@ -52,6 +63,13 @@ pub(super) fn string(text: &str) -> Vec<u8> {
 
 pub(super) fn publish(topic: &str) -> Vec<u8> {
     packet(PUBLISH, &[&string(topic), NO_PROPERTIES, b"payload"])
+}
+
+pub(super) fn publish_qos_1(topic: &str) -> Vec<u8> {
+    packet(
+        PUBLISH_QOS_1,
+        &[&string(topic), PACKET_ID, NO_PROPERTIES, b"payload"],
+    )
 }
 
 /// Asks for QoS 2.
@@ -72,6 +90,51 @@ pub(super) fn feed(shard: &mut Turn<'_>, key: SessionKey, bytes: &[u8]) -> (usiz
     let id = connection(shard, key).id;
     shard.reader().packets(key, id, bytes)
 }
+
+fn run_on<F>(mailbox: &Mailbox, task: impl FnOnce(ShardRef) -> F + Send + 'static) -> F::Output
+where
+    F: Future<Output: Send + 'static> + 'static,
+{
+    let (answer, answered) = mpsc::channel();
+    mailbox.put(Mail::Run(Box::new(move |shard| {
+        let task = task(shard.clone());
+        tokio::task::spawn_local(async move { answer.send(task.await).ok() });
+    })));
+    answered.recv_timeout(DEADLINE).expect("the task succeeds")
+}
+
+/// Runs `work` in one turn of a shard, at a moment when the node serves.
+fn turn_on<T: Send + 'static>(
+    mailbox: &Mailbox,
+    work: impl FnOnce(&mut Turn<'_>) -> T + Send + 'static,
+) -> T {
+    run_on(mailbox, |shard| async move {
+        until(|| shard.borrow().engine.lease.is_held()).await;
+        work(&mut Shard::enter(&shard))
+    })
+}
+
+/// Waits for another thread or task. [`Client::task`] has the deadline.
+pub(super) async fn until(is_reached: impl Fn() -> bool) {
+    while !is_reached() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// The fields of a CONNECT that tests vary.
+#[derive(Clone, Copy)]
+pub(super) struct Connect {
+    pub version: Version,
+    pub keep_alive_seconds: u8,
+    /// Only for MQTT 5.
+    pub expiry_seconds: u8,
+}
+
+pub(super) const ORDINARY: Connect = Connect {
+    version: Version::V5,
+    keep_alive_seconds: 0,
+    expiry_seconds: 0,
+};
 
 /// Stops its node when it is dropped.
 pub(super) struct Rig {
@@ -107,6 +170,12 @@ impl Rig {
             assert!(started.elapsed() < DEADLINE, "the node is not ready");
             std::thread::sleep(Duration::from_millis(5));
         }
+        for mailbox in &node.engine().mailboxes {
+            run_on(
+                mailbox,
+                |shard| async move { shard.borrow_mut().clock.stop() },
+            );
+        }
         Rig {
             node: Some(node),
             runtime,
@@ -114,16 +183,51 @@ impl Rig {
         }
     }
 
+    /// A node with three shards, and a client of each shard.
+    pub(super) fn with_three_shards() -> (Rig, [Client; 3]) {
+        let rig = Rig::with(|mqtt| mqtt.shards = 3);
+        let clients = [0, 1, 2].map(|shard| {
+            let mut ids = (0..1_000).map(|n| n.to_string());
+            let id = ids.find(|id| shard_of(id, 3).index() == shard);
+            rig.client(&id.expect("an identifier for each shard"))
+        });
+        (rig, clients)
+    }
+
+    pub(super) fn engine(&self) -> &Arc<Engine> {
+        self.node.as_ref().expect("a running node").engine()
+    }
+
+    /// Moves the clock of each shard by whole ticks, and runs its timers on the way. No socket is read meanwhile.
+    pub(super) fn pass(&self, ms: u64) {
+        let tick_ms = TICK.as_millis() as u64;
+        assert!(ms.is_multiple_of(tick_ms));
+        for mailbox in &self.engine().mailboxes {
+            turn_on(mailbox, move |shard| {
+                for _ in 0..ms / tick_ms {
+                    shard.clock.advance(TICK);
+                    shard.timer_tick();
+                }
+            });
+        }
+    }
+
     /// A client whose session ends with its connection.
     pub(super) fn client(&self, id: &str) -> Client {
-        self.connect(id, 0)
+        self.connect(id, ORDINARY)
     }
 
     pub(super) fn persistent_client(&self, id: &str) -> Client {
-        self.connect(id, 200)
+        self.connect(
+            id,
+            Connect {
+                expiry_seconds: 200,
+                ..ORDINARY
+            },
+        )
     }
 
-    fn connect(&self, id: &str, expiry_seconds: u8) -> Client {
+    pub(super) fn connect(&self, id: &str, connect: Connect) -> Client {
         let node = self.node.as_ref().expect("a running node");
         let socket =
             TcpStream::connect(node.addresses().mqtt.expect("a listener")).expect("a socket");
@@ -133,9 +237,11 @@ impl Rig {
             socket,
             engine: node.engine().clone(),
         };
-        // Version 5, no flags, no keep alive.
-        let header = [5, 0, 0, 0];
-        let properties = [5, 0x11, 0, 0, 0, expiry_seconds];
+        let (level, flags, properties) = match connect.version {
+            Version::V5 => (5, 0, vec![5, 0x11, 0, 0, 0, connect.expiry_seconds]),
+            _ => (4, CLEAN_SESSION, Vec::new()),
+        };
+        let header = [level, flags, 0, connect.keep_alive_seconds];
         client.send(&packet(
             CONNECT,
             &[&string("MQTT"), &header, &properties, &string(id)],
@@ -154,7 +260,7 @@ impl Drop for Rig {
 }
 
 pub(super) struct Client {
-    id: String,
+    pub id: String,
     socket: TcpStream,
     engine: Arc<Engine>,
 }
@@ -180,6 +286,23 @@ impl Client {
         }
     }
 
+    /// The bytes up to the end of the connection.
+    pub(super) fn receive_rest(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        (&self.socket)
+            .read_to_end(&mut bytes)
+            .expect("a closed socket");
+        bytes
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        let id = self.id.clone();
+        turn_on(self.engine.mailbox_of(&self.id), move |shard| {
+            let entry = shard.sessions.of_client(&id);
+            entry.is_some_and(|entry| entry.connection.is_some())
+        })
+    }
+
     pub(super) fn subscribe(&self, filter: &str) {
         self.send(&subscribe(filter));
         assert_eq!(self.receive(SUBACK).last(), Some(&2));
@@ -203,27 +326,18 @@ impl Client {
     where
         F: Future<Output: Send + 'static> + 'static,
     {
-        let (answer, answered) = mpsc::channel();
-        self.mail(Mail::Run(Box::new(move |shard| {
-            let task = task(shard.clone());
-            tokio::task::spawn_local(async move { answer.send(task.await).ok() });
-        })));
-        answered.recv_timeout(DEADLINE).expect("the task succeeds")
+        run_on(self.engine.mailbox_of(&self.id), task)
     }
 
-    /// Runs `work` in one turn of the client's shard, at a moment when the node serves.
+    /// Runs `work` in one turn of the client's shard.
     pub(super) fn turn<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Turn<'_>, SessionKey) -> T + Send + 'static,
     ) -> T {
-        let (id, engine) = (self.id.clone(), self.engine.clone());
-        self.task(|shard| async move {
-            while !engine.lease.is_held() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            let mut shard = Shard::enter(&shard);
+        let id = self.id.clone();
+        turn_on(self.engine.mailbox_of(&self.id), move |shard| {
             let key = shard.sessions.find(&id).expect("a session");
-            work(&mut shard, key)
+            work(shard, key)
         })
     }
 }
