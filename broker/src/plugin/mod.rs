@@ -33,6 +33,8 @@ pub(crate) use contract::authentication::{
 };
 pub(crate) use contract::enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};
 pub(crate) use contract::placeholder::filled;
+#[cfg(test)]
+pub(crate) use contract::rewrite::{RewriteRule, RewriteRules, Rewritten};
 pub(crate) use host::commands::FILE as COMMANDS_FILE;
 pub(crate) use host::engine_handle::EngineHandle;
 pub(crate) use host::extensions::{Extensions, ExtensionsCell, ExtensionsView, RetainLimits};

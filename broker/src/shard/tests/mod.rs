@@ -5,6 +5,7 @@
 
 mod connections;
 mod messages;
+mod operator;
 mod rig;
 mod subscriptions;
 mod three_shards;
