@@ -78,7 +78,8 @@ impl Publishing<'_> {
             || (qos == QoS::ExactlyOnce && self.persistent_publisher(reply_to).is_some())
     }
 
-    /// Like [`Publishing::publish`]. Full queues refuse the message before any subscriber has it, so its repeat is no duplicate.
+    /// Like [`Publishing::publish`]. Full queues refuse the message before any subscriber has it, so its repeat is no
+    /// duplicate.
     pub(super) fn publish_replicated(
         &mut self,
         publication: &Publication<'_>,

@@ -1,4 +1,4 @@
-//! Routes publications that originate in this shard: from its clients, from the HTTP API, or as wills.
+//! Routes publications that originate in this shard: from its clients, from the HTTP API, or after a delay.
 
 use super::{
     Publishing,
