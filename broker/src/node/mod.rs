@@ -3,6 +3,7 @@
 
 mod bans;
 mod cluster_threads;
+mod client_row;
 mod cluster_watch;
 mod data_dir;
 mod drain;
@@ -13,6 +14,7 @@ mod history;
 mod http;
 mod listing;
 mod local;
+mod longest_queues;
 mod member_status;
 mod preparation;
 mod query_threads;
@@ -21,7 +23,6 @@ mod reload;
 mod replicated;
 mod retained;
 mod sampling;
-mod share_members;
 mod start;
 mod start_error;
 mod stop;

@@ -1,34 +1,14 @@
 //! The way of a message: policy, route, delivery and acknowledgements.
 
 use super::rig::*;
-use crate::{
-    ids::shard_of,
-    shard::{connection::state::Written, policy::access::PublishDecision, testing::publication},
+use crate::shard::{
+    connection::state::Written, policy::access::PublishDecision, testing::publication,
 };
 use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,
 };
 use std::rc::Rc;
-
-#[test]
-fn a_message_reaches_the_subscribers_of_three_shards_once_and_in_order() {
-    let rig = Rig::with(|mqtt| mqtt.shards = 3);
-    let clients = [0, 1, 2].map(|shard| {
-        let id = (0..1_000)
-            .map(|n| n.to_string())
-            .find(|id| shard_of(id, 3).index() == shard);
-        let client = rig.client(&id.expect("an identifier for each shard"));
-        client.subscribe("#");
-        client
-    });
-    clients[0].send(&[publish("first"), publish("second")].concat());
-    for client in &clients {
-        for topic in ["first", "second"] {
-            assert!(client.receive(PUBLISH).starts_with(&string(topic)));
-        }
-    }
-}
 
 #[test]
 fn members_of_a_share_group_take_turns_although_no_topic_is_used_twice() {
@@ -58,7 +38,7 @@ fn only_retained_messages_get_a_pledge_and_those_of_a_turn_share_it() {
                 retain,
                 ..publication(QoS::AtMostOnce)
             };
-            shard.pledged_route(&message).into_parts().1
+            shard.publishing().pledged_route(&message).into_parts().1
         });
         assert!(plain.is_none());
         assert!(Rc::ptr_eq(
@@ -80,7 +60,7 @@ fn a_message_that_is_older_than_a_connection_is_not_delivered_to_it() {
             .expect("a session")
             .ownership
             .epoch();
-        let route = shard.route("t");
+        let route = shard.publishing().route("t");
         for (payload, epoch_max) in [(b"old", epoch - 1), (b"new", epoch)] {
             let message = Publication {
                 payload,
@@ -130,7 +110,7 @@ fn a_message_that_is_too_large_to_retain_is_not_acknowledged_as_retained() {
         };
         let large = vec![0; shard.engine.store.op_bytes_max()];
         let decide = |bytes: usize, qos| {
-            shard.policy(key).admit_publish(&Publish {
+            shard.publishing().policy(key).admit_publish(&Publish {
                 payload: &large[..bytes],
                 qos,
                 retain: true,
@@ -150,4 +130,31 @@ fn a_message_that_is_too_large_to_retain_is_not_acknowledged_as_retained() {
             PublishDecision::WithoutRetaining
         ));
     });
+}
+
+#[test]
+fn a_message_that_was_not_stored_is_refused_and_before_mqtt_5_not_acknowledged() {
+    let rig = Rig::start();
+    let subscriber = rig.persistent_client("subscriber");
+    subscriber.subscribe("t");
+    let new = rig.client("a");
+    let old = rig.connect(
+        "b",
+        Connect {
+            version: Version::V4,
+            ..ORDINARY
+        },
+    );
+    for (client, bytes) in [
+        (&new, publish_qos_1("t")),
+        (&old, packet(PUBLISH_QOS_1, &[&string("t"), PACKET_ID])),
+    ] {
+        client.turn(move |shard, key| {
+            feed(shard, key, &bytes);
+            shard.publishing().records_lost();
+        });
+    }
+    assert_eq!(new.receive(PUBACK)[PACKET_ID.len()], 0x97, "Quota exceeded");
+    old.send(&packet(DISCONNECT, &[]));
+    assert!(old.receive_rest().is_empty());
 }

@@ -5,5 +5,8 @@
 
 mod connections;
 mod messages;
+mod operator;
 mod rig;
 mod subscriptions;
+mod three_shards;
+mod time;
