@@ -4,6 +4,8 @@
 //! The copies of one publication differ in the version of MQTT, in whether there is a packet
 //! identifier, and in a few bits of the first byte; so four templates serve every subscriber. Only a
 //! copy with subscription identifiers, or for a client with topic aliases or a mount point, is encoded on its own.
+//! So is the first copy, which is often the only one, and every copy of a large message: a template would double the
+//! bytes that are moved.
 
 use crate::{
     codec::{OutgoingPublish, PacketId, QoS, Version},
@@ -50,6 +52,8 @@ pub struct Fanout<'p, 's> {
     scratch: &'s mut Scratch,
     /// Bit per template that holds this publication.
     encoded: u8,
+    /// Whether the next copy may come from a template.
+    uses_templates: bool,
     stored: Option<Stored>,
 }
 
@@ -69,6 +73,7 @@ impl<'p, 's> Fanout<'p, 's> {
             now_ms,
             scratch,
             encoded: 0,
+            uses_templates: false,
             stored: None,
         }
     }
@@ -81,12 +86,9 @@ impl<'p, 's> Fanout<'p, 's> {
     /// The stored copy of the publication, which all callers share.
     pub fn stored(&mut self) -> Stored {
         let (publication, frame) = (&self.publication, &mut self.scratch.frame);
-        let stored = self.stored.get_or_insert_with(|| {
-            if frame.capacity() > TEMPLATE_KEPT_BYTES {
-                *frame = Vec::new();
-            }
-            Stored::laid_out_in(frame, publication, self.now_ms)
-        });
+        let stored = self
+            .stored
+            .get_or_insert_with(|| Stored::laid_out_in(frame, publication, self.now_ms));
         stored.clone()
     }
 
@@ -116,6 +118,13 @@ impl<'p, 's> Fanout<'p, 's> {
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
         if (form.version == Version::V5 && is_own) || wire.mount_bytes > 0 {
             self.append_own(wire, delivery, packet_id);
+            return at;
+        }
+        if !self.uses_templates {
+            self.uses_templates = self.publication.frame_len() <= TEMPLATE_BYTES_MAX;
+            let mut packet = self.packet(delivery);
+            packet.packet_id = PacketId::new(packet_id);
+            encode(&packet, form.version, wire.out);
             return at;
         }
         let template = self.template(form, delivery);
@@ -153,9 +162,6 @@ impl<'p, 's> Fanout<'p, 's> {
             packet.packet_id = PacketId::new(1);
             let template = &mut self.scratch.templates[index];
             template.bytes.clear();
-            if template.bytes.capacity() > TEMPLATE_KEPT_BYTES {
-                template.bytes = Vec::new();
-            }
             encode(&packet, form.version, &mut template.bytes);
             // After the fixed header: two bytes of length, the topic name, the identifier.
             let fixed_header = 1
@@ -198,8 +204,8 @@ fn alias(packet: &mut OutgoingPublish<'_>, aliases: &mut OutboundAliases, max_pa
 }
 
 const FIRST_BYTE: u8 = 0x30;
-/// A buffer larger than this is freed instead of reused.
-const TEMPLATE_KEPT_BYTES: usize = 64 * 1024;
+/// For a larger publication, encoding takes no longer than copying.
+const TEMPLATE_BYTES_MAX: usize = 4096;
 
 fn encode(packet: &OutgoingPublish<'_>, version: Version, out: &mut Vec<u8>) {
     let written = packet.encode(version, u32::MAX, out);

@@ -319,6 +319,19 @@ mod tests {
     }
 
     #[test]
+    fn stored_messages_of_any_size_keep_their_content_and_their_time() {
+        let mut buffer = Vec::new();
+        for (bytes, now_ms) in [(10, 1), (5_000, 2), (10, 3), (100_000, 4)] {
+            let payload = vec![now_ms as u8; bytes];
+            let publication = sample("a/b", &payload, None);
+            let stored = Stored::laid_out_in(&mut buffer, &publication, now_ms);
+            assert_eq!(stored.publication(), publication);
+            assert_eq!(stored.kept_at_ms(), now_ms);
+            assert!(buffer.capacity() < 5_000, "a large frame stays behind");
+        }
+    }
+
+    #[test]
     fn every_truncation_of_a_frame_is_an_error() {
         let mut bytes = vec![];
         sample("a/b", b"", None).append_to(&mut bytes);

@@ -2,8 +2,8 @@
 //! the parts is here.
 
 mod bans;
-mod cluster_threads;
 mod client_row;
+mod cluster_threads;
 mod cluster_watch;
 mod data_dir;
 mod drain;

@@ -10,7 +10,12 @@ use crate::{
     link::{Chunk, Link, LinkList, Links},
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication};
-use std::{sync::Arc, task::Waker};
+use std::{collections::VecDeque, sync::Arc, task::Waker};
+
+/// The most that a buffer of publications reserves in advance.
+const RESERVED_BYTES_MAX: usize = 1 << 20;
+/// The number of connections that may keep a large out-buffer between two writes.
+const LARGE_BUFFERS_MAX: usize = 32;
 
 /// The staged output of a turn.
 pub(super) struct Output {
@@ -20,8 +25,10 @@ pub(super) struct Output {
     peers: LinkList,
     /// Connections with bytes to be written.
     dirty: Vec<SessionKey>,
+    /// The connections that may keep a large out-buffer, the oldest first.
+    large_buffers: VecDeque<SessionKey>,
     /// Publications for the other shards, by shard.
-    shards: Vec<Vec<u8>>,
+    shards: Vec<Frames>,
     /// Publications for the other nodes, by link.
     links: Vec<Staged>,
     has_staged: bool,
@@ -36,16 +43,44 @@ pub(super) struct Full(pub &'static str);
 
 #[derive(Default)]
 struct Staged {
-    frames: Vec<u8>,
+    frames: Frames,
     /// Number of the last publication staged for this link, counted from 1.
     position: u64,
+    /// The last position that a pending acknowledgement waits for.
+    awaited: u64,
+}
+
+/// Publications back to back. The buffer leaves the shard, so each turn allocates one with the size of the last.
+#[derive(Clone, Default)]
+struct Frames {
+    bytes: Vec<u8>,
+    last_len: usize,
+}
+
+impl Frames {
+    #[inline]
+    fn append(&mut self, publication: &Publication<'_>) {
+        if self.bytes.is_empty() {
+            self.bytes.reserve(self.last_len);
+        }
+        publication.append_to(&mut self.bytes);
+    }
+
+    fn take(&mut self) -> Option<Vec<u8>> {
+        if self.bytes.is_empty() {
+            return None;
+        }
+        self.last_len = self.bytes.len().min(RESERVED_BYTES_MAX);
+        Some(std::mem::take(&mut self.bytes))
+    }
 }
 
 impl Output {
     pub fn new(id: ShardId, mailboxes: &[Arc<Mailbox>]) -> Output {
         Output {
             dirty: Vec::new(),
-            shards: vec![Vec::new(); mailboxes.len()],
+            large_buffers: VecDeque::new(),
+            shards: vec![Frames::default(); mailboxes.len()],
             id,
             mailboxes: mailboxes.to_vec(),
             peers: LinkList::default(),
@@ -128,7 +163,7 @@ impl Output {
             return Err(Full("shard_full"));
         }
         self.begin_staging(routed_at);
-        publication.append_to(&mut self.shards[shard.index()]);
+        self.shards[shard.index()].append(publication);
         Ok(())
     }
 
@@ -146,9 +181,27 @@ impl Output {
         }
         self.begin_staging(routed_at);
         let staged = &mut self.links[link];
-        publication.append_to(&mut staged.frames);
+        staged.frames.append(publication);
         staged.position += 1;
         Ok(staged.position)
+    }
+
+    /// Asks for mail when the link confirms the publication that was just staged for it.
+    #[inline]
+    pub fn await_link(&mut self, link: usize) {
+        let staged = &mut self.links[link];
+        staged.awaited = staged.position;
+    }
+
+    /// Lets a connection keep its large out-buffer. Returns the connection that must free its own instead.
+    #[must_use]
+    pub fn keep_large_buffer(&mut self, key: SessionKey) -> Option<SessionKey> {
+        if self.large_buffers.contains(&key) {
+            return None;
+        }
+        self.large_buffers.push_back(key);
+        let is_over = self.large_buffers.len() > LARGE_BUFFERS_MAX;
+        is_over.then(|| self.large_buffers.pop_front())?
     }
 
     /// Hands over the staged frames if the routes have changed, because a batch has only one `routed_at`.
@@ -169,21 +222,22 @@ impl Output {
         }
         let routed_at = self.routed_at;
         for (mailbox, staged) in self.mailboxes.iter().zip(&mut self.shards) {
-            if !staged.is_empty() {
+            if let Some(frames) = staged.take() {
                 mailbox.put(Mail::Publications {
-                    frames: std::mem::take(staged),
+                    frames,
                     routed_at,
                     gate: None,
                 });
             }
         }
         for (link, staged) in self.peers.iter().zip(&mut self.links) {
-            if !staged.frames.is_empty() {
+            if let Some(frames) = staged.frames.take() {
+                link.await_upto(self.id, staged.awaited);
                 link.send(Chunk {
                     shard: self.id,
                     upto: staged.position,
                     routed_at,
-                    frames: std::mem::take(&mut staged.frames),
+                    frames,
                 });
             }
         }
@@ -233,6 +287,16 @@ mod tests {
             mailboxes.map(|mailbox| Vec::from_iter(mailbox.take().into_iter().map(routed_at)));
         assert_eq!(batches, [vec![], vec![7, 8], vec![7]]);
         assert_eq!(wakes.count(), 1);
+    }
+
+    #[test]
+    fn only_the_latest_connections_keep_a_large_buffer() {
+        let (mut output, _) = three_shards();
+        let [kept @ .., new] = keys::<{ LARGE_BUFFERS_MAX + 1 }>();
+        for key in kept.iter().chain(&kept) {
+            assert_eq!(output.keep_large_buffer(*key), None);
+        }
+        assert_eq!(output.keep_large_buffer(new), Some(kept[0]));
     }
 
     #[test]

@@ -11,12 +11,16 @@ pub struct Stored(Memory);
 enum Memory {
     /// The frame followed by the time, for the sessions of one thread.
     Local(Rc<[u8]>),
+    /// The same for a large frame, which is worth a second allocation to save a copy.
+    Large(Rc<Vec<u8>>),
     /// A frame that other threads hold, too.
     Shared { frame: Arc<[u8]>, kept_at_ms: u64 },
 }
 
 /// Size of the timestamp after a stored frame.
 const KEPT_AT_BYTES: usize = 8;
+/// A longer frame is [`Memory::Large`].
+const SMALL_BYTES_MAX: usize = 2048;
 
 impl Stored {
     /// Copies the publication at `now_ms`, Unix milliseconds.
@@ -24,17 +28,21 @@ impl Stored {
         Stored::laid_out_in(&mut Vec::new(), publication, now_ms)
     }
 
-    /// Like `new`, but serializes into a reusable buffer, so that the stored copy is the only allocation.
+    /// Like `new`, but serializes a small frame into a reusable buffer, so that the stored copy is the only allocation.
     pub(crate) fn laid_out_in(
         buffer: &mut Vec<u8>,
         publication: &Publication<'_>,
         now_ms: u64,
     ) -> Stored {
+        let bytes = publication.frame_len() + KEPT_AT_BYTES;
         buffer.clear();
-        buffer.reserve(publication.frame_len() + KEPT_AT_BYTES);
+        buffer.reserve_exact(bytes);
         publication.append_to(buffer);
         buffer.extend_from_slice(&now_ms.to_le_bytes());
-        Stored(Memory::Local(buffer.as_slice().into()))
+        Stored(match bytes > SMALL_BYTES_MAX {
+            true => Memory::Large(Rc::new(std::mem::take(buffer))),
+            false => Memory::Local(buffer.as_slice().into()),
+        })
     }
 
     /// Shares a frame that was stored at `kept_at_ms`, Unix milliseconds.
@@ -52,16 +60,19 @@ impl Stored {
     pub fn frame(&self) -> &[u8] {
         match &self.0 {
             Memory::Local(bytes) => &bytes[..bytes.len() - KEPT_AT_BYTES],
+            Memory::Large(bytes) => &bytes[..bytes.len() - KEPT_AT_BYTES],
             Memory::Shared { frame, .. } => frame,
         }
     }
 
     /// When this node stored the publication, Unix milliseconds.
     pub fn kept_at_ms(&self) -> u64 {
-        match &self.0 {
-            Memory::Local(bytes) => bytes.last_chunk().map_or(0, |at| u64::from_le_bytes(*at)),
-            Memory::Shared { kept_at_ms, .. } => *kept_at_ms,
-        }
+        let bytes: &[u8] = match &self.0 {
+            Memory::Local(bytes) => bytes,
+            Memory::Large(bytes) => bytes,
+            Memory::Shared { kept_at_ms, .. } => return *kept_at_ms,
+        };
+        bytes.last_chunk().map_or(0, |at| u64::from_le_bytes(*at))
     }
 
     /// The source of the publication.

@@ -80,7 +80,7 @@ pub enum Pumped<'a> {
     Forgone(DropReason, &'a Waiting),
 }
 
-/// The session's deliveries. Holds no heap memory while empty.
+/// The session's deliveries. Holds no heap memory while empty, after [`Outbound::free_idle_memory`].
 #[derive(Debug)]
 pub struct Outbound {
     /// In the order in which identifiers were assigned.
@@ -327,6 +327,13 @@ impl Outbound {
         self.unrepeated > 0 || !self.queue.is_empty()
     }
 
+    /// Frees an empty window. Call it now and then: a busy client empties its window many times a second.
+    pub fn free_idle_memory(&mut self) {
+        if self.inflight.is_empty() {
+            self.inflight = VecDeque::new();
+        }
+    }
+
     /// The number of deliveries in flight.
     pub fn inflight_len(&self) -> usize {
         self.inflight.len()
@@ -433,20 +440,12 @@ impl Outbound {
             0 => self.inflight.pop_front(),
             _ => self.inflight.remove(at),
         };
-        if self.inflight.is_empty() {
-            self.has_lapped = false;
-            if self.inflight.capacity() > INFLIGHT_KEPT {
-                self.inflight = VecDeque::new();
-            }
-        }
+        self.has_lapped &= !self.inflight.is_empty();
         let delivery = removed?;
         self.unrepeated -= usize::from(delivery.awaits_repeat);
         Some(delivery.state)
     }
 }
-
-/// Capacity that an empty window keeps, so that a steady trickle of messages does not allocate.
-const INFLIGHT_KEPT: usize = 8;
 
 /// The packet identifier after this one. There is no identifier 0.
 fn following(packet_id: u16) -> u16 {

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `state` | socket, out-buffer and limits of one client |
 //! | `read_loop` | the task that reads from the socket |
+//! | `partial` | input that waits for the rest of its packet, or for the end of a pause |
 //! | `packets` | dispatches each packet by its type |
 //! | `back_pressure` | pauses publishers that need a full link, or the congested log of the queues |
 //! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
@@ -12,6 +13,7 @@
 
 pub(super) mod back_pressure;
 pub(super) mod packets;
+mod partial;
 pub(super) mod read_barrier;
 pub(super) mod read_loop;
 pub(super) mod reauthenticate;

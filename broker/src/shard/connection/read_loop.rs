@@ -4,7 +4,7 @@
 //! buffer. After a short read the readiness is cleared explicitly, which saves a system call that would only return
 //! `WouldBlock`.
 
-use super::{Reader, back_pressure::Paused, packets::Next, state::ConnectionId};
+use super::{Reader, back_pressure::Paused, packets::Next, partial, state::ConnectionId};
 use crate::{
     listener::Tickets,
     shard::{READ_BUFFER_BYTES, Shard, ShardRef, sessions::SessionKey},
@@ -198,18 +198,7 @@ impl Reader<'_> {
             rate.took_bytes(bytes.len());
         }
         let mut partial = std::mem::take(&mut connection.partial);
-        let (used, next) = if partial.is_empty() {
-            let (used, next) = self.packets(key, id, bytes);
-            partial.extend_from_slice(&bytes[used..]);
-            (0, next)
-        } else {
-            partial.extend_from_slice(bytes);
-            self.packets(key, id, &partial)
-        };
-        partial.drain(..used);
-        if partial.is_empty() {
-            partial = Vec::new();
-        }
+        let next = partial::feed(&mut partial, bytes, |bytes| self.packets(key, id, bytes));
         let Some(connection) = self.connection_of(key, id) else {
             return;
         };

@@ -3,8 +3,10 @@
 use super::{Writer, state::Written};
 use crate::shard::{disconnect::Disconnector, sessions::SessionKey};
 
-/// An empty out-buffer with a larger capacity is freed at once. The sweep frees smaller ones.
-const OUT_KEPT_BYTES: usize = 16 * 1024;
+/// Every connection keeps an empty out-buffer of this capacity until the next sweep.
+const SMALL_OUT_BYTES: usize = 16 * 1024;
+/// A few connections keep one up to this capacity, because a growing buffer copies its messages again.
+const LARGE_OUT_BYTES: usize = 2 << 20;
 
 impl Writer<'_> {
     /// Writes each dirty connection once.
@@ -31,11 +33,16 @@ impl Writer<'_> {
         match connection.write(self.deliverer.records.applied()) {
             Ok(Written::Held) => self.deliverer.records.hold(key),
             Ok(Written::All) => {
-                if connection.out.capacity() > OUT_KEPT_BYTES {
-                    connection.out = Vec::new();
+                let (capacity, has_pending) = (connection.out.capacity(), entry.has_pending());
+                if capacity > LARGE_OUT_BYTES {
+                    self.free_out_buffer(key);
+                } else if capacity > SMALL_OUT_BYTES
+                    && let Some(oldest) = self.deliverer.output.keep_large_buffer(key)
+                {
+                    self.free_out_buffer(oldest);
                 }
                 // Continue with the messages that the full buffer held back.
-                if entry.has_pending() {
+                if has_pending {
                     self.deliverer.send_pending(key);
                 }
             }
@@ -48,6 +55,14 @@ impl Writer<'_> {
                 Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
                     .lost(key, &why);
             }
+        }
+    }
+
+    fn free_out_buffer(&mut self, key: SessionKey) {
+        let entry = self.deliverer.sessions.get_mut(key);
+        let connection = entry.and_then(|entry| entry.connection.as_deref_mut());
+        if let Some(connection) = connection.filter(|connection| connection.out.is_empty()) {
+            connection.out = Vec::new();
         }
     }
 }

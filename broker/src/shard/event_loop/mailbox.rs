@@ -138,8 +138,10 @@ pub(in crate::shard) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox
                 .fetch_sub(mail.message_bytes(), Ordering::Relaxed);
             open(&shard, mail);
         }
-        // Let the connections of this shard run between two batches.
-        tokio::task::yield_now().await;
+        // Let the connections of this shard run between two batches. Yielding costs a system call.
+        if !mailbox.mail.lock().is_empty() {
+            tokio::task::yield_now().await;
+        }
     }
 }
 

@@ -144,11 +144,11 @@ impl Shard {
         let connect_timeout = self.engine.settings.connect_timeout;
         let authentication_seconds_max = connect_timeout.as_secs() as u32;
         for key in self.sessions.connected_keys() {
-            let Some(connection) = self
-                .sessions
-                .get_mut(key)
-                .and_then(|s| s.connection.as_deref_mut())
-            else {
+            let Some(entry) = self.sessions.get_mut(key) else {
+                continue;
+            };
+            entry.session.outbound.free_idle_memory();
+            let Some(connection) = entry.connection.as_deref_mut() else {
                 continue;
             };
             if connection.paused {

@@ -199,7 +199,10 @@ impl Publishing<'_> {
                 .stage_for_link(link, publication, routed_at),
             ack,
         ) {
-            (Ok(position), Some(ack)) => self.pending_acks.add_link(ack, link, position),
+            (Ok(position), Some(ack)) => {
+                self.deliverer.output.await_link(link);
+                self.pending_acks.add_link(ack, link, position);
+            }
             (Ok(_), None) => {}
             (Err(Full(reason)), _) => self.deliverer.drop_unaddressed(publication, reason),
         }
