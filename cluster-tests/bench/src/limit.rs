@@ -2,7 +2,7 @@
 //!
 //! One thread looks up the topic of a PUBLISH in a hash map and appends the message to the buffer of each subscriber. It
 //! writes each buffer once a turn. It has no sessions, wildcards, access rules or storage, so no broker can be much cheaper
-//! on the same machine. It speaks MQTT 3.1.1 with QoS 0 and 1.
+//! on the same machine. It speaks MQTT 3.1.1. It exchanges all packets of QoS 1 and 2, but remembers no packet identifier.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -16,13 +16,14 @@ use crate::packet::{Packet, Publish, Version, acknowledge, kind, packet};
 
 const LISTENER: Token = Token(usize::MAX - 1);
 const READ_BYTES: usize = 256 * 1_024;
-/// A larger buffer is freed when it is empty.
-const BUFFER_KEPT_BYTES: usize = 4_096;
-const QOS_MAX: u8 = 1;
+const QOS_MAX: u8 = 2;
 
 struct Client {
     socket: TcpStream,
+    /// Distinguishes the clients that have had the same index.
+    serial: u32,
     incoming: Vec<u8>,
+    /// Keeps its capacity: a baseline must not pay for page faults that a broker can avoid.
     outgoing: Vec<u8>,
     next_id: u16,
     is_unsent: bool,
@@ -31,6 +32,7 @@ struct Client {
 
 struct Subscription {
     client: usize,
+    serial: u32,
     qos: u8,
 }
 
@@ -40,6 +42,8 @@ pub struct WireLimit {
     listener: TcpListener,
     clients: Vec<Option<Client>>,
     free: Vec<usize>,
+    last_serial: u32,
+    /// A delivery removes the subscriptions of closed connections, so that a disconnect need not search all topics.
     subscriptions: HashMap<Vec<u8>, Vec<Subscription>>,
     /// Clients with bytes to be written at the end of the turn.
     unsent: Vec<usize>,
@@ -60,9 +64,18 @@ impl WireLimit {
             listener,
             clients: Vec::new(),
             free: Vec::new(),
+            last_serial: 0,
             subscriptions: HashMap::new(),
             unsent: Vec::new(),
         })
+    }
+
+    /// The address on which the server listens.
+    ///
+    /// # Errors
+    /// When the kernel does not tell it.
+    pub fn address(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
     }
 
     /// Serves until the process ends.
@@ -109,8 +122,10 @@ impl WireLimit {
             self.poll
                 .registry()
                 .register(&mut socket, Token(index), Interest::READABLE)?;
+            self.last_serial = self.last_serial.wrapping_add(1);
             self.clients[index] = Some(Client {
                 socket,
+                serial: self.last_serial,
                 incoming: Vec::new(),
                 outgoing: Vec::new(),
                 next_id: 0,
@@ -124,9 +139,6 @@ impl WireLimit {
     fn disconnect(&mut self, index: usize) {
         if self.clients[index].take().is_some() {
             self.free.push(index);
-            for subscriptions in self.subscriptions.values_mut() {
-                subscriptions.retain(|subscription| subscription.client != index);
-            }
         }
     }
 
@@ -183,21 +195,27 @@ impl WireLimit {
             kind::SUBSCRIBE => self.subscribe(index, packet)?,
             kind::PUBLISH => {
                 let message = packet.publish(Version::V3)?;
-                if message.qos > QOS_MAX {
-                    return None;
-                }
-                if message.qos > 0 {
-                    let client = self.clients[index].as_mut()?;
-                    let id = message.id.to_be_bytes();
-                    acknowledge(kind::PUBACK, id, &mut client.outgoing);
-                    client.mark_unsent(index, &mut self.unsent);
+                match message.qos {
+                    0 => {}
+                    1 => self.acknowledge(index, kind::PUBACK, message.id.to_be_bytes()),
+                    2 => self.acknowledge(index, kind::PUBREC, message.id.to_be_bytes()),
+                    _ => return None,
                 }
                 self.deliver(message);
             }
+            kind::PUBREC => self.acknowledge(index, kind::PUBREL, packet.id()?),
+            kind::PUBREL => self.acknowledge(index, kind::PUBCOMP, packet.id()?),
             kind::PINGREQ => self.answer(index, &[0xD0, 0]),
             _ => {}
         }
         Some(())
+    }
+
+    fn acknowledge(&mut self, index: usize, kind: u8, id: [u8; 2]) {
+        if let Some(client) = &mut self.clients[index] {
+            acknowledge(kind, id, &mut client.outgoing);
+            client.mark_unsent(index, &mut self.unsent);
+        }
     }
 
     fn answer(&mut self, index: usize, bytes: &[u8]) {
@@ -210,12 +228,17 @@ impl WireLimit {
     fn subscribe(&mut self, index: usize, subscribe: Packet<'_>) -> Option<()> {
         let mut suback = subscribe.id()?.to_vec();
         let mut rest = &subscribe.body[2..];
+        let serial = self.clients[index].as_ref()?.serial;
         while let Some((length, after)) = rest.split_first_chunk() {
             let (filter, after) = after.split_at_checked(u16::from_be_bytes(*length).into())?;
             let (&options, after) = after.split_first()?;
             let qos = (options & 3).min(QOS_MAX);
             suback.push(qos);
-            let subscription = Subscription { client: index, qos };
+            let subscription = Subscription {
+                client: index,
+                serial,
+                qos,
+            };
             self.subscriptions
                 .entry(filter.to_vec())
                 .or_default()
@@ -227,23 +250,25 @@ impl WireLimit {
     }
 
     fn deliver(&mut self, message: Publish<'_>) {
-        let Some(subscriptions) = self.subscriptions.get(message.topic) else {
+        let Some(subscriptions) = self.subscriptions.get_mut(message.topic) else {
             return;
         };
-        for subscription in subscriptions {
-            if let Some(client) = &mut self.clients[subscription.client] {
-                let qos = message.qos.min(subscription.qos);
-                client.next_id = client.next_id.checked_add(1).unwrap_or(1);
-                let message = Publish {
-                    qos,
-                    is_retained: false,
-                    id: client.next_id,
-                    ..message
-                };
-                message.write(Version::V3, &mut client.outgoing);
-                client.mark_unsent(subscription.client, &mut self.unsent);
-            }
-        }
+        subscriptions.retain(|subscription| {
+            let client = self.clients[subscription.client].as_mut();
+            let Some(client) = client.filter(|client| client.serial == subscription.serial) else {
+                return false;
+            };
+            client.next_id = client.next_id.checked_add(1).unwrap_or(1);
+            let message = Publish {
+                qos: message.qos.min(subscription.qos),
+                is_retained: false,
+                id: client.next_id,
+                ..message
+            };
+            message.write(Version::V3, &mut client.outgoing);
+            client.mark_unsent(subscription.client, &mut self.unsent);
+            true
+        });
     }
 
     fn write(&mut self, index: usize) -> io::Result<()> {
@@ -259,13 +284,7 @@ impl WireLimit {
                 Err(_) => break,
             }
         }
-        if written < client.outgoing.len() {
-            client.outgoing.drain(..written);
-        } else if client.outgoing.capacity() > BUFFER_KEPT_BYTES {
-            client.outgoing = Vec::new();
-        } else {
-            client.outgoing.clear();
-        }
+        client.outgoing.drain(..written);
         let awaits_writable = !client.outgoing.is_empty();
         if awaits_writable != client.awaits_writable {
             client.awaits_writable = awaits_writable;
@@ -286,5 +305,65 @@ impl Client {
             self.is_unsent = true;
             unsent.push(index);
         }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::net::{Shutdown, TcpStream};
+    use std::time::Duration;
+
+    use super::*;
+    use crate::packet::{connect, subscribe};
+
+    /// Starts a server that runs until the process ends.
+    pub(crate) fn server() -> SocketAddr {
+        let server = WireLimit::bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let address = server.address().expect("an address");
+        std::thread::spawn(|| server.run());
+        address
+    }
+
+    fn exchange(mut client: &TcpStream, request: &[u8], expected: &[u8]) {
+        client.write_all(request).expect("sent");
+        let mut answer = vec![0; expected.len()];
+        client.read_exact(&mut answer).expect("an answer");
+        assert_eq!(answer, expected);
+    }
+
+    fn client(server: SocketAddr) -> TcpStream {
+        let client = TcpStream::connect(server).expect("a connection");
+        let deadline = Some(Duration::from_secs(20));
+        client.set_read_timeout(deadline).expect("a deadline");
+        exchange(&client, &connect(Version::V3, "c", false), b"\x20\x02\0\0");
+        client
+    }
+
+    fn subscriber(server: SocketAddr) -> TcpStream {
+        let client = client(server);
+        let request = subscribe(Version::V3, 1, &["t".into()], 2);
+        exchange(&client, &request, b"\x90\x03\0\x01\x02");
+        client
+    }
+
+    #[test]
+    fn qos_2_takes_four_packets_on_each_side() {
+        let server = server();
+        let (subscriber, publisher) = (subscriber(server), client(server));
+        exchange(&publisher, b"\x34\x06\0\x01t\0\x07x", b"\x50\x02\0\x07");
+        exchange(&publisher, b"\x62\x02\0\x07", b"\x70\x02\0\x07");
+        exchange(&subscriber, b"", b"\x34\x06\0\x01t\0\x01x");
+        exchange(&subscriber, b"\x50\x02\0\x01", b"\x62\x02\0\x01");
+        // PUBCOMP has no answer, so PINGRESP is next.
+        exchange(&subscriber, b"\x70\x02\0\x01\xC0\0", b"\xD0\0");
+    }
+
+    #[test]
+    fn a_new_client_does_not_inherit_subscriptions() {
+        let server = server();
+        let mut closed = subscriber(server);
+        closed.shutdown(Shutdown::Write).expect("closed");
+        assert_eq!(closed.read(&mut [0]).expect("the end"), 0);
+        exchange(&client(server), b"\x30\x04\0\x01tx\xC0\0", b"\xD0\0");
     }
 }

@@ -11,7 +11,7 @@ Passes MQTT messages on with as little work as possible, to compare brokers with
 
 Usage: wirelimit <IP:PORT>
 
-It speaks MQTT 3.1.1 with QoS 0 and 1, and knows topics without wildcards.
+It speaks MQTT 3.1.1 with QoS 0, 1 and 2, and knows topics without wildcards.
 ";
 
 fn main() -> ExitCode {
