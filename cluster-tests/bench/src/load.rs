@@ -8,6 +8,7 @@
 mod client_costs;
 mod clients;
 mod options;
+mod pace;
 mod sender;
 mod traffic;
 

@@ -13,7 +13,7 @@ use crate::usage::Usage;
 pub(super) fn run(options: &Options) -> io::Result<Report> {
     let mut clients = Clients::new(options.version)?;
     let connects = Step::measure(options, &mut clients, options.clients, |clients| {
-        clients.connect_all("client", options.clients, &options.brokers, options)
+        clients.connect_all("client", 0..options.clients, &options.brokers, options)
     })?;
     let subscriptions = options.clients * options.filters;
     let subscribes = Step::measure(options, &mut clients, subscriptions, |clients| {

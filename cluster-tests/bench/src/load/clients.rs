@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
@@ -98,14 +99,15 @@ impl Clients {
         })
     }
 
-    /// Adds `count` clients, connects them to the brokers round-robin, and waits for the CONNACKs.
+    /// Adds clients with these numbers in their ids, connects them to the brokers round-robin, and waits for the CONNACKs.
     pub(super) fn connect_all(
         &mut self,
         role: &str,
-        count: usize,
+        numbers: Range<usize>,
         brokers: &[SocketAddr],
         options: &Options,
     ) -> io::Result<()> {
+        let count = numbers.len();
         let (first, refused) = (self.list.len(), self.counts.refused);
         let (connected, begun) = (self.counts.connected, Instant::now());
         loop {
@@ -113,7 +115,8 @@ impl Clients {
             if answered >= count {
                 return Ok(());
             }
-            for number in self.list.len() - first..count.min(answered + OPENING_MAX) {
+            for offset in self.list.len() - first..count.min(answered + OPENING_MAX) {
+                let number = numbers.start + offset;
                 let id = format!("{}-{role}-{number}", options.prefix);
                 let is_durable = options.is_durable && role == "subscriber";
                 let hello = connect(options.version, &id, is_durable);
@@ -154,11 +157,7 @@ impl Clients {
 
     /// Nanoseconds since this set of clients was created, never 0.
     pub(super) fn now_ns(&self) -> u64 {
-        self.ns_of(Instant::now())
-    }
-
-    pub(super) fn ns_of(&self, time: Instant) -> u64 {
-        time.duration_since(self.clock).as_nanos() as u64 + 1
+        self.clock.elapsed().as_nanos() as u64 + 1
     }
 
     /// The output buffer of a client, which the next [`Clients::flush`] sends.
@@ -350,10 +349,13 @@ impl Clients {
                     1 => acknowledge(kind::PUBACK, id, &mut client.outgoing),
                     _ => acknowledge(kind::PUBREC, id, &mut client.outgoing),
                 }
-                let sent_ns = u64::from_le_bytes(*message.payload.first_chunk()?);
-                self.counts.received.add(1, sent_ns);
-                let took_ns = self.now_ns().saturating_sub(sent_ns);
-                self.times.add(took_ns.div_ceil(1_000));
+                let timestamp = message.payload.first_chunk().copied();
+                let sent_ns = timestamp.map(u64::from_le_bytes);
+                self.counts.received.add(1, sent_ns.unwrap_or(0));
+                if let Some(sent_ns) = sent_ns {
+                    let took_ns = self.now_ns().saturating_sub(sent_ns);
+                    self.times.add(took_ns.div_ceil(1_000));
+                }
             }
             kind::PUBREC if packet.reason() < FIRST_ERROR => {
                 acknowledge(kind::PUBREL, packet.id()?, &mut client.outgoing);

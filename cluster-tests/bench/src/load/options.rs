@@ -70,7 +70,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "payload",
         "BYTES",
-        "flow, latency: size of a payload [default: 64]",
+        "flow, latency: size of a payload, for latency at least 8 [default: 64]",
     ),
     flag("retain", "", "flow, latency: publish retained messages"),
     flag(
@@ -97,6 +97,11 @@ pub const FLAGS: &[Flag] = &[
         "window",
         "N",
         "flow: deliveries that may be outstanding, so that no queue overflows [default: 2000]",
+    ),
+    flag(
+        "window-bytes",
+        "BYTES",
+        "flow: the same limit for the payloads of these deliveries [default: none]",
     ),
     flag(
         "rate",
@@ -130,8 +135,9 @@ pub const FLAGS: &[Flag] = &[
 
 const CLIENTS_MAX: usize = 1_000_000;
 const SECONDS_MAX: f64 = 86_400.0;
-/// A payload begins with the time at which it was sent.
-const PAYLOAD_BYTES_MIN: usize = 8;
+/// A payload begins with the time at which it was sent, if it is large enough.
+pub(super) const TIMESTAMP_BYTES: usize = 8;
+const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 
 /// The workload to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,6 +171,7 @@ pub struct Options {
     pub settle: Duration,
     pub inflight: usize,
     pub window: u64,
+    pub window_bytes: Option<u64>,
     pub rate: f64,
     pub qos: u8,
     pub version: Version,
@@ -178,6 +185,19 @@ impl Options {
     /// A flow does not time acknowledgements, because that would slow the generator down.
     pub(super) fn times_pubacks(&self) -> bool {
         self.scenario == Scenario::Latency && self.qos > 0
+    }
+
+    pub(super) fn has_timestamps(&self) -> bool {
+        self.payload_bytes >= TIMESTAMP_BYTES
+    }
+
+    /// The deliveries that may be outstanding in a flow, at least one.
+    pub(super) fn deliveries_max(&self) -> u64 {
+        let payload_bytes = self.payload_bytes as u64;
+        let fitting = self
+            .window_bytes
+            .and_then(|bytes| bytes.checked_div(payload_bytes));
+        fitting.map_or(self.window, |fitting| fitting.clamp(1, self.window))
     }
 
     /// Reads the arguments.
@@ -210,6 +230,10 @@ impl Options {
             None => brokers.clone(),
         };
         let (publishers, subscribers) = (count("publishers", 1, 10)?, count("subscribers", 1, 10)?);
+        let payload_bytes_min = match scenario {
+            Scenario::Latency => TIMESTAMP_BYTES,
+            _ => 0,
+        };
         Ok(Self {
             scenario,
             brokers,
@@ -222,7 +246,7 @@ impl Options {
             topics: count("topics", 1, publishers.min(subscribers))?,
             share: arguments.text("share").map(str::to_owned),
             payload_bytes: arguments
-                .number("payload", PAYLOAD_BYTES_MIN..=1 << 20)?
+                .number("payload", payload_bytes_min..=PAYLOAD_BYTES_MAX)?
                 .unwrap_or(64),
             retains: arguments.has("retain"),
             warm_up: seconds("warm-up", 1.0)?,
@@ -230,6 +254,7 @@ impl Options {
             settle: seconds("settle", 0.5)?,
             inflight: arguments.number("inflight", 1..=65_535)?.unwrap_or(20),
             window: arguments.number("window", 1..=u64::MAX)?.unwrap_or(2_000),
+            window_bytes: arguments.number("window-bytes", 1..=u64::MAX)?,
             rate: arguments.number("rate", 1.0..=1e9)?.unwrap_or(1_000.0),
             qos: arguments.number("qos", 0..=2)?.unwrap_or(0),
             version: match arguments.has("v5") {
@@ -281,6 +306,18 @@ mod tests {
     }
 
     #[test]
+    fn large_payloads_narrow_the_window() {
+        let window = |payload| {
+            let line = format!("flow --window-bytes 1000000 --payload {payload}");
+            read(&line).expect("valid").deliveries_max()
+        };
+        let windows = [0, 64, 4_096, 1 << 20].map(window);
+        assert_eq!(windows, [2_000, 2_000, 244, 1]);
+        let unlimited = read("flow --payload 4096").expect("valid");
+        assert_eq!(unlimited.deliveries_max(), 2_000);
+    }
+
+    #[test]
     fn wrong_arguments_are_refused_with_their_names() {
         let refused = |line| read(line).expect_err(line);
         assert_eq!(refused(""), "a scenario is missing");
@@ -292,7 +329,7 @@ mod tests {
             r#"--processes "x": expected the number of a process"#
         );
         assert_eq!(
-            refused("flow --payload 7"),
+            refused("latency --payload 7"),
             r#"--payload "7": expected a number from 8 to 1048576"#
         );
     }

@@ -1,8 +1,8 @@
 //! The publishers, and the deliveries that their messages must cause.
 
-use std::time::{Duration, Instant};
-
 use super::clients::{Clients, Deliveries};
+use super::options::TIMESTAMP_BYTES;
+use super::pace::Pace;
 use super::{Options, Scenario};
 use crate::packet::Publish;
 
@@ -27,14 +27,16 @@ pub(super) struct Sender<'a> {
     publishers: Vec<Publisher>,
     turn: usize,
     payload: Vec<u8>,
-    begun: Instant,
+    /// `None` in a flow.
+    pace: Option<Pace>,
     pub(super) sent: u64,
     pub(super) expected: Deliveries,
 }
 
 impl<'a> Sender<'a> {
     /// The publishers are the clients from index `first_client` on.
-    pub(super) fn new(options: &'a Options, first_client: usize) -> Self {
+    pub(super) fn new(options: &'a Options, first_client: usize, now_ns: u64) -> Self {
+        let is_paced = options.scenario == Scenario::Latency;
         let topic = |number| Topic {
             name: topic_name(options, number),
             deliveries: deliveries(options, number),
@@ -49,7 +51,7 @@ impl<'a> Sender<'a> {
             publishers: (0..options.publishers).map(publisher).collect(),
             turn: 0,
             payload: vec![b'x'; options.payload_bytes],
-            begun: Instant::now(),
+            pace: is_paced.then(|| Pace::new(options.rate, now_ns)),
             sent: 0,
             expected: Deliveries::default(),
         }
@@ -57,43 +59,48 @@ impl<'a> Sender<'a> {
 
     /// Sends the messages that are due now.
     pub(super) fn send(&mut self, clients: &mut Clients) {
-        let mut idle = 0;
-        while idle < self.publishers.len() {
-            let due = self.due(clients);
-            if due == 0 {
-                return;
-            }
-            let turn = self.turn;
-            self.turn = (turn + 1) % self.publishers.len();
-            let sent = (0..due)
-                .take_while(|_| self.send_one(clients, turn))
-                .count();
-            if sent == 0 {
-                idle += 1;
-            } else {
-                idle = 0;
-                clients.flush(self.publishers[turn].client);
-            }
+        match &self.pace {
+            Some(pace) => self.send_due(clients, pace.due(clients.now_ns())),
+            None => self.fill_window(clients),
         }
     }
 
-    /// How many messages the next publisher may send now.
-    fn due(&self, clients: &Clients) -> u64 {
-        match self.options.scenario {
-            Scenario::Latency => {
-                let until_now = self.begun.elapsed().as_secs_f64() * self.options.rate;
-                (until_now as u64).saturating_sub(self.sent).min(1)
-            }
-            _ => {
-                let received = clients.counts.received.count;
-                let outstanding = self.expected.count.saturating_sub(received);
-                if outstanding < self.options.window {
-                    BURST
-                } else {
-                    0
-                }
+    /// Sends until `total` messages are sent. Messages that are due together share a write, so that a generator that is
+    /// late catches up quickly and returns to reading.
+    fn send_due(&mut self, clients: &mut Clients, total: u64) {
+        for _ in 0..self.publishers.len() {
+            if self.sent < total {
+                self.send_burst(clients, total - self.sent);
             }
         }
+        if let Some(pace) = &mut self.pace {
+            pace.left_over(total - self.sent, clients.now_ns());
+        }
+    }
+
+    fn fill_window(&mut self, clients: &mut Clients) {
+        let (mut idle, window) = (0, self.options.deliveries_max());
+        let received = clients.counts.received.count;
+        while idle < self.publishers.len() && self.expected.count < received.saturating_add(window)
+        {
+            idle = match self.send_burst(clients, BURST) {
+                0 => idle + 1,
+                _ => 0,
+            };
+        }
+    }
+
+    /// Lets the next publisher send up to `most` messages in one write, and returns their number.
+    fn send_burst(&mut self, clients: &mut Clients, most: u64) -> usize {
+        let turn = self.turn;
+        self.turn = (turn + 1) % self.publishers.len();
+        let sent = (0..most)
+            .take_while(|_| self.send_one(clients, turn))
+            .count();
+        if sent > 0 {
+            clients.flush(self.publishers[turn].client);
+        }
+        sent
     }
 
     fn send_one(&mut self, clients: &mut Clients, publisher: usize) -> bool {
@@ -102,15 +109,15 @@ impl<'a> Sender<'a> {
         if !clients.take_place(publisher.client, qos, inflight) {
             return false;
         }
-        let sent_ns = match self.options.scenario {
-            // Use the scheduled time, so that the latency includes any time for which the broker stalls the publishers.
-            Scenario::Latency => {
-                let due = Duration::from_secs_f64(self.sent as f64 / self.options.rate);
-                clients.ns_of(self.begun + due)
-            }
-            _ => clients.now_ns(),
+        let now_ns = clients.now_ns();
+        let sent_ns = match &self.pace {
+            _ if !self.options.has_timestamps() => 0,
+            Some(pace) => pace.start_ns(self.sent, now_ns),
+            None => now_ns,
         };
-        self.payload[..8].copy_from_slice(&sent_ns.to_le_bytes());
+        if let Some(timestamp) = self.payload.first_chunk_mut::<TIMESTAMP_BYTES>() {
+            *timestamp = sent_ns.to_le_bytes();
+        }
         let topic = &self.topics[publisher.next_topic];
         publisher.next_topic = (publisher.next_topic + self.options.publishers) % self.topics.len();
         let publish = Publish {

@@ -1,6 +1,7 @@
 //! Measures throughput, latency and cost of messages from publishers to subscribers, and checks that all arrive.
 
 use std::io;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -20,39 +21,63 @@ const DRAIN_MIN: Duration = Duration::from_millis(100);
 
 pub(super) fn run(options: &Options) -> io::Result<Report> {
     let mut clients = Clients::new(options.version)?;
-    let subscribers = options.subscribers;
+    let subscribers = 0..options.subscribers;
+    add_subscribers(options, &mut clients, subscribers, 0)?;
     clients.connect_all(
-        "subscriber",
-        subscribers,
-        &options.subscriber_brokers,
+        "publisher",
+        0..options.publishers,
+        &options.brokers,
         options,
     )?;
-    clients.connect_all("publisher", options.publishers, &options.brokers, options)?;
-    for subscriber in 0..subscribers {
-        let (id, filter) = (clients.next_id(subscriber), filter(options, subscriber));
+    // Subscriptions may have to reach other nodes.
+    clients.rest(options.settle)?;
+    measure(options, &mut clients, options.subscribers)
+}
+
+/// Connects and subscribes the subscribers with these numbers. `others` is the number of clients that are no subscribers.
+pub(super) fn add_subscribers(
+    options: &Options,
+    clients: &mut Clients,
+    numbers: Range<usize>,
+    others: usize,
+) -> io::Result<()> {
+    let brokers = &options.subscriber_brokers;
+    clients.connect_all("subscriber", numbers.clone(), brokers, options)?;
+    if clients.counts.refused > 0 {
+        return Ok(());
+    }
+    let subscribed = clients.counts.subscribed + numbers.len();
+    for number in numbers {
+        let client = others + number;
+        let (id, filter) = (clients.next_id(client), filter(options, number));
         let packet = subscribe(options.version, id, &[filter], options.qos);
-        clients.outgoing(subscriber).extend(packet);
-        clients.flush(subscriber);
+        clients.outgoing(client).extend(packet);
+        clients.flush(client);
     }
-    if clients.counts.refused == 0 {
-        clients.all_subscribed(subscribers, options.timeout)?;
-    }
+    clients.all_subscribed(subscribed, options.timeout)
+}
+
+/// Measures the traffic of connected clients. The publishers are the clients from index `first_publisher` on.
+pub(super) fn measure(
+    options: &Options,
+    clients: &mut Clients,
+    first_publisher: usize,
+) -> io::Result<Report> {
     let faults = refusals(&clients.counts);
     if !faults.is_empty() {
         let figures = json!({"scenario": name(options)});
         return Ok(Report { figures, faults });
     }
-    // Subscriptions may have to reach other nodes.
-    clients.rest(options.settle)?;
-
-    let mut sender = Sender::new(options, subscribers);
-    send_for(&mut sender, &mut clients, options, options.warm_up)?;
+    clients.counts.received = Deliveries::default();
+    let mut sender = Sender::new(options, first_publisher, clients.now_ns());
+    send_for(&mut sender, clients, options, options.warm_up)?;
     clients.times.clear();
     clients.puback_times.clear();
-    let before = Reading::take(&sender, &clients, options)?;
-    send_for(&mut sender, &mut clients, options, options.duration)?;
-    let after = Reading::take(&sender, &clients, options)?;
-    drain(&sender, &mut clients)?;
+    let before = Reading::take(&sender, clients, options)?;
+    send_for(&mut sender, clients, options, options.duration)?;
+    let after = Reading::take(&sender, clients, options)?;
+    drain(&sender, clients)?;
+    clients.rest(DRAIN_MIN)?;
 
     let mut faults = refusals(&clients.counts);
     faults.extend(difference(sender.expected, clients.counts.received));
@@ -60,14 +85,14 @@ pub(super) fn run(options: &Options) -> io::Result<Report> {
     let figures = json!({
         "scenario": name(options),
         "publishers": options.publishers,
-        "subscribers": subscribers,
+        "subscribers": options.subscribers,
         "topics": options.topics,
         "qos": options.qos,
         "payload_bytes": options.payload_bytes,
         "published_per_s": rates.published_per_s,
         "delivered_per_s": rates.delivered_per_s,
         "cpu_us_per_delivery": rates.cpu_us_per_delivery,
-        "latency_us": percentiles(&clients.times),
+        "latency_us": options.has_timestamps().then(|| percentiles(&clients.times)),
         "puback_us": options.times_pubacks().then(|| percentiles(&clients.puback_times)),
         "resident_bytes": after.usage.map(|usage| usage.resident_bytes),
         "expected": sender.expected.count,
@@ -98,17 +123,24 @@ fn send_for(
     options: &Options,
     duration: Duration,
 ) -> io::Result<()> {
-    // A wait would be longer than the time between two messages.
-    let wait = match options.scenario {
-        Scenario::Latency => Duration::ZERO,
-        _ => TURN,
-    };
     let begun = Instant::now();
+    let is_paced = options.scenario == Scenario::Latency;
     while begun.elapsed() < duration {
         sender.send(clients);
-        clients.turn(wait)?;
+        if is_paced {
+            // A wait lasts at least a millisecond, so the generator spins. It must not keep a thread of the broker from its core.
+            std::thread::yield_now();
+            clients.turn(Duration::ZERO)?;
+        } else {
+            clients.turn(TURN)?;
+        }
     }
-    Ok(())
+    // A flow is read when no delivery is outstanding, so that the processor time belongs to the counted deliveries.
+    if is_paced {
+        Ok(())
+    } else {
+        drain(sender, clients)
+    }
 }
 
 fn drain(sender: &Sender<'_>, clients: &mut Clients) -> io::Result<()> {
@@ -116,7 +148,7 @@ fn drain(sender: &Sender<'_>, clients: &mut Clients) -> io::Result<()> {
     while clients.counts.received.count < sender.expected.count && begun.elapsed() < DRAIN_MAX {
         clients.turn(TURN)?;
     }
-    clients.rest(DRAIN_MIN)
+    Ok(())
 }
 
 /// Describes lost or duplicated deliveries.
@@ -178,6 +210,33 @@ impl Rates {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::arguments::Arguments;
+    use crate::limit::tests::server;
+    use crate::load::FLAGS;
+
+    /// The figures of a short run against `wirelimit`.
+    fn figures(line: &str) -> Value {
+        let line = format!("{line} --brokers {} --settle 0 --warm-up 0", server());
+        let arguments = Arguments::parse(line.split(' ').map(str::to_owned), FLAGS);
+        let options = Options::read(&arguments.expect("options")).expect("valid");
+        let report = run(&options).expect("a report");
+        assert_eq!(report.faults, [""; 0]);
+        report.figures
+    }
+
+    #[test]
+    fn the_time_between_two_messages_is_not_latency() {
+        let figures = figures("latency --rate 4 --seconds 1.1");
+        let median_us = figures["latency_us"]["p50"].as_u64().expect("a median");
+        assert!((1..250_000).contains(&median_us), "{figures}");
+    }
+
+    #[test]
+    fn payloads_without_a_timestamp_are_counted_but_not_timed() {
+        let figures = figures("flow --payload 0 --qos 2 --seconds 0.1");
+        assert!(figures["received"].as_u64() > Some(0), "{figures}");
+        assert_eq!(figures["latency_us"], Value::Null);
+    }
 
     #[test]
     fn rates_cover_only_the_measured_interval() {
