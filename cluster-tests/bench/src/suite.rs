@@ -8,8 +8,10 @@ mod broker;
 mod client;
 mod failover;
 mod http;
+mod latency;
 mod machine;
 mod markdown;
+mod numbers;
 mod options;
 mod pages;
 mod persistent;
@@ -63,7 +65,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
     for part in &options.parts {
         match part {
             Part::OneNode => bench.one_node().await?,
-            Part::Latency => bench.latency().await?,
+            Part::Latency => latency::measure(&mut bench).await?,
             Part::Clients => bench.clients().await?,
             Part::ThreeNodes => bench.three_nodes().await?,
             Part::Persistent => persistent::measure(&mut bench).await?,

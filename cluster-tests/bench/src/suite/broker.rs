@@ -13,6 +13,9 @@ use super::process::Process;
 use super::programs::{Mosquitto, Programs};
 use super::{Failure, http};
 
+/// The name of the baseline in reports.
+pub(super) const WIRE_LIMIT: &str = "wirelimit";
+
 const MQTT_PORT: u16 = 21_000;
 const HTTP_PORT: u16 = 22_000;
 const RPC_PORT: u16 = 23_000;
@@ -45,15 +48,11 @@ impl Broker {
 
     pub(super) fn name(&self) -> String {
         match self {
-            Self::WireLimit(_) => "wirelimit".into(),
+            Self::WireLimit(_) => WIRE_LIMIT.into(),
             Self::RaftMq(_, 1) => "RaftMQ".into(),
             Self::RaftMq(_, nodes) => format!("RaftMQ, {nodes} nodes"),
             Self::Mosquitto(mosquitto) => format!("mosquitto {}", mosquitto.version),
         }
-    }
-
-    pub(super) fn has_qos(&self, qos: u8) -> bool {
-        qos < 2 || !matches!(self, Self::WireLimit(_))
     }
 
     /// Starts all processes and waits until they serve.
@@ -112,6 +111,15 @@ impl Running {
     /// The MQTT address of each node.
     pub(super) fn mqtt(&self) -> Vec<SocketAddr> {
         self.addresses(MQTT_PORT)
+    }
+
+    /// The nodes for subscribers: all but the first, which has the publishers, or the only one.
+    pub(super) fn subscriber_nodes(&self) -> Vec<SocketAddr> {
+        let mut nodes = self.mqtt();
+        if nodes.len() > 1 {
+            nodes.remove(0);
+        }
+        nodes
     }
 
     /// The process ids.

@@ -2,10 +2,17 @@
 
 use std::fmt::Write;
 
+use super::broker::WIRE_LIMIT;
 use super::failover::{AT_REST, LEADER_KILLED};
+use super::latency::{ACROSS_NODES, FULL_RATE, ONE_NODE};
+use super::numbers::{Format, precise, rounded, with_factor};
 use super::pages::PLOT;
 use super::report::{Figure, Part, Report};
+use super::rounds::LIGHT_LOAD;
 use super::suback;
+
+/// A broker that delivers less than this part of a fixed rate is overloaded: its latency only shows the length of the run.
+const SUSTAINED_MIN: f64 = 0.95;
 
 /// A page with all results.
 pub(super) fn results(report: &Report) -> String {
@@ -54,8 +61,8 @@ fn one_node(report: &Report) -> String {
     }
     format!(
         "## One node\n\n    scripts/bench --only one-node\n\n\
-         `1 → 500` means 1 publisher and 500 subscribers. Payloads have 64 bytes. The factors compare with RaftMQ. `wirelimit` is no broker:\n\
-         it only passes messages on, and shows what sockets and copies cost.\n\n\
+         `1 → 500` means 1 publisher and 500 subscribers. Payloads have 64 bytes, unless a row names a size. The factors compare with\n\
+         `wirelimit`, which is no broker: it only passes messages on, and shows what sockets and copies cost.\n\n\
          ![Processor time for each delivery]({PLOT})\n\n\
          Processor time of the broker for each delivery, µs:\n\n{}\n\
          Deliveries per second. The load generator has one core, so it can be the limit:\n\n{}",
@@ -65,17 +72,47 @@ fn one_node(report: &Report) -> String {
 }
 
 fn latency(report: &Report) -> String {
-    let columns = [
-        ("median", "p50_us", rounded as Format),
-        ("p99", "p99_us", rounded),
-        ("p99.9", "p999_us", rounded),
+    let tables = [
+        (ONE_NODE, "One node"),
+        (ACROSS_NODES, "From node 1 to nodes 2 and 3"),
     ];
-    by_broker(report, Part::Latency, &columns, |scenario| {
-        format!(
-            "## Latency\n\n    scripts/bench --only latency\n\n\
-             Time from publisher to subscriber through one node, µs. {scenario}.\n\n"
-        )
-    })
+    let tables = tables.map(|(scenario, title)| latency_table(report, scenario, title));
+    let tables: String = tables.into_iter().flatten().collect();
+    if tables.is_empty() {
+        return tables;
+    }
+    format!(
+        "## Latency\n\n    scripts/bench --only latency\n\n\
+         Time from publisher to subscriber, µs. 10 → 10, QoS 1, at {:.0} % of the rate that RaftMQ reached in the same run. All brokers of a table\n\
+         get the same rate. The factors compare with `wirelimit`, which is always one process.\n{tables}",
+        LIGHT_LOAD * 100.0
+    )
+}
+
+fn latency_table(report: &Report, scenario: &str, title: &str) -> Option<String> {
+    let median = |broker, name| report.median(Part::Latency, scenario, broker, name);
+    let brokers = report.brokers(Part::Latency);
+    let rate = brokers
+        .iter()
+        .find_map(|broker| median(broker, FULL_RATE))?
+        * LIGHT_LOAD;
+    let mut table = format!(
+        "\n{title}, {} publications per second:\n\n| | median | p99 | p99.9 |\n| --- | --- | --- | --- |\n",
+        rounded(rate)
+    );
+    for broker in brokers {
+        let Some(reached) = median(broker, "delivered_per_s") else {
+            continue;
+        };
+        let cells = if reached < rate * SUSTAINED_MIN {
+            format!("overloaded: {} per second | |", rounded(reached))
+        } else {
+            let cell = |name| compared(report, (Part::Latency, scenario, broker), name, rounded);
+            ["p50_us", "p99_us", "p999_us"].map(cell).join(" | ")
+        };
+        let _ = writeln!(table, "| {broker} | {cells} |");
+    }
+    Some(table)
 }
 
 fn clients(report: &Report) -> String {
@@ -97,31 +134,17 @@ fn clients(report: &Report) -> String {
 }
 
 fn three_nodes(report: &Report) -> String {
-    let mut text = String::from(
+    if report.scenarios(Part::ThreeNodes).is_empty() {
+        return String::new();
+    }
+    format!(
         "## Three nodes\n\n    scripts/bench --only three-nodes\n\n\
-         Publishers are on node 1, subscribers on nodes 2 and 3. The processor time is that of all three nodes.\n\n\
-         | publishers → subscribers | deliveries per second | CPU µs per delivery |\n| --- | --- | --- |\n",
-    );
-    let scenarios = report.scenarios(Part::ThreeNodes);
-    for scenario in &scenarios {
-        let cell = |name, format| {
-            let brokers = report.brokers(Part::ThreeNodes);
-            cell(
-                report.figure(Part::ThreeNodes, scenario, brokers[0], name),
-                format,
-            )
-        };
-        let (rate, cpu) = (
-            cell("delivered_per_s", rounded),
-            cell("cpu_us_per_delivery", precise),
-        );
-        let _ = writeln!(text, "| {scenario} | {rate} | {cpu} |");
-    }
-    if scenarios.is_empty() {
-        String::new()
-    } else {
-        text
-    }
+         Publishers are on node 1, subscribers on nodes 2 and 3. The factors compare with `wirelimit`, which is one process.\n\n\
+         Processor time of all three nodes for each delivery, µs:\n\n{}\n\
+         Deliveries per second:\n\n{}",
+        comparison(report, Part::ThreeNodes, "cpu_us_per_delivery", precise),
+        comparison(report, Part::ThreeNodes, "delivered_per_s", rounded),
+    )
 }
 
 fn persistent(report: &Report) -> String {
@@ -225,7 +248,7 @@ fn subacks(report: &Report) -> String {
 /// The figures of the README, if all of them were measured.
 pub(super) fn headlines(report: &Report) -> Option<String> {
     let (low, high, other) = saved_processor_time(report)?;
-    let cluster = *report.brokers(Part::ThreeNodes).first()?;
+    let cluster = *report.brokers(Part::ThreeNodes).last()?;
     let fan_out = "1 → 500, QoS 1";
     let rate = report.figure(Part::ThreeNodes, fan_out, cluster, "delivered_per_s")?;
     let pause = report.figure(Part::Failover, LEADER_KILLED, cluster, "first_suback_ms")?;
@@ -269,21 +292,24 @@ fn comparison(report: &Report, part: Part, name: &str, format: Format) -> String
         " --- |".repeat(brokers.len() + 1)
     );
     for scenario in report.scenarios(part) {
-        let own = report.figure(part, scenario, "RaftMQ", name);
-        let _ = write!(table, "| {scenario} |");
-        for broker in &brokers {
-            let figure = report.figure(part, scenario, broker, name);
-            let text = cell(figure, format);
-            let _ = match (figure, own) {
-                (Some(figure), Some(own)) if *broker != "RaftMQ" => {
-                    write!(table, " {text} ({:.2} ×) |", figure.median / own.median)
-                }
-                _ => write!(table, " {text} |"),
-            };
-        }
-        table.push('\n');
+        let cell = |broker: &&str| compared(report, (part, scenario, broker), name, format);
+        let cells: Vec<_> = brokers.iter().map(cell).collect();
+        let _ = writeln!(table, "| {scenario} | {} |", cells.join(" | "));
     }
     table
+}
+
+/// A cell with a figure and its factor of `wirelimit` in the same scenario.
+pub(super) fn compared(
+    report: &Report,
+    (part, scenario, broker): (Part, &str, &str),
+    name: &str,
+    format: Format,
+) -> String {
+    let median = |broker| report.median(part, scenario, broker, name);
+    let baseline = median(WIRE_LIMIT).filter(|_| broker != WIRE_LIMIT);
+    let cell = median(broker).map(|value| with_factor(value, baseline, format));
+    cell.unwrap_or_default()
 }
 
 /// A row for each broker, a column for each figure.
@@ -315,38 +341,10 @@ fn by_broker(
     text
 }
 
-/// A function that formats a number.
-type Format = fn(f64) -> String;
-
 fn cell(figure: Option<&Figure>, format: Format) -> String {
     figure
         .map(|figure| format(figure.median))
         .unwrap_or_default()
-}
-
-/// Formats with three significant digits.
-pub(super) fn precise(value: f64) -> String {
-    match value.abs() {
-        ..10.0 => format!("{value:.2}"),
-        10.0..100.0 => format!("{value:.1}"),
-        _ => rounded(value),
-    }
-}
-
-/// Formats as an integer with three significant digits and thousands separators.
-fn rounded(value: f64) -> String {
-    let digits = value.abs().max(1.0).log10().floor() as i32 + 1;
-    let unit = 10_f64.powi((digits - 3).max(0));
-    let digits = format!("{:.0}", (value / unit).round() * unit);
-    let mut text = String::new();
-    for (index, digit) in digits.char_indices() {
-        let is_separated = (digits.len() - index).is_multiple_of(3);
-        if is_separated && text.ends_with(|before: char| before.is_ascii_digit()) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 #[cfg(test)]
@@ -355,27 +353,48 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_have_three_significant_digits() {
-        assert_eq!(rounded(1_234_567.0), "1,230,000");
-        assert_eq!(rounded(999.6), "1,000");
-        assert_eq!(rounded(-1_234.0), "-1,230");
-        assert_eq!((rounded(0.4), rounded(42.0)), ("0".into(), "42".into()));
-        assert_eq!(
-            (precise(0.456), precise(45.67)),
-            ("0.46".into(), "45.7".into())
-        );
-        assert_eq!(precise(4_567.0), "4,570");
-    }
-
-    #[test]
-    fn a_table_compares_all_brokers_with_raftmq() {
+    fn a_table_compares_all_brokers_with_wirelimit() {
         let table = comparison(&example(), Part::OneNode, "cpu_us_per_delivery", precise);
         let expected = "\
             | publishers → subscribers | wirelimit | RaftMQ | mosquitto 2.0.20 |\n\
             | --- | --- | --- | --- |\n\
-            | 10 → 10, QoS 0 | 0.40 (0.80 ×) | 0.50 | 4.00 (8.00 ×) |\n\
-            | 10 → 10, QoS 2 |  | 1.00 | 8.00 (8.00 ×) |\n";
+            | 10 → 10, QoS 0 | 0.40 | 0.50 (1.25 ×) | 4.00 (10.0 ×) |\n\
+            | 10 → 10, QoS 2 |  | 1.00 | 8.00 |\n";
         assert_eq!(table, expected);
+    }
+
+    #[test]
+    fn three_nodes_are_compared_with_their_own_run_of_wirelimit() {
+        let mut report = example();
+        for (broker, cpu_us) in [("RaftMQ, 3 nodes", 2.0), ("wirelimit", 0.8)] {
+            let key = (Part::ThreeNodes, "10 → 10, QoS 0", broker);
+            report.add(key, [("cpu_us_per_delivery", cpu_us)]);
+        }
+        let text = three_nodes(&report);
+        assert!(text.contains("| 0.80 | 2.00 (2.50 ×) |"), "{text}");
+    }
+
+    #[test]
+    fn latency_is_shown_only_for_brokers_that_reach_the_rate() {
+        let mut report = example();
+        let key = |broker| (Part::Latency, ONE_NODE, broker);
+        report.add(key("RaftMQ"), [(FULL_RATE, 200_000.0)]);
+        for (broker, rate, p50_us) in [
+            ("wirelimit", 40_000.0, 40.0),
+            ("RaftMQ", 39_900.0, 50.0),
+            ("mosquitto 2.0.20", 25_000.0, 9e5),
+        ] {
+            report.add(key(broker), [("delivered_per_s", rate), ("p50_us", p50_us)]);
+        }
+        let text = latency(&report);
+        for part in [
+            "One node, 40,000 publications per second",
+            "| wirelimit | 40 |",
+            "| RaftMQ | 50 (1.25 ×) |",
+            "| mosquitto 2.0.20 | overloaded: 25,000 per second |",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
     }
 
     #[test]

@@ -7,15 +7,13 @@ use super::broker::{Broker, Running};
 use super::client::Client;
 use super::failover::LEADER_KILLED;
 use super::report::Part;
-use super::rounds::{Bench, Figures, TRAFFIC, list, ten_pairs};
+use super::rounds::{Bench, Figures, LIGHT_LOAD, TRAFFIC, list, ten_pairs};
 use super::{Failure, suback};
 
 const PUBACK: &Figures = &[
     ("puback_p50_us", "/puback_us/p50"),
     ("puback_p99_us", "/puback_us/p99"),
 ];
-/// The part of the full rate at which PUBACK is timed.
-const LIGHT_LOAD: f64 = 0.2;
 const BEFORE_KILL: Duration = Duration::from_millis(100);
 /// Long enough to include a second pause, when leadership is handed over after the election.
 const AFTER_KILL: Duration = Duration::from_secs(2);

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::markdown::precise;
+use super::numbers::precise;
 use super::report::{Part, Report};
 
 const WIDTH: usize = 760;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::broker::WIRE_LIMIT;
 use super::machine::Machine;
 use super::{Failure, Options};
 
@@ -16,7 +17,7 @@ const FILE: &str = "results.json";
 pub enum Part {
     /// Traffic through a single node.
     OneNode,
-    /// The time that messages take through a single node.
+    /// The time that messages take through a single node, and from one node to another.
     Latency,
     /// Connections and subscriptions.
     Clients,
@@ -165,6 +166,12 @@ impl Report {
         })
     }
 
+    /// The median of a figure, if it was measured.
+    #[must_use]
+    pub fn median(&self, part: Part, scenario: &str, broker: &str, name: &str) -> Option<f64> {
+        Some(self.figure(part, scenario, broker, name)?.median)
+    }
+
     /// The scenarios of a part, in the order in which they were measured first.
     #[must_use]
     pub fn scenarios(&self, part: Part) -> Vec<&str> {
@@ -177,7 +184,7 @@ impl Report {
         let mut brokers = distinct(self.of(part).map(|found| found.broker.as_str()));
         brokers.sort_by_key(|broker| {
             let is_other = !broker.starts_with("RaftMQ");
-            (is_other && *broker != "wirelimit", !is_other, *broker)
+            (is_other && *broker != WIRE_LIMIT, !is_other, *broker)
         });
         brokers
     }

@@ -17,11 +17,6 @@ pub(super) const TRAFFIC: &Figures = &[
     ("delivered_per_s", "/delivered_per_s"),
     ("cpu_us_per_delivery", "/cpu_us_per_delivery"),
 ];
-const LATENCY: &Figures = &[
-    ("p50_us", "/latency_us/p50"),
-    ("p99_us", "/latency_us/p99"),
-    ("p999_us", "/latency_us/p999"),
-];
 const CLIENTS: &Figures = &[
     ("connects_per_s", "/connects_per_s"),
     ("cpu_us_per_connect", "/cpu_us_per_connect"),
@@ -31,8 +26,11 @@ const CLIENTS: &Figures = &[
     ("bytes_per_subscription", "/bytes_per_subscription"),
 ];
 
-/// Messages per second when their latency is measured: far below what each broker can do.
-const LATENCY_RATE: u32 = 2_000;
+/// The part of the full rate at which times are measured.
+pub(super) const LIGHT_LOAD: f64 = 0.2;
+const PAYLOAD_BYTES: u32 = 64;
+/// Payloads that may be outstanding in a flow. They fit into one output buffer of RaftMQ, which then drops no QoS 0 message.
+pub(super) const WINDOW_BYTES: u32 = 1_000_000;
 const CLUSTER_NODES: u16 = 3;
 
 /// A traffic pattern.
@@ -41,6 +39,7 @@ struct Traffic {
     publishers: u32,
     subscribers: u32,
     qos: u8,
+    payload_bytes: u32,
     /// Whether a quick run includes this pattern.
     is_quick: bool,
 }
@@ -50,17 +49,20 @@ const fn traffic(publishers: u32, subscribers: u32, qos: u8, is_quick: bool) -> 
         publishers,
         subscribers,
         qos,
+        payload_bytes: PAYLOAD_BYTES,
         is_quick,
     }
 }
 
-const ALL_TRAFFIC: [Traffic; 6] = [
+const ALL_TRAFFIC: [Traffic; 8] = [
     traffic(10, 10, 0, true),
     traffic(10, 10, 1, true),
     traffic(10, 10, 2, false),
     traffic(1, 500, 0, false),
     traffic(1, 500, 1, true),
     traffic(100, 1, 0, false),
+    traffic(10, 10, 0, false).with_payload(4 << 10),
+    traffic(10, 10, 0, true).with_payload(256 << 10),
 ];
 
 impl fmt::Display for Traffic {
@@ -71,16 +73,29 @@ impl fmt::Display for Traffic {
             qos,
             ..
         } = self;
-        write!(f, "{publishers} → {subscribers}, QoS {qos}")
+        write!(f, "{publishers} → {subscribers}, QoS {qos}")?;
+        match self.payload_bytes {
+            PAYLOAD_BYTES => Ok(()),
+            bytes => write!(f, ", {} KiB", bytes >> 10),
+        }
     }
 }
 
 impl Traffic {
+    const fn with_payload(self, payload_bytes: u32) -> Self {
+        Self {
+            payload_bytes,
+            ..self
+        }
+    }
+
     fn arguments(&self, scenario: &str, options: &Options) -> Vec<String> {
         let numbers = [
             ("--publishers", self.publishers.to_string()),
             ("--subscribers", self.subscribers.to_string()),
             ("--qos", self.qos.to_string()),
+            ("--payload", self.payload_bytes.to_string()),
+            ("--window-bytes", WINDOW_BYTES.to_string()),
             ("--seconds", options.duration.as_secs_f64().to_string()),
             (
                 "--warm-up",
@@ -96,6 +111,14 @@ impl Traffic {
 /// The arguments of `mqload` for 10 publishers and 10 subscribers with QoS 1.
 pub(super) fn ten_pairs(scenario: &str, options: &Options) -> Vec<String> {
     traffic(10, 10, 1, true).arguments(scenario, options)
+}
+
+/// The arguments of `mqload` that keep the subscribers off the publishers' node, if there are other nodes.
+pub(super) fn across_nodes(running: &Running) -> [String; 2] {
+    [
+        "--subscriber-brokers".into(),
+        list(&running.subscriber_nodes()),
+    ]
 }
 
 /// A run of the benchmark.
@@ -123,6 +146,11 @@ impl<'a> Bench<'a> {
         Broker::RaftMq(self.programs.raftmq.clone(), CLUSTER_NODES)
     }
 
+    /// The baseline.
+    pub(super) fn wire_limit(&self) -> Broker {
+        Broker::WireLimit(self.programs.wirelimit.clone())
+    }
+
     /// A single node of RaftMQ.
     pub(super) fn single_node(&self) -> Broker {
         Broker::RaftMq(self.programs.raftmq.clone(), 1)
@@ -133,29 +161,11 @@ impl<'a> Bench<'a> {
         for round in 0..self.options.rounds {
             for traffic in self.traffic() {
                 for broker in in_turn(Broker::single(&self.programs), round) {
-                    if broker.has_qos(traffic.qos) {
-                        let running = broker.start().await?;
-                        let key = (Part::OneNode, traffic.to_string(), broker.name());
-                        let arguments = traffic.arguments("flow", self.options);
-                        self.load(key, TRAFFIC, &running, arguments, round).await?;
-                    }
+                    let running = broker.start().await?;
+                    let key = (Part::OneNode, traffic.to_string(), broker.name());
+                    let arguments = traffic.arguments("flow", self.options);
+                    self.load(key, TRAFFIC, &running, arguments, round).await?;
                 }
-            }
-        }
-        Ok(())
-    }
-
-    /// Measures message latency under light load.
-    pub(super) async fn latency(&mut self) -> Result<(), Failure> {
-        let traffic = traffic(10, 10, 1, true);
-        let scenario = format!("{traffic}, {LATENCY_RATE} publications per second");
-        for round in 0..self.options.rounds {
-            for broker in in_turn(Broker::single(&self.programs), round) {
-                let running = broker.start().await?;
-                let key = (Part::Latency, scenario.clone(), broker.name());
-                let mut arguments = traffic.arguments("latency", self.options);
-                arguments.extend(["--rate".into(), LATENCY_RATE.to_string()]);
-                self.load(key, LATENCY, &running, arguments, round).await?;
             }
         }
         Ok(())
@@ -179,17 +189,20 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Measures a cluster's throughput when publishers and subscribers use different nodes.
+    /// Measures a cluster's throughput when publishers and subscribers use different nodes, in turn with `wirelimit`.
     pub(super) async fn three_nodes(&mut self) -> Result<(), Failure> {
-        let broker = self.cluster();
         for round in 0..self.options.rounds {
-            let running = broker.start().await?;
+            let mut brokers = Vec::new();
+            for broker in in_turn(vec![self.wire_limit(), self.cluster()], round) {
+                brokers.push((broker.name(), broker.start().await?));
+            }
             for traffic in self.traffic() {
-                let mut arguments = traffic.arguments("flow", self.options);
-                let others = list(&running.mqtt()[1..]);
-                arguments.extend(["--subscriber-brokers".into(), others]);
-                let key = (Part::ThreeNodes, traffic.to_string(), broker.name());
-                self.load(key, TRAFFIC, &running, arguments, round).await?;
+                for (name, running) in &brokers {
+                    let mut arguments = traffic.arguments("flow", self.options);
+                    arguments.extend(across_nodes(running));
+                    let key = (Part::ThreeNodes, traffic.to_string(), name.clone());
+                    self.load(key, TRAFFIC, running, arguments, round).await?;
+                }
             }
         }
         Ok(())
@@ -251,7 +264,7 @@ impl<'a> Bench<'a> {
 }
 
 /// Rotates the brokers, so that a different broker runs first in each round.
-fn in_turn(mut brokers: Vec<Broker>, round: usize) -> Vec<Broker> {
+pub(super) fn in_turn<T>(mut brokers: Vec<T>, round: usize) -> Vec<T> {
     let first = round % brokers.len();
     brokers.rotate_left(first);
     brokers
