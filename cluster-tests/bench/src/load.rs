@@ -3,10 +3,11 @@
 //! The generator uses little processor time, so that the broker is the bottleneck even on a small machine. It reads the
 //! processor time and the memory of the broker's processes before and after the measured interval.
 //!
-//! [`run`] connects the clients, and then runs the [`Scenario`].
+//! [`run`] connects the clients, and then runs the [`Scenario`]. [`Growth`] repeats a flow at growing sizes.
 
 mod client_costs;
 mod clients;
+mod growth;
 mod options;
 mod pace;
 mod sender;
@@ -16,6 +17,7 @@ use std::io;
 
 use serde_json::Value;
 
+pub use growth::{Growth, Quantity};
 pub use options::{FLAGS, Options, Scenario, USAGE};
 
 /// The result of a run.

@@ -1,9 +1,10 @@
 //! The load generator. `mqload --help` describes it.
 
+use std::io;
 use std::process::ExitCode;
 
 use raftmq_bench::arguments::{Arguments, describe};
-use raftmq_bench::load::{self, FLAGS, Options, USAGE};
+use raftmq_bench::load::{self, FLAGS, Growth, Options, USAGE};
 use raftmq_bench::open_files;
 
 fn main() -> ExitCode {
@@ -22,17 +23,32 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    match open_files::raise_limit().and_then(|()| load::run(&options)) {
-        Ok(report) => {
+    let ran = open_files::raise_limit().and_then(|()| match options.growth {
+        Some(quantity) => grow(Growth::new(&options, quantity)?),
+        None => {
+            let report = load::run(&options)?;
             println!("{:#}", report.figures);
-            for fault in &report.faults {
-                eprintln!("mqload: {fault}");
-            }
-            ExitCode::from(u8::from(!report.faults.is_empty()))
+            Ok(report.faults)
         }
-        Err(error) => {
-            eprintln!("mqload: {error}");
-            ExitCode::FAILURE
-        }
+    });
+    let faults = ran.unwrap_or_else(|error| vec![error.to_string()]);
+    for fault in &faults {
+        eprintln!("mqload: {fault}");
     }
+    ExitCode::from(u8::from(!faults.is_empty()))
+}
+
+/// Answers each size on the standard input with a line of figures. Returns the faults of the first step that has any.
+fn grow(mut growth: Growth) -> io::Result<Vec<String>> {
+    for line in io::stdin().lines() {
+        let line = line?;
+        let size = line.trim().parse();
+        let size = size.map_err(|_| io::Error::other(format!("{line:?}: expected a size")))?;
+        let report = growth.step(size)?;
+        if !report.faults.is_empty() {
+            return Ok(report.faults);
+        }
+        println!("{}", report.figures);
+    }
+    Ok(Vec::new())
 }

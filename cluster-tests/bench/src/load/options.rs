@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use super::Quantity;
 use crate::arguments::{Arguments, Flag, HELP};
 use crate::packet::Version;
 
@@ -16,6 +17,12 @@ Scenarios:
   clients  Connect clients and subscribe: rates, processor time and memory for each
   flow     Publish as fast as messages arrive: deliveries per second, processor time for each
   latency  Publish at a fixed rate: percentiles of the time from publisher to subscriber, and to PUBACK
+
+With --grow, flow reads one size after the other from the lines of its standard input. It grows to each, and prints a line of figures:
+  connections    Publishers and subscribers together; each subscriber has a topic of its own
+  subscriptions  Further subscriptions that match no message, spread over --clients other clients
+  fan-out        Subscribers of one topic
+  payload        Bytes of a payload
 
 The exit status is 1 if the broker refused or lost something, and 2 for wrong arguments.
 ";
@@ -104,6 +111,11 @@ pub const FLAGS: &[Flag] = &[
         "flow: the same limit for the payloads of these deliveries [default: none]",
     ),
     flag(
+        "grow",
+        "QUANTITY",
+        "flow: measure at growing sizes, see above",
+    ),
+    flag(
         "rate",
         "N",
         "latency: messages per second of all publishers [default: 1000]",
@@ -137,7 +149,7 @@ const CLIENTS_MAX: usize = 1_000_000;
 const SECONDS_MAX: f64 = 86_400.0;
 /// A payload begins with the time at which it was sent, if it is large enough.
 pub(super) const TIMESTAMP_BYTES: usize = 8;
-const PAYLOAD_BYTES_MAX: usize = 1 << 20;
+pub(super) const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 
 /// The workload to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,6 +184,7 @@ pub struct Options {
     pub inflight: usize,
     pub window: u64,
     pub window_bytes: Option<u64>,
+    pub growth: Option<Quantity>,
     pub rate: f64,
     pub qos: u8,
     pub version: Version,
@@ -230,6 +243,10 @@ impl Options {
             None => brokers.clone(),
         };
         let (publishers, subscribers) = (count("publishers", 1, 10)?, count("subscribers", 1, 10)?);
+        let growth = arguments.text("grow").map(Quantity::named).transpose()?;
+        if growth.is_some() && scenario != Scenario::Flow {
+            return Err("--grow needs the scenario flow".into());
+        }
         let payload_bytes_min = match scenario {
             Scenario::Latency => TIMESTAMP_BYTES,
             _ => 0,
@@ -255,6 +272,7 @@ impl Options {
             inflight: arguments.number("inflight", 1..=65_535)?.unwrap_or(20),
             window: arguments.number("window", 1..=u64::MAX)?.unwrap_or(2_000),
             window_bytes: arguments.number("window-bytes", 1..=u64::MAX)?,
+            growth,
             rate: arguments.number("rate", 1.0..=1e9)?.unwrap_or(1_000.0),
             qos: arguments.number("qos", 0..=2)?.unwrap_or(0),
             version: match arguments.has("v5") {
@@ -323,6 +341,11 @@ mod tests {
         assert_eq!(refused(""), "a scenario is missing");
         assert_eq!(refused("flood"), r#"unknown scenario "flood""#);
         assert_eq!(refused("flow latency"), r#"unexpected argument "latency""#);
+        assert_eq!(
+            refused("latency --grow payload"),
+            "--grow needs the scenario flow"
+        );
+        assert!(refused("flow --grow nodes").starts_with(r#"--grow "nodes": expected one of "#));
         assert!(refused("flow --brokers nonsense").starts_with(r#"--brokers "nonsense": "#));
         assert_eq!(
             refused("flow --processes 1,x"),
