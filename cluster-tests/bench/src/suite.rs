@@ -1,12 +1,13 @@
-//! The benchmark: brokers and `mqload` run in turn on this machine, and the figures become tables and a plot.
+//! The benchmark: brokers and `mqload` run in turn on this machine, and the figures become tables and plots.
 //!
-//! Each round starts new processes, on a loopback address that nothing else uses. All processes end with the future that
+//! Each broker runs in new processes, on a loopback address that nothing else uses. All processes end with the future that
 //! [`run`] returns, also when it is dropped.
 
 mod address;
 mod broker;
 mod client;
 mod failover;
+mod growth;
 mod http;
 mod latency;
 mod machine;
@@ -70,6 +71,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::ThreeNodes => bench.three_nodes().await?,
             Part::Persistent => persistent::measure(&mut bench).await?,
             Part::Failover => failover::measure(&mut bench).await?,
+            Part::Growth => growth::measure(&mut bench).await?,
         }
     }
     Ok(bench.into_report())
@@ -81,6 +83,9 @@ fn write(report: &Report, folder: &Path) -> Result<(), Failure> {
     std::fs::write(folder.join("results.md"), markdown::results(report))?;
     if let Some(plot) = plot::processor_time(report) {
         std::fs::write(folder.join(pages::PLOT), plot)?;
+    }
+    if let Some(plot) = growth::plot(report) {
+        std::fs::write(folder.join(pages::GROWTH_PLOT), plot)?;
     }
     Ok(())
 }

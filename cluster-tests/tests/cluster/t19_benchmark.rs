@@ -63,15 +63,44 @@ async fn a_short_run_measures_every_part_and_loses_nothing() {
         assert!(median > Some(0.0), "{name}: {median:?}");
     }
     let table = std::fs::read_to_string(folder.path().join("results.md")).expect("tables");
-    assert!(
-        table.contains("| publishers → subscribers | wirelimit | RaftMQ |"),
-        "{table}"
-    );
+    for part in [
+        "| publishers → subscribers | wirelimit | RaftMQ |",
+        "| publishers → subscribers | wirelimit | RaftMQ, 3 nodes |",
+        "\nOne node, ",
+        "\nFrom node 1 to nodes 2 and 3, ",
+    ] {
+        assert!(table.contains(part), "{part}: {table}");
+    }
     let plot = std::fs::read_to_string(folder.path().join("benchmarks.svg")).expect("a plot");
     assert!(
         plot.starts_with("<svg ") && plot.contains("RaftMQ"),
         "{plot}"
     );
+}
+
+#[tokio::test]
+async fn growth_has_every_curve_and_the_calculation() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let arguments = ["--only", "growth", "--clients", "50", "--seconds", "0.1"];
+    let bench = bench(folder.path(), &arguments);
+    let output = within("the end", RUN_MAX, bench.wait_with_output()).await;
+    let output = output.expect("the run ends");
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{told}");
+
+    let read = |name| std::fs::read_to_string(folder.path().join(name)).expect(name);
+    let (page, plot) = (read("results.md"), read("scaling.svg"));
+    for curve in [
+        "Connections",
+        "Other subscriptions",
+        "Fan-out",
+        "Payload",
+        "Nodes",
+    ] {
+        assert!(page.contains(&format!("### {curve}\n")), "{curve}: {page}");
+        assert!(plot.contains(&format!(">{curve}<")), "{curve}: {plot}");
+    }
+    assert!(page.contains("| 1,000,000 on 3 nodes |"), "{page}");
 }
 
 #[tokio::test]
@@ -82,7 +111,8 @@ async fn ctrl_c_ends_all_processes() {
     let children = eventually("three nodes and a signal handler", SOON, async || {
         let children = children(own);
         let count = children.len();
-        (count >= 3 && handles_sigint(own))
+        // The fourth process is `wirelimit`.
+        (count >= 4 && handles_sigint(own))
             .then_some(children)
             .ok_or(format!("{count} processes"))
     })

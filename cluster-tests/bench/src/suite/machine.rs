@@ -27,9 +27,7 @@ pub struct Machine {
 impl Machine {
     pub(super) fn read(programs: &Programs) -> Result<Self, Failure> {
         let processors = read_to_string("/proc/cpuinfo")?;
-        let memory = read_to_string("/proc/meminfo")?;
-        let memory_kib = value(&memory, "MemTotal").and_then(|text| text.split(' ').next());
-        let memory_kib: u64 = memory_kib.unwrap_or_default().parse()?;
+        let memory_kib = memory_kib("MemTotal")?;
         Ok(Self {
             // Arm processors have no model name in `/proc/cpuinfo`.
             processor: value(&processors, "model name")
@@ -54,6 +52,17 @@ impl Machine {
             date: "2026-01-31".into(),
         }
     }
+}
+
+/// The memory of the kernel's own objects, which include sockets.
+pub(super) fn slab_bytes() -> Result<u64, Failure> {
+    Ok(memory_kib("Slab")? << 10)
+}
+
+fn memory_kib(name: &str) -> Result<u64, Failure> {
+    let memory = read_to_string("/proc/meminfo")?;
+    let kib = value(&memory, name).and_then(|text| text.split(' ').next());
+    Ok(kib.unwrap_or_default().parse()?)
 }
 
 /// The first value with this name in a file of lines `name : value`.

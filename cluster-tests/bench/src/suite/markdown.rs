@@ -9,18 +9,30 @@ use super::numbers::{Format, precise, rounded, with_factor};
 use super::pages::PLOT;
 use super::report::{Figure, Part, Report};
 use super::rounds::LIGHT_LOAD;
-use super::suback;
+use super::{growth, suback};
 
 /// A broker that delivers less than this part of a fixed rate is overloaded: its latency only shows the length of the run.
 const SUSTAINED_MIN: f64 = 0.95;
 
+/// The heading, the name and the format of each figure of `mqload clients`.
+pub(super) const CLIENT_COLUMNS: [(&str, &str, Format); 6] = [
+    ("connects per second", "connects_per_s", rounded),
+    ("CPU µs per connect", "cpu_us_per_connect", precise),
+    ("bytes per connection", "bytes_per_connection", rounded),
+    ("subscribes per second", "subscribes_per_s", rounded),
+    ("CPU µs per subscribe", "cpu_us_per_subscribe", precise),
+    ("bytes per subscription", "bytes_per_subscription", rounded),
+];
+
 /// A page with all results.
 pub(super) fn results(report: &Report) -> String {
     let version = &report.machine.raftmq;
-    format!("# Benchmark of RaftMQ {version}\n\n{}", sections(report))
+    let (sections, growth) = (sections(report), growth::sections(report));
+    let gap = if growth.is_empty() { "" } else { "\n" };
+    format!("# Benchmark of RaftMQ {version}\n\n{sections}{gap}{growth}")
 }
 
-/// A section for each part that was measured.
+/// A section for each default part that was measured.
 pub(super) fn sections(report: &Report) -> String {
     let texts: [fn(&Report) -> String; 7] = [
         machine,
@@ -38,12 +50,11 @@ pub(super) fn sections(report: &Report) -> String {
         .join("\n")
 }
 
-fn machine(report: &Report) -> String {
+pub(super) fn machine(report: &Report) -> String {
     let machine = &report.machine;
     format!(
         "## Machine\n\n\
-         RaftMQ {}, measured on {}. The figures are medians of {} rounds, each with new processes. The load generator ran on the same\n\
-         machine.\n\n\
+         RaftMQ {}, measured on {}. The figures are medians of {} rounds. The load generator ran on the same machine.\n\n\
          | processor | cores | memory | kernel |\n| --- | --- | --- | --- |\n| {} | {} | {} GiB | Linux {} |\n",
         machine.raftmq,
         machine.date,
@@ -116,15 +127,7 @@ fn latency_table(report: &Report, scenario: &str, title: &str) -> Option<String>
 }
 
 fn clients(report: &Report) -> String {
-    let columns = [
-        ("connects per second", "connects_per_s", rounded as Format),
-        ("CPU µs per connect", "cpu_us_per_connect", precise),
-        ("bytes per connection", "bytes_per_connection", rounded),
-        ("subscribes per second", "subscribes_per_s", rounded),
-        ("CPU µs per subscribe", "cpu_us_per_subscribe", precise),
-        ("bytes per subscription", "bytes_per_subscription", rounded),
-    ];
-    by_broker(report, Part::Clients, &columns, |scenario| {
+    by_broker(report, Part::Clients, &CLIENT_COLUMNS, |scenario| {
         format!(
             "## Connections and subscriptions\n\n    scripts/bench --only clients\n\n\
              {scenario}. Three nodes replicate each connection and subscription; their processor time and memory are\n\

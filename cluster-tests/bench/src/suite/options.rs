@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::pages::INCOMPLETE;
 use super::report::Part;
 use crate::arguments::{Arguments, Flag, HELP};
 
@@ -12,8 +13,10 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 
 Usage: scripts/bench [OPTIONS]
 
-The whole run takes up to 15 minutes, after RaftMQ has been built. For figures that can be compared, the machine must do
-nothing else. The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
+The whole run takes up to 15 minutes, after RaftMQ has been built. The part growth runs only if --only names it, and takes
+about 7 minutes. For figures that can be compared, the machine must do nothing else.
+
+The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
 ";
 
 const fn flag(name: &'static str, value: &'static str, help: &'static str) -> Flag {
@@ -26,7 +29,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "only",
         "PART",
-        "Measure this part alone: one-node, latency, clients, three-nodes, persistent or failover (may be repeated)",
+        "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover or growth (may be repeated)",
     ),
     flag(
         "rounds",
@@ -41,7 +44,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "clients",
         "N",
-        "Clients in the part `clients`, with 10 subscriptions each [default: 10000, quick: 2000]",
+        "Clients whose cost the parts `clients` and `growth` measure [default: 10000, quick: 2000]",
     ),
     flag(
         "kills",
@@ -71,7 +74,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "write-docs",
         "",
-        "Write the results into docs/benchmarks.md and README.md",
+        "Write the results into docs/benchmarks.md and README.md, and those of growth into docs/scaling.md",
     ),
     HELP,
 ];
@@ -116,16 +119,12 @@ impl Options {
         }
         let is_quick = arguments.has("quick");
         let parts = match &arguments.all("only")[..] {
-            [] => Part::ALL.to_vec(),
+            [] => Part::DEFAULT.to_vec(),
             names => names
                 .iter()
                 .map(|name| Part::named(name))
                 .collect::<Result<_, _>>()?,
         };
-        let writes_docs = arguments.has("write-docs");
-        if writes_docs && (is_quick || parts.len() < Part::ALL.len()) {
-            return Err("--write-docs needs a whole run, without --quick and --only".into());
-        }
         let count = |name, most: usize, default: [usize; 2]| {
             let number = arguments.number(name, 1..=most)?;
             Ok::<_, String>(number.unwrap_or(default[usize::from(is_quick)]))
@@ -137,7 +136,7 @@ impl Options {
         let repository = repository.canonicalize().unwrap_or(repository);
         let time = jiff::Timestamp::now().strftime("%Y-%m-%dT%H-%M-%SZ");
         let new_folder = || repository.join(format!("target/benchmark/{time}"));
-        Ok(Self {
+        let options = Self {
             parts,
             is_quick,
             rounds: count("rounds", 100, [5, 3])?,
@@ -152,9 +151,18 @@ impl Options {
                 .collect(),
             output: path("output").unwrap_or_else(new_folder),
             earlier: path("from"),
-            writes_docs,
+            writes_docs: arguments.has("write-docs"),
             repository,
-        })
+        };
+        let fills_pages = options.has_default_parts() || options.parts == [Part::Growth];
+        if options.writes_docs && (is_quick || !fills_pages) {
+            return Err(format!("--write-docs {INCOMPLETE}"));
+        }
+        Ok(options)
+    }
+
+    pub(super) fn has_default_parts(&self) -> bool {
+        Part::DEFAULT.iter().all(|part| self.parts.contains(part))
     }
 }
 
@@ -173,7 +181,7 @@ mod tests {
         assert_eq!((quick.rounds, quick.clients, quick.kills), (3, 2_000, 7));
         let whole = read("").expect("valid");
         assert_eq!((whole.rounds, whole.kills), (5, 20));
-        assert_eq!(whole.parts, Part::ALL);
+        assert_eq!(whole.parts, Part::DEFAULT);
         assert_eq!(
             read("--only failover").expect("valid").parts,
             [Part::Failover]
@@ -192,8 +200,14 @@ mod tests {
             refused("--only two-nodes")
                 .starts_with(r#"--only "two-nodes": expected one of one-node, "#)
         );
-        let incomplete = "--write-docs needs a whole run, without --quick and --only";
+        let incomplete = "--write-docs needs a whole run or --only growth, without --quick";
         assert_eq!(refused("--write-docs --quick"), incomplete);
         assert_eq!(refused("--write-docs --only clients"), incomplete);
+        assert_eq!(refused("--write-docs --only growth --quick"), incomplete);
+        assert_eq!(
+            refused("--write-docs --only growth --only clients"),
+            incomplete
+        );
+        assert!(read("--write-docs --only growth").is_ok());
     }
 }

@@ -3,25 +3,36 @@
 use std::path::Path;
 
 use super::report::Report;
-use super::{Failure, markdown, plot};
+use super::{Failure, growth, markdown, plot};
 
-/// The name of the plot, beside the page that shows it.
+/// The names of the plots, beside the pages that show them.
 pub(super) const PLOT: &str = "benchmarks.svg";
+pub(super) const GROWTH_PLOT: &str = "scaling.svg";
+
+/// Why a run cannot be written into the documentation.
+pub(super) const INCOMPLETE: &str = "needs a whole run or --only growth, without --quick";
 
 const BEGIN: &str = "<!-- scripts/bench writes the text from here -->\n";
 const END: &str = "<!-- to here -->";
 
-/// Writes all figures into `docs/benchmarks.md` and some into the README.
+/// Writes the pages whose figures the report has: `docs/benchmarks.md` with the README, and `docs/scaling.md`.
 pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
-    if !report.is_whole {
-        return Err("the documentation needs a whole run, without --quick and --only".into());
+    let (mut pages, mut plots) = (Vec::new(), Vec::new());
+    if report.is_whole {
+        let missing = "the documentation needs figures of mosquitto, which is not installed";
+        pages.push(("docs/benchmarks.md", markdown::sections(report)));
+        pages.push(("README.md", markdown::headlines(report).ok_or(missing)?));
+        plots.push((PLOT, plot::processor_time(report).ok_or(missing)?));
     }
-    let missing = "the documentation needs figures of mosquitto, which is not installed";
-    let headlines = markdown::headlines(report).ok_or(missing)?;
-    let plot = plot::processor_time(report).ok_or(missing)?;
-    let sections = markdown::sections(report);
-    // Read both pages before writing either, so that they always show the same run.
-    let pages = [("docs/benchmarks.md", sections), ("README.md", headlines)];
+    if let Some(plot) = growth::plot(report).filter(|_| !report.is_quick) {
+        let sections = [markdown::machine(report), growth::sections(report)];
+        pages.push(("docs/scaling.md", sections.join("\n")));
+        plots.push((GROWTH_PLOT, plot));
+    }
+    if pages.is_empty() {
+        return Err(format!("the documentation {INCOMPLETE}").into());
+    }
+    // Read all pages before writing any, so that they always show the same run.
     let mut texts = Vec::new();
     for (name, written) in &pages {
         let file = repository.join(name);
@@ -30,10 +41,13 @@ pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
             .ok_or_else(|| format!("{name} lacks the lines {BEGIN:?} and {END:?}"))?;
         texts.push((file, text));
     }
+    for (name, plot) in plots {
+        texts.push((repository.join("docs").join(name), plot));
+    }
     for (file, text) in texts {
         std::fs::write(file, text)?;
     }
-    Ok(std::fs::write(repository.join("docs").join(PLOT), plot)?)
+    Ok(())
 }
 
 /// The page with another text between the marks.
@@ -45,6 +59,7 @@ fn replaced(page: &str, written: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::growth::tests::grown;
     use super::super::report::tests::{example, whole};
     use super::*;
 
@@ -78,6 +93,24 @@ mod tests {
     }
 
     #[test]
+    fn growth_needs_and_writes_only_its_own_page() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let docs = folder.path().join("docs");
+        std::fs::create_dir(&docs).expect("a folder");
+        std::fs::write(docs.join("scaling.md"), format!("{BEGIN}{END}")).expect("a page");
+        let quick = Report {
+            is_quick: true,
+            ..grown()
+        };
+        assert!(write(&quick, folder.path()).is_err());
+        write(&grown(), folder.path()).expect("written");
+        let read = |name| std::fs::read_to_string(docs.join(name)).expect(name);
+        assert!(read("scaling.md").contains("### Connections"));
+        assert!(read("scaling.svg").starts_with("<svg "));
+        assert!(!docs.join(PLOT).exists());
+    }
+
+    #[test]
     fn text_around_the_marks_stays() {
         let page = format!("a\n{BEGIN}\nold\n\n{END}\nb\n");
         let written = replaced(&page, "new\n").expect("marks");
@@ -88,7 +121,7 @@ mod tests {
     #[test]
     fn the_pages_of_this_repository_have_the_marks() {
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        for name in ["docs/benchmarks.md", "README.md"] {
+        for name in ["docs/benchmarks.md", "docs/scaling.md", "README.md"] {
             let page = std::fs::read_to_string(repository.join(name)).expect(name);
             assert!(replaced(&page, "").is_some(), "{name}");
         }

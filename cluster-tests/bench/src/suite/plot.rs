@@ -5,16 +5,16 @@ use std::fmt::Write;
 use super::numbers::precise;
 use super::report::{Part, Report};
 
-const WIDTH: usize = 760;
-const LEFT: usize = 130;
+pub(super) const WIDTH: usize = 760;
+const LEFT: usize = 170;
 /// Space for the number at the end of the longest bar.
 const RIGHT: usize = 60;
-const TOP: usize = 62;
+pub(super) const TOP: usize = 62;
 const BAR: usize = 14;
 const GAP: usize = 14;
 
 /// Colours of the brokers, distinguishable with red-green colour blindness, on light and on dark pages.
-const COLOURS: [&str; 5] = ["#999999", "#0072b2", "#e69f00", "#cc79a7", "#009e73"];
+pub(super) const COLOURS: [&str; 5] = ["#999999", "#0072b2", "#e69f00", "#cc79a7", "#009e73"];
 
 /// Plots the processor time of each broker in each scenario of the part `one-node`; `None` if it was not measured.
 pub(super) fn processor_time(report: &Report) -> Option<String> {
@@ -61,15 +61,20 @@ pub(super) fn processor_time(report: &Report) -> Option<String> {
         );
         y += GAP;
     }
-    Some(format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {y}\" width=\"{WIDTH}\" height=\"{y}\" role=\"img\">\n\
+    Some(document(&brokers, &bars, y))
+}
+
+/// A plot of processor times, with its title and the legend above `body`.
+pub(super) fn document(brokers: &[&str], body: &str, height: usize) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" height=\"{height}\" role=\"img\">\n\
          <title>Processor time for each delivery, in microseconds</title>\n\
          <style>text {{ font: 12px system-ui, sans-serif; fill: #1f2328; dominant-baseline: central }} .title {{ font-weight: 600 }}\n\
          @media (prefers-color-scheme: dark) {{ text {{ fill: #e6edf3 }} }}</style>\n\
          <text x=\"8\" y=\"16\" class=\"title\">Processor time of the broker for each delivery, µs (less is better)</text>\n\
-         {}{bars}</svg>\n",
-        legend(&brokers)
-    ))
+         {}{body}</svg>\n",
+        legend(brokers)
+    )
 }
 
 fn legend(brokers: &[&str]) -> String {

@@ -27,11 +27,13 @@ pub enum Part {
     Persistent,
     /// The response times of a cluster when it is idle, and after its leader is killed.
     Failover,
+    /// The cost of a delivery against connections, subscriptions, fan-out, payload and nodes.
+    Growth,
 }
 
 impl Part {
-    /// All parts, in the order of the report.
-    pub const ALL: [Self; 6] = [
+    /// The parts of a run without `--only`, in the order of the report.
+    pub const DEFAULT: [Self; 6] = [
         Self::OneNode,
         Self::Latency,
         Self::Clients,
@@ -50,6 +52,7 @@ impl Part {
             Self::ThreeNodes => "three-nodes",
             Self::Persistent => "persistent",
             Self::Failover => "failover",
+            Self::Growth => "growth",
         }
     }
 
@@ -58,9 +61,10 @@ impl Part {
     /// # Errors
     /// When no part has this name.
     pub fn named(name: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|part| part.name() == name);
+        let all = Self::DEFAULT.into_iter().chain([Self::Growth]);
+        let found = all.clone().find(|part| part.name() == name);
         found.ok_or_else(|| {
-            let names = Self::ALL.map(Self::name).join(", ");
+            let names = all.map(Self::name).collect::<Vec<_>>().join(", ");
             format!("--only {name:?}: expected one of {names}")
         })
     }
@@ -106,8 +110,11 @@ pub struct Measurement {
 pub struct Report {
     /// The machine that ran the benchmark.
     pub machine: Machine,
-    /// Whether the run was complete, without `--quick` and `--only`.
+    /// Whether the run had all default parts, without `--quick`.
     pub is_whole: bool,
+    /// Whether the run measured only a selection.
+    #[serde(default)]
+    pub is_quick: bool,
     /// Rounds of each measurement.
     pub rounds: usize,
     /// The figures.
@@ -120,7 +127,8 @@ impl Report {
     pub(super) fn new(machine: Machine, options: &Options) -> Self {
         Self {
             machine,
-            is_whole: !options.is_quick && options.parts == Part::ALL,
+            is_whole: !options.is_quick && options.has_default_parts(),
+            is_quick: options.is_quick,
             rounds: options.rounds,
             measurements: Vec::new(),
             faults: Vec::new(),
@@ -226,6 +234,7 @@ pub(super) mod tests {
         let mut report = Report {
             machine: Machine::example(),
             is_whole: true,
+            is_quick: false,
             rounds: 3,
             measurements: Vec::new(),
             faults: Vec::new(),

@@ -17,7 +17,7 @@ pub(super) const TRAFFIC: &Figures = &[
     ("delivered_per_s", "/delivered_per_s"),
     ("cpu_us_per_delivery", "/cpu_us_per_delivery"),
 ];
-const CLIENTS: &Figures = &[
+pub(super) const CLIENTS: &Figures = &[
     ("connects_per_s", "/connects_per_s"),
     ("cpu_us_per_connect", "/cpu_us_per_connect"),
     ("bytes_per_connection", "/bytes_per_connection"),
@@ -230,7 +230,7 @@ impl<'a> Bench<'a> {
             part.name()
         );
         let nodes = running.mqtt();
-        let nodes = if part == Part::Clients {
+        let nodes = if arguments[0] == "clients" {
             &nodes[..]
         } else {
             &nodes[..1]
