@@ -20,8 +20,9 @@ const READ_BYTES: usize = 256 * 1_024;
 const BUFFER_KEPT_BYTES: usize = 64 * 1_024;
 /// Connections that are being opened at the same time.
 const OPENING_MAX: usize = 200;
-/// Maximum number of connections from one source address, below Linux's number of ephemeral ports.
-const CONNECTIONS_PER_SOURCE: usize = 20_000;
+/// Maximum number of connections from one source address. Linux's search for a free port takes milliseconds once half of
+/// its 28,232 ephemeral ports are in use.
+const CONNECTIONS_PER_SOURCE: usize = 5_000;
 /// The longest wait for the network before the clock is checked.
 pub(super) const TURN: Duration = Duration::from_millis(20);
 
