@@ -14,7 +14,7 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 Usage: scripts/bench [OPTIONS]
 
 The whole run takes up to 15 minutes, after RaftMQ has been built. The part growth runs only if --only names it, and takes
-about 7 minutes. For figures that can be compared, the machine must do nothing else.
+about 8 minutes. For figures that can be compared, the machine must do nothing else.
 
 The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
 ";

@@ -7,6 +7,8 @@ use crate::suite::report::{Part, Report};
 /// The names of figures.
 pub(super) const CPU: &str = "cpu_us_per_delivery";
 pub(super) const MEMORY: &str = "resident_bytes";
+/// The memory of a node that has no clients itself.
+pub(super) const TABLE: &str = "other_node_resident_bytes";
 /// The kernel's memory, divided so that it grows by one socket with each connection.
 pub(super) const SOCKETS: &str = "slab_share_bytes";
 
@@ -45,7 +47,8 @@ pub(super) const SUBSCRIPTIONS: Curve = Curve {
     quantity: Some(Quantity::Subscriptions),
     title: "Other subscriptions",
     unit: "subscriptions",
-    text: "10 → 10, while 200 other clients hold filters with wildcards that match no message. The 10 topics stay in the cache of routes.",
+    text: "10 → 10, while 200 other clients hold filters such as `mqload/room/other-7/#`, which match no message. The 10 topics stay in the cache\n\
+           of routes.",
     arguments: "--publishers 10 --subscribers 10 --clients 200",
     sizes: &[0, 50_000, 500_000, 2_000_000],
     quick_sizes: &[0, 5_000],

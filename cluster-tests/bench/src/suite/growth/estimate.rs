@@ -1,7 +1,7 @@
 //! Calculates from the curves what a very large number of clients would cost.
 
 use super::SUBSCRIPTIONS_PER_CLIENT;
-use super::curves::{CONNECTIONS, CPU, MEMORY, NODES, RAFTMQ, SOCKETS, SUBSCRIPTIONS};
+use super::curves::{CONNECTIONS, CPU, MEMORY, NODES, RAFTMQ, SOCKETS, SUBSCRIPTIONS, TABLE};
 use crate::suite::report::Report;
 
 /// A client gets a message at this interval.
@@ -15,7 +15,7 @@ pub(super) struct Costs {
     /// A node's memory for one of its own connections with one subscription, including their part of the table.
     pub(super) connection_bytes: f64,
     pub(super) subscription_bytes: f64,
-    /// A node's memory for a connection of another node.
+    /// A node's memory for such a connection of another node.
     pub(super) table_connection_bytes: f64,
     pub(super) table_subscription_bytes: f64,
     pub(super) socket_bytes: f64,
@@ -47,9 +47,8 @@ impl Costs {
         Some(Self {
             connection_bytes: CONNECTIONS.slope(report, MEMORY)?,
             subscription_bytes: SUBSCRIPTIONS.slope(report, MEMORY)?,
-            // A further node adds one copy of the table to the memory of all nodes.
-            table_connection_bytes: NODES.slope(report, "bytes_per_connection")?,
-            table_subscription_bytes: NODES.slope(report, "bytes_per_subscription")?,
+            table_connection_bytes: CONNECTIONS.slope(report, TABLE)?,
+            table_subscription_bytes: SUBSCRIPTIONS.slope(report, TABLE)?,
             socket_bytes: CONNECTIONS.slope(report, SOCKETS)?,
             delivery_us: CONNECTIONS.points(report, RAFTMQ, CPU).last()?.1,
         })
@@ -59,6 +58,8 @@ impl Costs {
     pub(super) fn estimate(&self, report: &Report, clients: f64, nodes: usize) -> Option<Estimate> {
         let measured = |figure| NODES.at(report, nodes, figure);
         let subscriptions = SUBSCRIPTIONS_PER_CLIENT as f64;
+        // The cost of a connection includes its first subscription.
+        let further = subscriptions - 1.0;
         let own = clients / nodes as f64;
         let others = clients - own;
         let forward_us = (measured(CPU)? - NODES.at(report, 1, CPU)?).max(0.0);
@@ -70,10 +71,9 @@ impl Costs {
             1.0 / measured("connects_per_s")? + subscriptions / measured("subscribes_per_s")?;
         Some(Estimate {
             connections: own,
-            own_bytes: own
-                * (self.connection_bytes + (subscriptions - 1.0) * self.subscription_bytes),
+            own_bytes: own * (self.connection_bytes + further * self.subscription_bytes),
             table_bytes: others
-                * (self.table_connection_bytes + subscriptions * self.table_subscription_bytes),
+                * (self.table_connection_bytes + further * self.table_subscription_bytes),
             socket_bytes: own * self.socket_bytes,
             subscription_bytes: own * self.subscription_bytes
                 + others * self.table_subscription_bytes,
@@ -95,7 +95,7 @@ mod tests {
         let expected = Costs {
             connection_bytes: 3_000.0,
             subscription_bytes: 1_000.0,
-            table_connection_bytes: 400.0,
+            table_connection_bytes: 800.0,
             table_subscription_bytes: 400.0,
             socket_bytes: 4_000.0,
             delivery_us: 12.0,

@@ -1,5 +1,6 @@
 //! A running `mqload flow --grow`, which measures one step for each line that it is sent.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -8,8 +9,6 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 
 use crate::suite::Failure;
-use crate::suite::broker::Running;
-use crate::suite::rounds::list;
 
 /// Dropping it ends the process.
 pub(super) struct Generator {
@@ -20,15 +19,17 @@ pub(super) struct Generator {
 }
 
 impl Generator {
+    /// Starts a generator whose clients connect to `node`, and which reports the usage of `process`.
     pub(super) fn start(
         mqload: &Path,
         arguments: &[String],
-        broker: &Running,
+        node: SocketAddr,
+        process: u32,
     ) -> Result<Self, Failure> {
         let mut child = Command::new(mqload)
             .args(arguments)
-            .args(["--brokers", &list(&broker.mqtt())])
-            .args(["--processes", &list(&broker.processes())])
+            .args(["--brokers", &node.to_string()])
+            .args(["--processes", &process.to_string()])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -126,7 +126,8 @@ fn calculation(report: &Report) -> Option<String> {
          The calculation takes these costs from the curves:\n\n{}\n\
          It assumes:\n\n\
          - Every cost stays the same for each client, however many there are. The clients are spread evenly over the nodes.\n\
-         - A client uses TCP without TLS, has no persistent session, and has {SUBSCRIPTIONS_PER_CLIENT} subscriptions.\n\
+         - A client uses TCP without TLS, has no persistent session, and has {SUBSCRIPTIONS_PER_CLIENT} subscriptions. Filters with more levels of their own than those\n  \
+           of the curves need more memory.\n\
          - A client gets a QoS 0 message of 64 bytes every {MESSAGE_INTERVAL_S} s, from a few busy publishers. In a cluster, each message also costs\n  \
            the difference between that cluster and one node in the curve of the nodes.\n\
          - A client sends PINGREQ every {PING_INTERVAL_S} s, which costs as much as a delivery.\n\
@@ -148,19 +149,19 @@ fn inputs(costs: &Costs) -> String {
             "growth of the memory with the connections",
         ),
         (
+            "the same, in the table of each other node",
+            bytes(costs.table_connection_bytes),
+            "the same load on one of three nodes, memory of another",
+        ),
+        (
             "a further subscription, on its node",
             bytes(costs.subscription_bytes),
             "growth of the memory with the other subscriptions",
         ),
         (
-            "a connection, in the table of each other node",
-            bytes(costs.table_connection_bytes),
-            "growth of the bytes per connection with the nodes",
-        ),
-        (
-            "a subscription, in the table of each other node",
+            "the same, in the table of each other node",
             bytes(costs.table_subscription_bytes),
-            "growth of the bytes per subscription with the nodes",
+            "the same load on one of three nodes, memory of another",
         ),
         (
             "a socket with empty buffers",
