@@ -75,7 +75,7 @@ fn one_node(report: &Report) -> String {
          `1 → 500` means 1 publisher and 500 subscribers. Payloads have 64 bytes, unless a row names a size. The factors compare with\n\
          `wirelimit`, which is no broker: it only passes messages on, and shows what sockets and copies cost.\n\n\
          ![Processor time for each delivery]({PLOT})\n\n\
-         Processor time of the broker for each delivery, µs:\n\n{}\n\
+         Each group of bars has its own scale. Processor time of the broker for each delivery, µs:\n\n{}\n\
          Deliveries per second. The load generator has one core, so it can be the limit:\n\n{}",
         comparison(report, Part::OneNode, "cpu_us_per_delivery", precise),
         comparison(report, Part::OneNode, "delivered_per_s", rounded),

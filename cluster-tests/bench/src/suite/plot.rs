@@ -26,22 +26,19 @@ pub(super) fn processor_time(report: &Report) -> Option<String> {
         let figure = report.figure(Part::OneNode, scenario, broker, "cpu_us_per_delivery");
         figure.map(|figure| figure.median)
     };
-    let all = scenarios
-        .iter()
-        .flat_map(|scenario| brokers.iter().map(move |broker| (scenario, broker)));
-    let longest = all
-        .filter_map(|(scenario, broker)| median(scenario, broker))
-        .reduce(f64::max)?;
 
     let mut bars = String::new();
     let mut y = TOP;
     for scenario in &scenarios {
         let begin = y;
+        // One scale for all scenarios would leave only the largest payload visible.
+        let values = brokers.iter().filter_map(|broker| median(scenario, broker));
+        let longest = values.fold(f64::MIN_POSITIVE, f64::max);
         for (index, broker) in brokers.iter().enumerate() {
             let Some(value) = median(scenario, broker) else {
                 continue;
             };
-            let length = value / longest.max(f64::MIN_POSITIVE) * (WIDTH - LEFT - RIGHT) as f64;
+            let length = value / longest * (WIDTH - LEFT - RIGHT) as f64;
             let (colour, middle) = (COLOURS[index % COLOURS.len()], y + BAR / 2 - 1);
             let _ = writeln!(
                 bars,
@@ -61,7 +58,7 @@ pub(super) fn processor_time(report: &Report) -> Option<String> {
         );
         y += GAP;
     }
-    Some(document(&brokers, &bars, y))
+    (!scenarios.is_empty()).then(|| document(&brokers, &bars, y))
 }
 
 /// A plot of processor times, with its title and the legend above `body`.
@@ -102,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_bar_fills_the_width_and_others_are_in_proportion() {
+    fn the_longest_bar_of_each_scenario_fills_the_width_and_others_are_in_proportion() {
         let plot = processor_time(&example()).expect("a plot");
         let widths: Vec<f64> = plot
             .split(r#"width=""#)
@@ -110,7 +107,7 @@ mod tests {
             .filter(|width| ![WIDTH as f64, 12.0].contains(width))
             .collect();
         let longest = (WIDTH - LEFT - RIGHT) as f64;
-        let expected = [0.4, 0.5, 4.0, 1.0, 8.0].map(|value| value / 8.0 * longest);
+        let expected = [0.1, 0.125, 1.0, 0.125, 1.0].map(|share| share * longest);
         assert_eq!(widths.len(), expected.len(), "{plot}");
         for (width, expected) in widths.iter().zip(expected) {
             assert!((width - expected).abs() < 0.1, "{width}, not {expected}");
