@@ -1,15 +1,18 @@
-//! The benchmark: brokers and `mqload` run in turn on this machine, and the figures become tables and a plot.
+//! The benchmark: brokers and `mqload` run in turn on this machine, and the figures become tables and plots.
 //!
-//! Each round starts new processes, on a loopback address that nothing else uses. All processes end with the future that
+//! Each broker runs in new processes, on a loopback address that nothing else uses. All processes end with the future that
 //! [`run`] returns, also when it is dropped.
 
 mod address;
 mod broker;
 mod client;
 mod failover;
+mod growth;
 mod http;
+mod latency;
 mod machine;
 mod markdown;
+mod numbers;
 mod options;
 mod pages;
 mod persistent;
@@ -63,11 +66,12 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
     for part in &options.parts {
         match part {
             Part::OneNode => bench.one_node().await?,
-            Part::Latency => bench.latency().await?,
+            Part::Latency => latency::measure(&mut bench).await?,
             Part::Clients => bench.clients().await?,
             Part::ThreeNodes => bench.three_nodes().await?,
             Part::Persistent => persistent::measure(&mut bench).await?,
             Part::Failover => failover::measure(&mut bench).await?,
+            Part::Growth => growth::measure(&mut bench).await?,
         }
     }
     Ok(bench.into_report())
@@ -79,6 +83,9 @@ fn write(report: &Report, folder: &Path) -> Result<(), Failure> {
     std::fs::write(folder.join("results.md"), markdown::results(report))?;
     if let Some(plot) = plot::processor_time(report) {
         std::fs::write(folder.join(pages::PLOT), plot)?;
+    }
+    if let Some(plot) = growth::plot(report) {
+        std::fs::write(folder.join(pages::GROWTH_PLOT), plot)?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use super::Quantity;
 use crate::arguments::{Arguments, Flag, HELP};
 use crate::packet::Version;
 
@@ -16,6 +17,12 @@ Scenarios:
   clients  Connect clients and subscribe: rates, processor time and memory for each
   flow     Publish as fast as messages arrive: deliveries per second, processor time for each
   latency  Publish at a fixed rate: percentiles of the time from publisher to subscriber, and to PUBACK
+
+With --grow, flow reads one size after the other from the lines of its standard input. It grows to each, and prints a line of figures:
+  connections    Publishers and subscribers together; each subscriber has a topic of its own
+  subscriptions  Further subscriptions that match no message, spread over --clients other clients
+  fan-out        Subscribers of one topic
+  payload        Bytes of a payload
 
 The exit status is 1 if the broker refused or lost something, and 2 for wrong arguments.
 ";
@@ -70,7 +77,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "payload",
         "BYTES",
-        "flow, latency: size of a payload [default: 64]",
+        "flow, latency: size of a payload, for latency at least 8 [default: 64]",
     ),
     flag("retain", "", "flow, latency: publish retained messages"),
     flag(
@@ -97,6 +104,16 @@ pub const FLAGS: &[Flag] = &[
         "window",
         "N",
         "flow: deliveries that may be outstanding, so that no queue overflows [default: 2000]",
+    ),
+    flag(
+        "window-bytes",
+        "BYTES",
+        "flow: the same limit for the payloads of these deliveries [default: none]",
+    ),
+    flag(
+        "grow",
+        "QUANTITY",
+        "flow: measure at growing sizes, see above",
     ),
     flag(
         "rate",
@@ -130,8 +147,9 @@ pub const FLAGS: &[Flag] = &[
 
 const CLIENTS_MAX: usize = 1_000_000;
 const SECONDS_MAX: f64 = 86_400.0;
-/// A payload begins with the time at which it was sent.
-const PAYLOAD_BYTES_MIN: usize = 8;
+/// A payload begins with the time at which it was sent, if it is large enough.
+pub(super) const TIMESTAMP_BYTES: usize = 8;
+pub(super) const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 
 /// The workload to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,6 +183,8 @@ pub struct Options {
     pub settle: Duration,
     pub inflight: usize,
     pub window: u64,
+    pub window_bytes: Option<u64>,
+    pub growth: Option<Quantity>,
     pub rate: f64,
     pub qos: u8,
     pub version: Version,
@@ -178,6 +198,19 @@ impl Options {
     /// A flow does not time acknowledgements, because that would slow the generator down.
     pub(super) fn times_pubacks(&self) -> bool {
         self.scenario == Scenario::Latency && self.qos > 0
+    }
+
+    pub(super) fn has_timestamps(&self) -> bool {
+        self.payload_bytes >= TIMESTAMP_BYTES
+    }
+
+    /// The deliveries that may be outstanding in a flow, at least one.
+    pub(super) fn deliveries_max(&self) -> u64 {
+        let payload_bytes = self.payload_bytes as u64;
+        let fitting = self
+            .window_bytes
+            .and_then(|bytes| bytes.checked_div(payload_bytes));
+        fitting.map_or(self.window, |fitting| fitting.clamp(1, self.window))
     }
 
     /// Reads the arguments.
@@ -210,6 +243,14 @@ impl Options {
             None => brokers.clone(),
         };
         let (publishers, subscribers) = (count("publishers", 1, 10)?, count("subscribers", 1, 10)?);
+        let growth = arguments.text("grow").map(Quantity::named).transpose()?;
+        if growth.is_some() && scenario != Scenario::Flow {
+            return Err("--grow needs the scenario flow".into());
+        }
+        let payload_bytes_min = match scenario {
+            Scenario::Latency => TIMESTAMP_BYTES,
+            _ => 0,
+        };
         Ok(Self {
             scenario,
             brokers,
@@ -222,7 +263,7 @@ impl Options {
             topics: count("topics", 1, publishers.min(subscribers))?,
             share: arguments.text("share").map(str::to_owned),
             payload_bytes: arguments
-                .number("payload", PAYLOAD_BYTES_MIN..=1 << 20)?
+                .number("payload", payload_bytes_min..=PAYLOAD_BYTES_MAX)?
                 .unwrap_or(64),
             retains: arguments.has("retain"),
             warm_up: seconds("warm-up", 1.0)?,
@@ -230,6 +271,8 @@ impl Options {
             settle: seconds("settle", 0.5)?,
             inflight: arguments.number("inflight", 1..=65_535)?.unwrap_or(20),
             window: arguments.number("window", 1..=u64::MAX)?.unwrap_or(2_000),
+            window_bytes: arguments.number("window-bytes", 1..=u64::MAX)?,
+            growth,
             rate: arguments.number("rate", 1.0..=1e9)?.unwrap_or(1_000.0),
             qos: arguments.number("qos", 0..=2)?.unwrap_or(0),
             version: match arguments.has("v5") {
@@ -281,18 +324,35 @@ mod tests {
     }
 
     #[test]
+    fn large_payloads_narrow_the_window() {
+        let window = |payload| {
+            let line = format!("flow --window-bytes 1000000 --payload {payload}");
+            read(&line).expect("valid").deliveries_max()
+        };
+        let windows = [0, 64, 4_096, 1 << 20].map(window);
+        assert_eq!(windows, [2_000, 2_000, 244, 1]);
+        let unlimited = read("flow --payload 4096").expect("valid");
+        assert_eq!(unlimited.deliveries_max(), 2_000);
+    }
+
+    #[test]
     fn wrong_arguments_are_refused_with_their_names() {
         let refused = |line| read(line).expect_err(line);
         assert_eq!(refused(""), "a scenario is missing");
         assert_eq!(refused("flood"), r#"unknown scenario "flood""#);
         assert_eq!(refused("flow latency"), r#"unexpected argument "latency""#);
+        assert_eq!(
+            refused("latency --grow payload"),
+            "--grow needs the scenario flow"
+        );
+        assert!(refused("flow --grow nodes").starts_with(r#"--grow "nodes": expected one of "#));
         assert!(refused("flow --brokers nonsense").starts_with(r#"--brokers "nonsense": "#));
         assert_eq!(
             refused("flow --processes 1,x"),
             r#"--processes "x": expected the number of a process"#
         );
         assert_eq!(
-            refused("flow --payload 7"),
+            refused("latency --payload 7"),
             r#"--payload "7": expected a number from 8 to 1048576"#
         );
     }

@@ -2,19 +2,19 @@
 
 use std::fmt::Write;
 
-use super::markdown::precise;
+use super::numbers::precise;
 use super::report::{Part, Report};
 
-const WIDTH: usize = 760;
-const LEFT: usize = 130;
+pub(super) const WIDTH: usize = 760;
+const LEFT: usize = 170;
 /// Space for the number at the end of the longest bar.
 const RIGHT: usize = 60;
-const TOP: usize = 62;
+pub(super) const TOP: usize = 62;
 const BAR: usize = 14;
 const GAP: usize = 14;
 
 /// Colours of the brokers, distinguishable with red-green colour blindness, on light and on dark pages.
-const COLOURS: [&str; 5] = ["#999999", "#0072b2", "#e69f00", "#cc79a7", "#009e73"];
+pub(super) const COLOURS: [&str; 5] = ["#999999", "#0072b2", "#e69f00", "#cc79a7", "#009e73"];
 
 /// Plots the processor time of each broker in each scenario of the part `one-node`; `None` if it was not measured.
 pub(super) fn processor_time(report: &Report) -> Option<String> {
@@ -26,22 +26,19 @@ pub(super) fn processor_time(report: &Report) -> Option<String> {
         let figure = report.figure(Part::OneNode, scenario, broker, "cpu_us_per_delivery");
         figure.map(|figure| figure.median)
     };
-    let all = scenarios
-        .iter()
-        .flat_map(|scenario| brokers.iter().map(move |broker| (scenario, broker)));
-    let longest = all
-        .filter_map(|(scenario, broker)| median(scenario, broker))
-        .reduce(f64::max)?;
 
     let mut bars = String::new();
     let mut y = TOP;
     for scenario in &scenarios {
         let begin = y;
+        // One scale for all scenarios would leave only the largest payload visible.
+        let values = brokers.iter().filter_map(|broker| median(scenario, broker));
+        let longest = values.fold(f64::MIN_POSITIVE, f64::max);
         for (index, broker) in brokers.iter().enumerate() {
             let Some(value) = median(scenario, broker) else {
                 continue;
             };
-            let length = value / longest.max(f64::MIN_POSITIVE) * (WIDTH - LEFT - RIGHT) as f64;
+            let length = value / longest * (WIDTH - LEFT - RIGHT) as f64;
             let (colour, middle) = (COLOURS[index % COLOURS.len()], y + BAR / 2 - 1);
             let _ = writeln!(
                 bars,
@@ -61,15 +58,20 @@ pub(super) fn processor_time(report: &Report) -> Option<String> {
         );
         y += GAP;
     }
-    Some(format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {y}\" width=\"{WIDTH}\" height=\"{y}\" role=\"img\">\n\
+    (!scenarios.is_empty()).then(|| document(&brokers, &bars, y))
+}
+
+/// A plot of processor times, with its title and the legend above `body`.
+pub(super) fn document(brokers: &[&str], body: &str, height: usize) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" height=\"{height}\" role=\"img\">\n\
          <title>Processor time for each delivery, in microseconds</title>\n\
          <style>text {{ font: 12px system-ui, sans-serif; fill: #1f2328; dominant-baseline: central }} .title {{ font-weight: 600 }}\n\
          @media (prefers-color-scheme: dark) {{ text {{ fill: #e6edf3 }} }}</style>\n\
          <text x=\"8\" y=\"16\" class=\"title\">Processor time of the broker for each delivery, µs (less is better)</text>\n\
-         {}{bars}</svg>\n",
-        legend(&brokers)
-    ))
+         {}{body}</svg>\n",
+        legend(brokers)
+    )
 }
 
 fn legend(brokers: &[&str]) -> String {
@@ -97,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_bar_fills_the_width_and_others_are_in_proportion() {
+    fn the_longest_bar_of_each_scenario_fills_the_width_and_others_are_in_proportion() {
         let plot = processor_time(&example()).expect("a plot");
         let widths: Vec<f64> = plot
             .split(r#"width=""#)
@@ -105,7 +107,7 @@ mod tests {
             .filter(|width| ![WIDTH as f64, 12.0].contains(width))
             .collect();
         let longest = (WIDTH - LEFT - RIGHT) as f64;
-        let expected = [0.4, 0.5, 4.0, 1.0, 8.0].map(|value| value / 8.0 * longest);
+        let expected = [0.1, 0.125, 1.0, 0.125, 1.0].map(|share| share * longest);
         assert_eq!(widths.len(), expected.len(), "{plot}");
         for (width, expected) in widths.iter().zip(expected) {
             assert!((width - expected).abs() < 0.1, "{width}, not {expected}");
