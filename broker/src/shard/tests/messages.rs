@@ -109,8 +109,9 @@ fn a_message_that_is_too_large_to_retain_is_not_acknowledged_as_retained() {
             panic!("no PUBLISH");
         };
         let large = vec![0; shard.engine.store.op_bytes_max()];
+        let publishing = shard.publishing();
         let decide = |bytes: usize, qos| {
-            shard.publishing().policy(key).admit_publish(&Publish {
+            publishing.policy(key).admit_publish(&Publish {
                 payload: &large[..bytes],
                 qos,
                 retain: true,
