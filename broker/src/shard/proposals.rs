@@ -75,13 +75,34 @@ pub(super) struct Proposals {
 #[derive(Default)]
 pub(super) struct Group {
     pub ops: Vec<v1::Op>,
-    /// The flag is set if the continuation has a command in `ops`.
-    pub continuations: Vec<(Continuation, bool)>,
+    pub continuations: Vec<(Continuation, Command)>,
     /// The client, if this group is one large command.
     pub large_client: Option<Box<str>>,
 }
 
+/// Which command of its group decides a continuation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Command {
+    /// The request needed none.
+    None,
+    Own,
+    /// The command of the next continuation, which has replaced its own.
+    Next,
+}
+
 impl Group {
+    /// Drops the last command if `op` overwrites its retained message. A group is applied as a whole, so no reader could
+    /// have seen that message.
+    fn drop_overwritten(&mut self, op: &v1::Op) {
+        if let Some(retained) = retained_by(op)
+            && let Some((_, command @ Command::Own)) = self.continuations.last_mut()
+            && self.ops.last().and_then(retained_by) == Some(retained)
+        {
+            *command = Command::Next;
+            self.ops.pop();
+        }
+    }
+
     fn send(self, engine: &Arc<Engine>, me: &Handle) {
         tokio::task::spawn_local(propose_group(engine.clone(), me.clone(), self));
     }
@@ -149,7 +170,9 @@ impl Proposals {
             groups.push(self.alone(op, continuation));
             return groups;
         }
-        self.staged.continuations.push((continuation, op.is_some()));
+        op.iter().for_each(|op| self.staged.drop_overwritten(op));
+        let command = op.as_ref().map_or(Command::None, |_| Command::Own);
+        self.staged.continuations.push((continuation, command));
         self.staged.ops.extend(op);
         match self.staged.ops.len() >= SHARED_OPS_MAX {
             true => Vec::from_iter(self.take_staged()),
@@ -176,7 +199,7 @@ impl Proposals {
         }
         Group {
             ops: vec![op],
-            continuations: vec![(continuation, true)],
+            continuations: vec![(continuation, Command::Own)],
             large_client,
         }
     }
@@ -203,6 +226,15 @@ pub(super) async fn ask(shard: &ShardRef, op: v1::Op) -> Result<Outcome, Propose
         shard.output.wake();
     }
     decided.await.unwrap_or(Err(ProposeError::Stopped))
+}
+
+/// The publisher and the topic of a command that sets a retained message.
+fn retained_by(op: &v1::Op) -> Option<(&str, &str)> {
+    let Some(Kind::SetRetained(set)) = &op.kind else {
+        return None;
+    };
+    let message = set.message.as_ref()?;
+    Some((&message.client_id, &message.topic))
 }
 
 fn is_large(op: &v1::Op) -> bool {
@@ -235,6 +267,29 @@ mod tests {
         assert!(stage(proposals, "b", 1).is_empty());
         proposals.large_decided("a");
         assert!(stage(proposals, "a", 1).is_empty());
+    }
+
+    #[test]
+    fn a_burst_of_retained_messages_on_one_topic_needs_one_command() {
+        let retained = |topic: &str, payload: &'static str| {
+            let message = Some(v1::Message {
+                topic: topic.into(),
+                payload: payload.into(),
+                ..Default::default()
+            });
+            let kind = Some(Kind::SetRetained(v1::SetRetained { message }));
+            v1::Op { kind }
+        };
+        let proposals = &mut Proposals::default();
+        for (topic, payload) in [("a", "1"), ("a", "2"), ("a", "3"), ("b", "4")] {
+            let op = Some(retained(topic, payload));
+            let due = proposals.stage(op, Continuation::Delay { waiting: None });
+            assert!(due.is_empty());
+        }
+        let group = proposals.take_staged().expect("a group");
+        assert_eq!(group.ops, [retained("a", "3"), retained("b", "4")]);
+        let commands = group.continuations.iter().map(|(_, command)| *command);
+        assert!(commands.eq([Command::Next, Command::Next, Command::Own, Command::Own]));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::{
     shard::{
         Shard,
         handle::Handle,
-        proposals::{Continuation, Decision, Group},
+        proposals::{Command, Continuation, Decision, Group},
     },
 };
 use raftmq_store::ProposeError;
@@ -20,9 +20,13 @@ pub(in crate::shard) async fn propose_group(engine: Arc<Engine>, me: Handle, gro
     let decided = group
         .continuations
         .into_iter()
-        .map(|(continuation, has_op)| {
-            let decision = has_op.then(|| outcomes.next().unwrap_or(Err(ProposeError::Unknown)));
-            (continuation, decision)
+        .map(|(continuation, command)| {
+            let outcome = match command {
+                Command::None => return (continuation, None),
+                Command::Own => outcomes.next(),
+                Command::Next => outcomes.as_slice().first().cloned(),
+            };
+            (continuation, outcome.or(Some(Err(ProposeError::Unknown))))
         });
     let (requests, others) =
         decided.partition(|(continuation, _)| continuation.subscriber().is_some());
