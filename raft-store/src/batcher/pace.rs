@@ -6,9 +6,10 @@ use std::time::Duration;
 
 /// The smallest part. The table keeps 1,024 parts, and the largest command has 16 MiB.
 const PART_BYTES_MIN: usize = 24 << 10;
-pub(super) const PART_BYTES_MAX: usize = 64 << 10;
-/// A node sends one part for each commit. Parts are as small as this rate allows.
-const BYTES_PER_SECOND: f64 = (32 << 20) as f64;
+/// The most bytes of a batch with a part. Slow links carry entries of this size anyway.
+pub(super) const BATCH_BYTES_MAX: usize = 128 << 10;
+/// Parts are as small as this rate of large commands allows.
+const BYTES_PER_SECOND: f64 = (26 << 20) as f64;
 /// A client that has just been answered usually sends its next command within this time.
 const NEXT_COMMAND_WAIT: Duration = Duration::from_millis(1);
 /// After a wait in vain, this many are skipped: each costs the large commands about a commit.
@@ -26,25 +27,31 @@ pub(super) enum Load {
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     last: Load,
-    /// The smoothed time of a commit with a part.
-    commit: Duration,
+    /// The smoothed time from one part to the next.
+    interval: Duration,
+    since_part: Duration,
     skips_left: u32,
 }
 
 impl Pace {
-    /// Records a batch that has ended after `commit`.
-    pub(super) fn committed(&mut self, load: Load, commit: Duration) {
+    /// Records the batch that has just ended.
+    pub(super) fn sent(&mut self, load: Load) {
         self.last = load;
-        if load != Load::Small {
-            self.commit = (self.commit * 3 + commit) / 4;
+    }
+
+    /// Records the time of that batch and of the wait after it. Call it only while large commands wait.
+    pub(super) fn took(&mut self, time: Duration) {
+        self.since_part += time;
+        if self.last != Load::Small {
+            self.interval = (self.interval * 7 + std::mem::take(&mut self.since_part)) / 8;
         }
     }
 
-    /// The size of the part that may join `small_ops` small commands. `None` if those have already waited for a part.
-    pub(super) fn part_bytes(&self, small_ops: usize) -> Option<usize> {
-        let bytes = (self.commit.as_secs_f64() * BYTES_PER_SECOND) as usize;
-        (small_ops == 0 || self.last != Load::Part)
-            .then(|| bytes.clamp(PART_BYTES_MIN, PART_BYTES_MAX))
+    /// The size of the part that may join `small_bytes` of commands. `None` if those have already waited for a part.
+    pub(super) fn part_bytes(&self, small_bytes: usize) -> Option<usize> {
+        let wanted = (self.interval.as_secs_f64() * BYTES_PER_SECOND) as usize;
+        let bytes = wanted.min(BATCH_BYTES_MAX.saturating_sub(small_bytes));
+        (small_bytes == 0 || self.last != Load::Part).then_some(bytes.max(PART_BYTES_MIN))
     }
 
     /// How long the next part waits for a small command, which would otherwise just miss its batch.
@@ -71,30 +78,31 @@ mod tests {
     #[test]
     fn a_small_command_meets_one_part_and_cannot_starve_the_parts() {
         let mut pace = Pace::default();
-        pace.committed(Load::Part, MS);
+        pace.sent(Load::Part);
         assert_eq!(pace.part_bytes(1), None);
         assert!(pace.part_bytes(0).is_some());
         for load in [Load::Small, Load::Both] {
-            pace.committed(load, MS);
+            pace.sent(load);
             assert!(pace.part_bytes(1).is_some());
         }
     }
 
     #[test]
     fn parts_are_small_while_commits_are_fast() {
-        for (commit, bytes) in [(MS / 4, PART_BYTES_MIN), (MS * 50, PART_BYTES_MAX)] {
+        for (commit, bytes) in [(MS / 4, PART_BYTES_MIN), (MS * 50, BATCH_BYTES_MAX - 100)] {
             let mut pace = Pace::default();
-            (0..20).for_each(|_| pace.committed(Load::Part, commit));
-            assert_eq!(pace.part_bytes(0), Some(bytes));
+            pace.sent(Load::Both);
+            (0..20).for_each(|_| pace.took(commit));
+            assert_eq!(pace.part_bytes(100), Some(bytes));
         }
     }
 
     #[test]
     fn a_part_waits_only_for_clients_that_keep_sending() {
         let mut pace = Pace::default();
-        pace.committed(Load::Part, MS);
+        pace.sent(Load::Part);
         assert_eq!(pace.wait(), None);
-        pace.committed(Load::Both, MS);
+        pace.sent(Load::Both);
         assert!(pace.wait().is_some() && pace.wait().is_some());
         pace.waited_in_vain();
         assert!((0..WAITS_SKIPPED).all(|_| pace.wait().is_none()));

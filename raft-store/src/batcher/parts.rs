@@ -164,9 +164,10 @@ mod tests {
 
     use super::*;
     use crate::batcher::ProposalQueue;
-    use crate::batcher::pace::PART_BYTES_MAX;
     use crate::batcher::queue::Taker;
     use crate::config::Limits;
+
+    const PART_BYTES: usize = 64 << 10;
 
     fn retained(client_id: &str, bytes: usize) -> Op {
         let message = Message {
@@ -194,7 +195,7 @@ mod tests {
         large.add(taker.try_take().expect("proposed"));
         let mut whole = Vec::new();
         for number in 1.. {
-            let next = large.next(1, PART_BYTES_MAX).expect("a part");
+            let next = large.next(1, PART_BYTES).expect("a part");
             match next.op.kind.expect("a kind") {
                 Kind::Part(part) => whole.extend_from_slice(&part.content),
                 Kind::LastPart(last) => {
@@ -208,7 +209,7 @@ mod tests {
             }
         }
         assert_eq!(Op::decode(&whole[..]), Ok(op));
-        assert!(large.next(1, PART_BYTES_MAX).is_none());
+        assert!(large.next(1, PART_BYTES).is_none());
     }
 
     #[test]
@@ -224,7 +225,7 @@ mod tests {
         assert!(large.hold_back(taken("a", 1)).is_none());
         assert!(large.hold_back(taken("b", 1)).is_some());
         assert!(large.release().is_empty(), "it has not ended");
-        while large.next(1, PART_BYTES_MAX).is_some() {}
+        while large.next(1, PART_BYTES).is_some() {}
         let last = large.hold_back(taken("a", 1));
         assert!(last.is_none(), "it came after one that waits");
         assert_eq!(large.release().len(), 2);
@@ -239,15 +240,15 @@ mod tests {
         let _second = queue.propose(retained("b", 300_000), 1);
         large.add(taker.try_take().expect("proposed"));
         large.add(taker.try_take().expect("proposed"));
-        assert!(large.next(1, PART_BYTES_MAX).is_some());
+        assert!(large.next(1, PART_BYTES).is_some());
         large.failed(&ProposeError::TimedOut);
         assert_eq!(first.await, Err(ProposeError::TimedOut));
-        let kinds = [large.next(1, PART_BYTES_MAX), large.next(1, PART_BYTES_MAX)]
+        let kinds = [large.next(1, PART_BYTES), large.next(1, PART_BYTES)]
             .map(|next| next.and_then(|next| next.op.kind));
         assert!(
             matches!(kinds, [Some(Kind::DropParts(_)), Some(Kind::Part(_))]),
             "{kinds:?}"
         );
-        assert!(large.next(2, PART_BYTES_MAX).is_none(), "another life");
+        assert!(large.next(2, PART_BYTES).is_none(), "another life");
     }
 }

@@ -86,10 +86,13 @@ impl Sender {
             if ops > 0 {
                 let load = batch.load();
                 self.carry_out(batch).await;
-                self.pace.committed(load, begun.elapsed());
+                self.pace.sent(load);
             }
             if self.waiting.is_empty() {
                 self.await_companions(ops, begun.elapsed()).await;
+            }
+            if !self.large.is_empty() {
+                self.pace.took(begun.elapsed());
             }
         }
     }
@@ -140,7 +143,7 @@ impl Sender {
             batch.add(queued);
         }
         if batch.only_in_term == 0
-            && let Some(bytes) = self.pace.part_bytes(batch.ops.len())
+            && let Some(bytes) = self.pace.part_bytes(batch.bytes)
             && let Some(part) = self.large.next(incarnation, bytes)
         {
             batch.encoded.push(part.encoded());
