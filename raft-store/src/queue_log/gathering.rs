@@ -10,7 +10,7 @@ use std::time::Duration;
 /// A smaller batch shows a node that is not busy. A larger one already spreads the cost of its commit.
 const BATCH_BYTES: Range<u64> = 2 << 10..128 << 10;
 
-const WAIT_MAX: Duration = Duration::from_millis(3);
+const WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// The most batches between two attempts.
 const BACKOFF_MAX: u32 = 64;
@@ -26,7 +26,9 @@ impl Gathering {
     pub(super) fn plan(&mut self, bytes: u64, commit: Duration) -> Option<(u64, Duration)> {
         let is_due = self.skips_left == 0;
         self.skips_left = self.skips_left.saturating_sub(1);
-        (is_due && BATCH_BYTES.contains(&bytes)).then(|| (bytes - bytes / 8, commit.min(WAIT_MAX)))
+        // At a steady rate, the second wait in a row needs more than 1.6 commits, and so fails.
+        let limit = (commit * 3 / 2).min(WAIT_MAX);
+        (is_due && BATCH_BYTES.contains(&bytes)).then_some((bytes - bytes / 8, limit))
     }
 
     /// Reports how long a planned wait took.
