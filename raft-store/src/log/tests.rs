@@ -208,6 +208,29 @@ async fn nothing_is_written_when_free_space_is_below_the_reserve() -> TestResult
     Ok(())
 }
 
+#[tokio::test]
+async fn the_waiting_entries_of_all_groups_share_one_flush() -> TestResult {
+    let dir = tempfile::tempdir()?;
+    let groups: Vec<_> = (0..9).map(|group| (group, everything())).collect();
+    let reserve = Reserve::new(dir.path(), 0);
+    let mut logs = open_groups(dir.path(), &groups, reserve, Failure::new())?;
+    let idle = logs.remove(0);
+    let appends = logs
+        .iter_mut()
+        .map(|log| log.blocking_append([entry(1, 0, 10)]));
+    let mut appends = std::pin::pin!(futures::future::try_join_all(appends));
+    {
+        // The writer reads every group before a flush, so it stops at this lock with its first batch.
+        let _busy = idle.memory.write();
+        assert!(futures::FutureExt::now_or_never(appends.as_mut()).is_none());
+    }
+    appends.await?;
+    let segment = std::fs::read(path_of(&dir.path().join(RAFT_DIR), 1))?;
+    let flushes = segment.windows(4).filter(|bytes| *bytes == b"RMQB").count();
+    assert!((1..=2).contains(&flushes), "{flushes} flushes for 8 groups");
+    Ok(())
+}
+
 /// A second flush would report success for the pages that the first one lost.
 #[tokio::test]
 async fn nothing_is_acknowledged_or_written_after_a_failed_flush() -> TestResult {
@@ -216,7 +239,7 @@ async fn nothing_is_acknowledged_or_written_after_a_failed_flush() -> TestResult
     let mut log = open_on(dir.path(), &everything(), reserve, failure.clone())?;
     log.blocking_append([entry(1, 0, 10)]).await?;
     let segment = path_of(&dir.path().join(RAFT_DIR), 1);
-    fail_point::fail_next_sync(segment.clone());
+    fail_point::fail_next_sync(segment.clone())?;
     assert!(log.blocking_append([entry(1, 1, 10)]).await.is_err());
     let reason = failure.reason().ok_or("the log has not failed")?;
     assert!(reason.contains("injected flush error"), "{reason}");

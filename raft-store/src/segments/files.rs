@@ -61,6 +61,14 @@ pub(crate) fn open_synced(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
     sync(&file, path)?;
     // Only clean pages can be dropped from the cache, hence the flush first.
-    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    drop_cache(&file, path)?;
     Ok(file)
+}
+
+fn drop_cache(file: &File, path: &Path) -> io::Result<()> {
+    let _ = path;
+    rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+    #[cfg(test)]
+    super::fail_point::cache_dropped(path)?;
+    Ok(())
 }

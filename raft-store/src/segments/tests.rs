@@ -4,7 +4,8 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 
 use super::{
-    Format, Owner, Recovered, SegmentError, SegmentLog, numbers, path_of, power_cut, recover,
+    Format, Owner, Recovered, SegmentError, SegmentLog, fail_point, numbers, path_of, power_cut,
+    recover,
 };
 
 const FORMAT: Format = Format {
@@ -195,4 +196,22 @@ fn preallocated_zeros_are_removed_after_a_crash_a_new_segment_and_a_stop() {
     assert_eq!((1..=3).map(length).sum::<u64>(), bytes);
     let (found, _) = read(dir.path()).expect("whole");
     assert_eq!(found, ["first", "second", "third", "fourth"]);
+}
+
+#[test]
+fn a_batch_whose_flush_failed_is_not_recovered_from_the_page_cache() {
+    let dir = folder();
+    let mut log = open(dir.path());
+    write(&mut log, "durable");
+    let segment = path_of(dir.path(), 1);
+    fail_point::fail_next_sync(segment.clone()).expect("a segment");
+    log.staged().extend_from_slice(b"cached");
+    assert!(log.commit().is_err());
+    drop(log);
+    assert!(
+        std::fs::read(segment)
+            .expect("a segment")
+            .ends_with(b"cached")
+    );
+    assert_eq!(read(dir.path()).expect("a log").0, ["durable"]);
 }
