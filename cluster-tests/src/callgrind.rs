@@ -1,31 +1,38 @@
 //! Counts the instructions and system calls of a node's message path with valgrind's callgrind.
 //!
-//! Unlike times, these counts are repeatable on a busy machine. Only the shard thread is counted, because timers
-//! drive the work of the other threads.
+//! Unlike times, these counts are repeatable on a busy machine. The exception is the work of timers, which grows with the
+//! duration: it is counted while the nodes idle, and subtracted. Of a single node only the shard thread is counted. In a
+//! cluster all threads are, because the links have no threads of their own.
 
-use std::collections::HashSet;
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Setup};
+use crate::node::Node;
 use crate::wait::eventually;
 
 /// Under valgrind everything takes 50 times as long.
 const SLOW_START: Duration = Duration::from_secs(150);
 
 /// Functions that only run in the shard thread.
-const MESSAGE_PATH: &str = "raftmq::shard::output::";
+const SHARD: &str = "raftmq::shard::output::";
+
+/// How long the cost of idling is counted: a multiple of the intervals of the timers.
+const IDLE: Duration = Duration::from_secs(2);
+
+/// The start of the names of callgrind's files.
+const COUNTS: &str = "counts";
 
 /// Settings that keep a slow node from losing its lease, and timers from adding to the count.
 const SETTINGS: [(&str, &str); 6] = [
     // Otherwise the allocator releases memory on a timer.
     ("MIMALLOC_PURGE_DELAY", "-1"),
     ("RAFTMQ_MQTT_SHARDS", "1"),
-    ("RAFTMQ_CLUSTER_HEARTBEAT", "1s"),
-    ("RAFTMQ_CLUSTER_ELECTION_MIN", "3s"),
-    ("RAFTMQ_CLUSTER_ELECTION_MAX", "4s"),
+    ("RAFTMQ_CLUSTER_HEARTBEAT", "10s"),
+    ("RAFTMQ_CLUSTER_ELECTION_MIN", "30s"),
+    ("RAFTMQ_CLUSTER_ELECTION_MAX", "31s"),
     ("RAFTMQ_CLUSTER_LEASE", "60s"),
 ];
 
@@ -38,110 +45,221 @@ pub struct Cost {
     pub system_calls: u64,
 }
 
-/// A node with one shard that runs under callgrind.
-pub struct CountedNode {
-    cluster: Cluster,
+/// A node's id, and callgrind's number of one of its threads.
+type Thread = (u64, String);
+
+/// The counts between two dumps.
+struct Interval {
+    costs: HashMap<Thread, Cost>,
+    /// The shard threads that had output.
+    shards: Vec<Thread>,
+    length: Duration,
 }
 
-impl CountedNode {
-    /// Starts the node and waits until it serves.
+impl Interval {
+    /// The cost of some threads beyond that of idling for the same time.
+    fn beyond(&self, idle: &Self, threads: &[Thread]) -> Cost {
+        let times = self.length.div_duration_f64(idle.length);
+        let beyond = |count: fn(&Cost) -> u64| {
+            let sum = |interval: &Self| -> u64 {
+                let costs = threads
+                    .iter()
+                    .filter_map(|thread| interval.costs.get(thread));
+                costs.map(count).sum()
+            };
+            sum(self).saturating_sub((sum(idle) as f64 * times) as u64)
+        };
+        Cost {
+            instructions: beyond(|cost| cost.instructions),
+            system_calls: beyond(|cost| cost.system_calls),
+        }
+    }
+}
+
+/// Nodes with one shard each that run under callgrind.
+pub struct CountedNodes {
+    cluster: Cluster,
+    /// The ids of the nodes under callgrind.
+    counted: Vec<u64>,
+    dumped_at: Instant,
+    /// The counts without traffic.
+    idle: Option<Interval>,
+}
+
+impl CountedNodes {
+    /// Starts a single node and waits until it serves.
     ///
     /// # Panics
     /// When valgrind is missing or the node does not serve.
-    pub async fn start() -> Self {
-        let setup = SETTINGS
-            .iter()
-            .fold(Setup::nodes(1), |setup, (name, value)| {
-                setup.set(name, value)
-            });
-        let mut counted = Self {
-            cluster: setup.build(),
-        };
-        let output = format!("--callgrind-out-file={}", counted.file("counts"));
-        let prefix = counted.prefix();
-        let launcher = [
-            "valgrind",
-            "--tool=callgrind",
-            // sled's threads spin while they wait for each other, and would keep valgrind's default lock for minutes.
-            "--fair-sched=yes",
-            "--separate-threads=yes",
-            "--collect-systime=yes",
-            &output,
-            &prefix,
-        ];
-        let node = counted.cluster.node_mut(1);
-        node.set_launcher(&launcher);
-        node.start();
-        eventually("the node under valgrind is ready", SLOW_START, async || {
-            let answer = counted.cluster.node(1).http().try_get("/ready").await?;
-            let is_ready = answer.status == 200;
-            is_ready.then_some(()).ok_or(answer.body)
-        })
-        .await;
-        counted
+    pub async fn single() -> Self {
+        Self::start(1, vec![1]).await
     }
 
-    /// The MQTT address.
-    #[must_use]
-    pub fn mqtt(&self) -> SocketAddr {
-        self.cluster.node(1).mqtt()
-    }
-
-    /// Starts counting.
-    pub async fn begin(&self) {
-        self.dump().await;
-    }
-
-    /// The cost since [`CountedNode::begin`].
+    /// Like [`CountedNodes::single`], for a cluster of three nodes. The third is not counted and must get no clients.
     ///
     /// # Panics
-    /// When the profile has no thread of the message path.
-    pub async fn end(self) -> Cost {
+    /// As [`CountedNodes::single`].
+    pub async fn two_of_three() -> Self {
+        let nodes = Self::start(3, vec![1, 2]).await;
+        nodes.cluster.links_up().await;
+        nodes
+    }
+
+    async fn start(nodes: u64, counted: Vec<u64>) -> Self {
+        let setup = SETTINGS
+            .iter()
+            .fold(Setup::nodes(nodes), |setup, (name, value)| {
+                setup.set(name, value)
+            });
+        let mut cluster = setup.build();
+        for &id in &counted {
+            let node = cluster.node_mut(id);
+            std::fs::create_dir_all(folder(node)).expect("a folder for the counts");
+            let output = format!("--callgrind-out-file={}/{COUNTS}", folder(node).display());
+            let prefix = prefix(node);
+            node.set_launcher(&[
+                "valgrind",
+                "--tool=callgrind",
+                // sled's threads spin while they wait for each other, and would keep valgrind's default lock for minutes.
+                "--fair-sched=yes",
+                "--separate-threads=yes",
+                "--collect-systime=yes",
+                "--instr-atstart=no",
+                &output,
+                &prefix,
+            ]);
+        }
+        cluster.start_all();
+        for node in cluster.nodes() {
+            eventually("the node under valgrind is ready", SLOW_START, async || {
+                let answer = node.http().try_get("/ready").await?;
+                let is_ready = answer.status == 200;
+                is_ready.then_some(()).ok_or(answer.body)
+            })
+            .await;
+        }
+        Self {
+            cluster,
+            counted,
+            dumped_at: Instant::now(),
+            idle: None,
+        }
+    }
+
+    /// The node for publishers.
+    #[must_use]
+    pub fn first(&self) -> &Node {
+        self.cluster.node(self.counted[0])
+    }
+
+    /// The node for subscribers. In a cluster it differs from the first.
+    #[must_use]
+    pub fn last(&self) -> &Node {
+        self.cluster.node(self.counted[self.counted.len() - 1])
+    }
+
+    /// Makes counting possible. Until then the nodes are several times as fast. No client may connect or leave afterwards,
+    /// because the work of the timers depends on their number.
+    pub async fn instrument(&self) {
+        self.command(&["instrumentation", "on"]).await;
+    }
+
+    /// Starts counting at 0.
+    pub async fn begin(&mut self) {
+        // Callgrind's command `zero` would keep the system calls.
         self.dump().await;
-        let (mut total, mut threads) = (Cost::default(), 0);
-        // Each dump has its number and a file for each thread.
-        let folder = std::fs::read_dir(self.folder()).expect("the node's folder");
-        for file in folder.map(|entry| entry.expect("a file")) {
-            if !file.file_name().to_string_lossy().starts_with("counts.2-") {
-                continue;
+    }
+
+    /// The cost since [`CountedNodes::begin`], without that of idling for the same time.
+    ///
+    /// # Panics
+    /// When a node's shard has had no output.
+    pub async fn end(&mut self) -> Cost {
+        let busy = self.dump().await;
+        assert_eq!(
+            busy.shards.len(),
+            self.counted.len(),
+            "threads with {SHARD:?}"
+        );
+        let idle = match self.idle.take() {
+            Some(idle) => idle,
+            // Not earlier: while valgrind still translates code, timers miss their ticks.
+            None => {
+                tokio::time::sleep(IDLE).await;
+                self.dump().await
             }
-            let profile = std::fs::read(file.path()).expect("a thread's counts");
-            let profile = String::from_utf8_lossy(&profile);
-            if profile.contains(MESSAGE_PATH) {
-                let cost = cost(&profile);
-                total.instructions += cost.instructions;
-                total.system_calls += cost.system_calls;
-                threads += 1;
+        };
+        let threads = match self.counted.len() {
+            1 => busy.shards.clone(),
+            _ => busy.costs.keys().cloned().collect(),
+        };
+        busy.beyond(self.idle.insert(idle), &threads)
+    }
+
+    /// Reads the counts of all nodes, which start again at 0.
+    async fn dump(&mut self) -> Interval {
+        self.command(&["dump"]).await;
+        let length = std::mem::replace(&mut self.dumped_at, Instant::now()).elapsed();
+        let (mut costs, mut shards) = (HashMap::new(), Vec::new());
+        for &id in &self.counted {
+            for (number, profile) in take_profiles(&folder(self.cluster.node(id))) {
+                if profile.contains(SHARD) {
+                    shards.push((id, number.clone()));
+                }
+                costs.insert((id, number), cost(&profile));
             }
         }
-        assert_eq!(threads, 1, "threads with {MESSAGE_PATH:?}");
-        total
+        Interval {
+            costs,
+            shards,
+            length,
+        }
     }
 
-    /// Writes the counts of all threads and starts again at 0.
-    async fn dump(&self) {
-        let mut command = Command::new("vgdb");
-        let process = format!("--pid={}", self.cluster.node(1).pid());
-        // The process polls for commands, so vgdb needs no ptrace permission.
-        let arguments = ["--wait=60", "--max-invoke-ms=0", "dump"];
-        command.arg(self.prefix()).arg(process).args(arguments);
-        let ended = tokio::task::spawn_blocking(move || command.output()).await;
-        let output = ended.expect("no panic").expect("vgdb runs");
-        assert!(output.status.success(), "vgdb: {output:?}");
+    /// Has callgrind in all counted nodes execute a command.
+    async fn command(&self, words: &[&str]) {
+        let mut commands = tokio::task::JoinSet::new();
+        for node in self.counted.iter().map(|&id| self.cluster.node(id)) {
+            let mut command = Command::new("vgdb");
+            command
+                .arg(prefix(node))
+                .arg(format!("--pid={}", node.pid()));
+            // The process polls for commands, so vgdb needs no ptrace permission.
+            command.args(["--wait=60", "--max-invoke-ms=0"]).args(words);
+            commands.spawn_blocking(move || command.output());
+        }
+        for output in commands.join_all().await {
+            let output = output.expect("vgdb runs");
+            assert!(output.status.success(), "vgdb: {output:?}");
+        }
     }
+}
 
-    fn folder(&self) -> PathBuf {
-        let data = self.cluster.node(1).data_dir();
-        data.parent().expect("a folder around the data").into()
-    }
+/// The folder for valgrind's files.
+fn folder(node: &Node) -> PathBuf {
+    node.data_dir().with_extension("callgrind")
+}
 
-    fn file(&self, name: &str) -> String {
-        self.folder().join(name).display().to_string()
-    }
+fn prefix(node: &Node) -> String {
+    format!("--vgdb-prefix={}/vgdb", folder(node).display())
+}
 
-    fn prefix(&self) -> String {
-        format!("--vgdb-prefix={}", self.file("vgdb"))
+/// Reads and deletes the files of a dump, `counts.<dump>-<thread>`. Returns the number and the profile of each thread.
+fn take_profiles(folder: &Path) -> Vec<(String, String)> {
+    let mut profiles = Vec::new();
+    for file in std::fs::read_dir(folder).expect("the folder of the counts") {
+        let file = file.expect("a file");
+        let name = file.file_name().to_string_lossy().into_owned();
+        if let Some((_, thread)) = name
+            .split_once('-')
+            .filter(|_| name.starts_with(&format!("{COUNTS}.")))
+        {
+            let profile = std::fs::read(file.path()).expect("a thread's counts");
+            profiles.push((thread.into(), String::from_utf8_lossy(&profile).into()));
+            std::fs::remove_file(file.path()).expect("the file is deleted");
+        }
     }
+    profiles
 }
 
 /// Sums up a thread's profile. Its format is described in valgrind's manual, "Callgrind Format Specification".
@@ -178,6 +296,25 @@ fn cost(profile: &str) -> Cost {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_work_of_timers_is_subtracted_in_proportion_to_the_time() {
+        let (shard, other) = ((1, "06".to_owned()), (1, "02".to_owned()));
+        let interval = |seconds, instructions, system_calls| {
+            let cost = Cost {
+                instructions,
+                system_calls,
+            };
+            Interval {
+                costs: [(shard.clone(), cost), (other.clone(), cost)].into(),
+                shards: Vec::new(),
+                length: Duration::from_secs(seconds),
+            }
+        };
+        let (busy, idle) = (interval(6, 1_000, 50), interval(2, 100, 10));
+        let cost = busy.beyond(&idle, &[shard]);
+        assert_eq!((cost.instructions, cost.system_calls), (700, 20));
+    }
 
     #[test]
     fn each_instruction_counts_once_and_clock_reads_are_not_system_calls() {

@@ -1,0 +1,81 @@
+//! The recorded counts in `tests/cost`, one file for each scenario.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use raftmq_cluster_tests::{Cost, leave_out, needed_program};
+
+/// The file with the counts of a scenario.
+fn file_of(scenario: &str) -> PathBuf {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cost");
+    folder.join(format!("{scenario}.txt"))
+}
+
+/// The value of the line `name` in a file of counts.
+fn value<'a>(text: &'a str, name: &str) -> &'a str {
+    let mut lines = text.lines().filter_map(|line| line.split_once(": "));
+    let (_, value) = lines.find(|(key, _)| *key == name).expect("a line for it");
+    value
+}
+
+fn writes_anew() -> bool {
+    std::env::var_os("RAFTMQ_WRITE_COST").is_some()
+}
+
+/// Whether valgrind is installed and the file was written with this machine's compiler. Otherwise the test is skipped.
+pub fn can_compare(scenario: &str) -> bool {
+    if needed_program("valgrind").is_none() {
+        return false;
+    }
+    if writes_anew() {
+        return true;
+    }
+    let text = std::fs::read_to_string(file_of(scenario)).expect("the file of this scenario");
+    let (then, now) = (value(&text, "compiler"), compiler());
+    let is_same = then == now;
+    if !is_same {
+        leave_out(&format!(
+            "the counts were written with {then}, this is {now}; RAFTMQ_WRITE_COST=1 writes them anew"
+        ));
+    }
+    is_same
+}
+
+/// Compares a cost with the file, and describes each count that has grown by more than its margin.
+pub fn compare(
+    scenario: &str,
+    cost: Cost,
+    deliveries: usize,
+    margins_percent: [f64; 2],
+) -> Vec<String> {
+    let of_each = |count: u64| count as f64 / deliveries as f64;
+    let counts = [cost.instructions, cost.system_calls].map(of_each);
+    let now = [("instructions", counts[0]), ("system calls", counts[1])];
+    let file = file_of(scenario);
+    println!("{scenario}, for each of {deliveries} deliveries: {now:?}");
+    if writes_anew() {
+        let lines = now.map(|(name, count)| format!("{name}: {count:.4}\n"));
+        let text = format!("{}compiler: {}\n", lines.concat(), compiler());
+        std::fs::write(file, text).expect("the file is written");
+        return Vec::new();
+    }
+    let text = std::fs::read_to_string(&file).expect("the file of this scenario");
+    let mut worse = Vec::new();
+    for ((name, count), worse_max_percent) in now.into_iter().zip(margins_percent) {
+        let allowed: f64 = value(&text, name).parse().expect("a number");
+        let percent = (count / allowed - 1.0) * 100.0;
+        println!("{name}: {percent:+.2} %");
+        if percent > worse_max_percent {
+            worse.push(format!(
+                "{scenario}: {count:.3} {name} for each delivery, {percent:+.1} % more than {allowed}"
+            ));
+        }
+    }
+    worse
+}
+
+fn compiler() -> String {
+    let output = Command::new("rustc").arg("--version").output();
+    let output = output.expect("rustc runs").stdout;
+    String::from_utf8_lossy(&output).trim().to_owned()
+}
