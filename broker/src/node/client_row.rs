@@ -1,4 +1,4 @@
-//! A client's row in the HTTP API. Its fields have three sources:
+//! A client's row in the HTTP API, which is the message `ClientRow` of `query.proto`. Its fields have three sources:
 //!
 //! | source | known to | filled in by |
 //! | --- | --- | --- |

@@ -15,7 +15,22 @@ pub fn client_of(op: &Op) -> Option<&str> {
         Kind::Unsubscribe(op) => &op.client_id,
         Kind::SetRetained(op) => &op.message.as_ref()?.client_id,
         Kind::DelayPublish(op) => &op.message.as_ref()?.client_id,
-        _ => return None,
+        Kind::NodeUp(_)
+        | Kind::NodeDown(_)
+        | Kind::Tick(_)
+        | Kind::Checkpoint(_)
+        | Kind::SetDrain(_)
+        | Kind::ForgetNode(_)
+        | Kind::SetBan(_)
+        | Kind::LiftBan(_)
+        | Kind::EndDelayed(_)
+        | Kind::Part(_)
+        | Kind::LastPart(_)
+        | Kind::DropParts(_)
+        | Kind::FormQueues(_)
+        | Kind::ForgetOutgoing(_)
+        | Kind::UseProtocol(_)
+        | Kind::Restore(_) => return None,
     };
     (!client_id.is_empty()).then_some(client_id)
 }

@@ -149,7 +149,7 @@ impl Run<'_> {
             Some(Kind::Checkpoint(_)) => Outcome::Checkpoint {
                 index: epoch.index(),
             },
-            // An older node decodes a new command as `None`, so `versions::needed_for` must hold that command back.
+            // An older node decodes a new command as `None`, so its proposer must first call `Store::use_protocol`.
             Some(Kind::ClaimSession(_)) | None => Outcome::Refused(Refusal::Malformed),
         }
     }
