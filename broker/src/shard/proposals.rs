@@ -283,7 +283,7 @@ mod tests {
         let proposals = &mut Proposals::default();
         for (topic, payload) in [("a", "1"), ("a", "2"), ("a", "3"), ("b", "4")] {
             let op = Some(retained(topic, payload));
-            let due = proposals.stage(op, Continuation::Delay { waiting: None });
+            let due = proposals.stage(op, Continuation::Delay { ack: None });
             assert!(due.is_empty());
         }
         let group = proposals.take_staged().expect("a group");

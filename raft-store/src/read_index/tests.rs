@@ -134,6 +134,7 @@ async fn a_restarted_leader_serves_reads_once_its_recovered_log_is_committed() -
         raft: raft.clone(),
         pool: Arc::new(PeerPool::new(&[])),
         merger: Merger::start(raft.clone(), &Limits::default()),
+        forwards: Arc::default(),
     };
     let wait = raft.wait(Some(TIMEOUT));
     wait.state(ServerState::Leader, "the same term").await?;
