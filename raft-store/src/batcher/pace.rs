@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// The smallest part. The table keeps 1,024 parts, and the largest command has 16 MiB.
 const PART_BYTES_MIN: usize = 24 << 10;
-/// The most bytes of a batch with a part. Slow links carry entries of this size anyway.
-pub(super) const BATCH_BYTES_MAX: usize = 128 << 10;
+/// Where commits are too slow for this size, larger parts add more delay than rate.
+const PART_BYTES_MAX: usize = 64 << 10;
 /// Parts are as small as this rate of large commands allows.
 const BYTES_PER_SECOND: f64 = (26 << 20) as f64;
 /// A client that has just been answered usually sends its next command within this time.
@@ -47,11 +47,11 @@ impl Pace {
         }
     }
 
-    /// The size of the part that may join `small_bytes` of commands. `None` if those have already waited for a part.
-    pub(super) fn part_bytes(&self, small_bytes: usize) -> Option<usize> {
+    /// The size of the part that may join `small_ops` small commands. `None` if those have already waited for a part.
+    pub(super) fn part_bytes(&self, small_ops: usize) -> Option<usize> {
         let wanted = (self.interval.as_secs_f64() * BYTES_PER_SECOND) as usize;
-        let bytes = wanted.min(BATCH_BYTES_MAX.saturating_sub(small_bytes));
-        (small_bytes == 0 || self.last != Load::Part).then_some(bytes.max(PART_BYTES_MIN))
+        (small_ops == 0 || self.last != Load::Part)
+            .then(|| wanted.clamp(PART_BYTES_MIN, PART_BYTES_MAX))
     }
 
     /// How long the next part waits for a small command, which would otherwise just miss its batch.
@@ -89,11 +89,11 @@ mod tests {
 
     #[test]
     fn parts_are_small_while_commits_are_fast() {
-        for (commit, bytes) in [(MS / 4, PART_BYTES_MIN), (MS * 50, BATCH_BYTES_MAX - 100)] {
+        for (commit, bytes) in [(MS / 4, PART_BYTES_MIN), (MS * 50, PART_BYTES_MAX)] {
             let mut pace = Pace::default();
             pace.sent(Load::Both);
             (0..20).for_each(|_| pace.took(commit));
-            assert_eq!(pace.part_bytes(100), Some(bytes));
+            assert_eq!(pace.part_bytes(1), Some(bytes));
         }
     }
 

@@ -143,7 +143,7 @@ impl Sender {
             batch.add(queued);
         }
         if batch.only_in_term == 0
-            && let Some(bytes) = self.pace.part_bytes(batch.bytes)
+            && let Some(bytes) = self.pace.part_bytes(batch.ops.len())
             && let Some(part) = self.large.next(incarnation, bytes)
         {
             batch.encoded.push(part.encoded());
