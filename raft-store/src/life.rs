@@ -118,7 +118,7 @@ mod tests {
             proposals_waiting: 1,
             ..Limits::default()
         };
-        let (queue, _taker) = ProposalQueue::new(&limits, RETRY);
+        let (queue, taker) = ProposalQueue::new(&limits, RETRY);
         let lives = LivesView::new();
         let cycle = LifeCycle {
             local: Arc::clone(&local),
@@ -143,7 +143,12 @@ mod tests {
 
         // Timers fire in order, so the task's timer has fired after this one.
         tokio::time::sleep(RETRY * 2).await;
-        poll_task();
+        // Another thread flushes the new incarnation, so the task needs more than one poll.
+        let deadline = std::time::Instant::now() + RETRY * 100;
+        while taker.is_empty() && std::time::Instant::now() < deadline {
+            poll_task();
+            tokio::time::sleep(RETRY / 100).await;
+        }
         assert_eq!(local.incarnation(), incarnation + 1);
         let next = queue.propose(Op::default(), local.incarnation());
         assert!(

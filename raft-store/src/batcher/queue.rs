@@ -220,6 +220,11 @@ pub(crate) struct Taker {
 }
 
 impl Taker {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.shared.waiting.lock().is_empty()
+    }
+
     /// Removes the oldest group, if any.
     pub(super) fn try_take(&mut self) -> Option<Queued> {
         self.shared.waiting.lock().pop_front()
