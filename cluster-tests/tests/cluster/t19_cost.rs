@@ -76,6 +76,8 @@ async fn clients_of_one_node() {
             name: "pairs-4-kib",
             payload_bytes: 4 << 10,
             burst: 4,
+            // Runs give one of two counts, 3 % apart. The node frees its buffers once a second, and a run is shorter.
+            worse_max_percent: [5.0, 5.0],
             ..PAIRS
         },
         Scenario {
