@@ -10,6 +10,9 @@ const PART_BYTES_MIN: usize = 24 << 10;
 const PART_BYTES_MAX: usize = 64 << 10;
 /// Parts are as small as this rate of large commands allows.
 const BYTES_PER_SECOND: f64 = (26 << 20) as f64;
+/// With more time between two parts, a round trip or a flush dominates the commit. Leaving a part out would then save
+/// small commands little, and halve the rate of large ones.
+const SLOW_INTERVAL: Duration = Duration::from_millis(10);
 /// A client that has just been answered usually sends its next command within this time.
 const NEXT_COMMAND_WAIT: Duration = Duration::from_millis(1);
 /// After a wait in vain, this many are skipped: each costs the large commands about a commit.
@@ -50,7 +53,7 @@ impl Pace {
     /// The size of the part that may join `small_ops` small commands. `None` if those have already waited for a part.
     pub(super) fn part_bytes(&self, small_ops: usize) -> Option<usize> {
         let wanted = (self.interval.as_secs_f64() * BYTES_PER_SECOND) as usize;
-        (small_ops == 0 || self.last != Load::Part)
+        (small_ops == 0 || self.last != Load::Part || self.interval > SLOW_INTERVAL)
             .then(|| wanted.clamp(PART_BYTES_MIN, PART_BYTES_MAX))
     }
 
@@ -85,6 +88,14 @@ mod tests {
             pace.sent(load);
             assert!(pace.part_bytes(1).is_some());
         }
+    }
+
+    #[test]
+    fn every_slow_commit_carries_a_part() {
+        let mut pace = Pace::default();
+        pace.sent(Load::Part);
+        (0..20).for_each(|_| pace.took(MS * 30));
+        assert_eq!(pace.part_bytes(1), Some(PART_BYTES_MAX));
     }
 
     #[test]
