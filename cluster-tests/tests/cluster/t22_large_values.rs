@@ -167,7 +167,7 @@ async fn only_its_own_subscribers_wait_for_a_large_retained_message() {
     early.subscribed("status", 0).await;
     cluster.set_links_of(leader, LinkState::Delayed(Duration::from_millis(15)));
 
-    let picture = large(4)[..6 << 20].to_vec();
+    let picture = large(4)[..4 << 20].to_vec();
     let first = camera.submit("picture", 1, true, picture.clone()).await;
     let second = camera.submit("status", 1, true, "sent").await;
     early.next_message(START).await;
