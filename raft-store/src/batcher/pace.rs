@@ -1,4 +1,4 @@
-//! Paces the parts of large commands, so that a small command waits for at most one part.
+//! Paces the parts of large commands, so that a small command waits for at most one part while commits are fast.
 //!
 //! A small command is delayed by the part that is in flight when it arrives, and by the part in its own batch.
 
@@ -50,7 +50,8 @@ impl Pace {
         }
     }
 
-    /// The size of the part that may join `small_ops` small commands. `None` if those have already waited for a part.
+    /// The size of the part that may join `small_ops` small commands. `None` if those have already waited for a part,
+    /// unless commits are slow.
     pub(super) fn part_bytes(&self, small_ops: usize) -> Option<usize> {
         let wanted = (self.interval.as_secs_f64() * BYTES_PER_SECOND) as usize;
         (small_ops == 0 || self.last != Load::Part || self.interval > SLOW_INTERVAL)
