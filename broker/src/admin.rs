@@ -137,7 +137,7 @@ fn submit_later(
     publication.append_to(&mut frame);
     let (answer, answered) = oneshot::channel();
     engine.mailbox_of(by).put(Mail::Run(Box::new(move |shard| {
-        let mut shard = shard.borrow_mut();
+        let mut shard = shard.lock();
         shard
             .publishing()
             .publish_for_admin(&frame, delay_seconds, answer);
@@ -186,7 +186,7 @@ pub async fn subscribe(
     let mailbox = engine.mailbox_of(&client_id);
     mailbox.put(Mail::Run(Box::new(move |shard| {
         let subscribing = shard::subscribe_in_session(shard.clone(), client_id, filters, qos);
-        tokio::task::spawn_local(async move { answer.send(subscribing.await).ok() });
+        tokio::spawn(async move { answer.send(subscribing.await).ok() });
     })));
     answered.await.ok()
 }
@@ -201,7 +201,7 @@ pub async fn unsubscribe(
     let mailbox = engine.mailbox_of(&client_id);
     mailbox.put(Mail::Run(Box::new(move |shard| {
         let unsubscribing = shard::unsubscribe_in_session(shard.clone(), client_id, filter);
-        tokio::task::spawn_local(async move { answer.send(unsubscribing.await).ok() });
+        tokio::spawn(async move { answer.send(unsubscribing.await).ok() });
     })));
     answered.await.ok()
 }

@@ -123,10 +123,7 @@ fn hand_over(engine: &Engine, delayed: &Arc<DelayedMessage>) -> oneshot::Receive
     let message = delayed.clone();
     let mailbox = engine.mailbox_of(&delayed.message.client_id);
     mailbox.put(Mail::Run(Box::new(move |shard| {
-        shard
-            .borrow_mut()
-            .publishing()
-            .publish_delayed(&message, answer);
+        shard.lock().publishing().publish_delayed(&message, answer);
     })));
     answered
 }

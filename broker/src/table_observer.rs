@@ -144,7 +144,7 @@ impl TableObserver {
         };
         let mailbox = self.mailbox_of(&client_id);
         mailbox.put(Mail::Run(Box::new(move |shard| {
-            let mut shard = shard.borrow_mut();
+            let mut shard = shard.lock();
             let disconnector = shard.disconnector();
             if let Some(time) = disconnector.flaps(&client_id, on) {
                 disconnector.ban_flapping(client_id, time);
@@ -215,7 +215,7 @@ impl TableObserver {
         }
         for mailbox in &self.mailboxes {
             mailbox.put(Mail::Run(Box::new(|shard| {
-                shard.borrow_mut().reporter().suspend_disconnections();
+                shard.lock().reporter().suspend_disconnections();
             })));
         }
     }
@@ -300,7 +300,7 @@ impl TableObserver {
                 let message = message.clone();
                 let mailbox = self.mailbox_of(&message.client_id);
                 mailbox.put(Mail::Run(Box::new(move |shard| {
-                    shard.borrow_mut().forwarded().count_will(&message);
+                    shard.lock().forwarded().count_will(&message);
                 })));
             }
         }
@@ -328,7 +328,7 @@ impl TableObserver {
         let mailbox = self.mailbox_of(&session.client_id);
         let client_id = session.client_id.clone();
         mailbox.put(Mail::Run(Box::new(move |shard| {
-            let mut shard = shard.borrow_mut();
+            let mut shard = shard.lock();
             shard.reporter().report_if_lost(&client_id);
             shard.reporter().push_notice(notice);
         })));

@@ -1,8 +1,8 @@
 //! Counts the instructions and system calls of a node's message path with valgrind's callgrind.
 //!
 //! Unlike times, these counts are repeatable on a busy machine. The exception is the work of timers, which grows with the
-//! duration: it is counted while the nodes idle, and subtracted. Of a single node only the shard thread is counted. In a
-//! cluster all threads are, because the links have no threads of their own.
+//! duration: it is counted while the nodes idle, and subtracted. Of a single node only the shard's thread and its
+//! visitors are counted. In a cluster all threads are, because the links have no threads of their own.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::wait::eventually;
 /// Under valgrind everything takes 50 times as long.
 const SLOW_START: Duration = Duration::from_secs(150);
 
-/// Functions that only run in the shard thread.
+/// Functions that only run in a turn of the shard.
 const SHARD: &str = "raftmq::shard::output::";
 
 /// How long the cost of idling is counted: a multiple of the intervals of the timers.
@@ -51,7 +51,7 @@ type Thread = (u64, String);
 /// The counts between two dumps.
 struct Interval {
     costs: HashMap<Thread, Cost>,
-    /// The shard threads that had output.
+    /// The threads that wrote the output of a shard.
     shards: Vec<Thread>,
     length: Duration,
 }
@@ -176,11 +176,10 @@ impl CountedNodes {
     /// When a node's shard has had no output.
     pub async fn end(&mut self) -> Cost {
         let busy = self.dump().await;
-        assert_eq!(
-            busy.shards.len(),
-            self.counted.len(),
-            "threads with {SHARD:?}"
-        );
+        for id in &self.counted {
+            let has_output = busy.shards.iter().any(|(node, _)| node == id);
+            assert!(has_output, "no thread of node {id} ran {SHARD:?}");
+        }
         let idle = match self.idle.take() {
             Some(idle) => idle,
             // Not earlier: while valgrind still translates code, timers miss their ticks.

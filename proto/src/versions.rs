@@ -34,7 +34,7 @@ pub const VERSIONS: [Version; 3] = [
         changes: "each message says which versions its sender speaks; a large command has several log entries; \
                   nodes report running elections, their TLS settings, and the topics of large retained messages; \
                   a node reads and changes the log filter of another, and asks for the hash of its queues; \
-                  nodes send log entries and commands over streams; \
+                  nodes send log entries and commands over streams, and messages over connections without HTTP/2; \
                   a second Raft group holds the queues of persistent sessions, which no longer move between nodes; \
                   the table has the commands FormQueues and ForgetOutgoing",
     },

@@ -25,6 +25,17 @@ pub struct TcpTarget {
 }
 
 impl TcpTarget {
+    /// The target at "host:port", with a limit for the TCP handshake.
+    ///
+    /// # Errors
+    /// The address is invalid.
+    pub fn new(address: &str, connect_timeout: Duration) -> Result<TcpTarget, DialError> {
+        Ok(TcpTarget {
+            connector: connector(Some(connect_timeout)),
+            uri: format!("http://{address}").parse()?,
+        })
+    }
+
     /// Resolves the name and connects.
     ///
     /// # Errors
@@ -35,6 +46,13 @@ impl TcpTarget {
     }
 }
 
+fn connector(connect_timeout: Option<Duration>) -> HttpConnector {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(connect_timeout);
+    connector
+}
+
 /// A dialer whose channels get each of their connections from `open`.
 pub fn layered_dialer<F, O, S>(open: F) -> Dialer
 where
@@ -43,9 +61,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     Dialer::new(move |endpoint| {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(endpoint.get_connect_timeout());
+        let connector = connector(endpoint.get_connect_timeout());
         let open = open.clone();
         let service = service_fn(move |uri: Uri| {
             let connector = connector.clone();

@@ -11,14 +11,14 @@ use rustc_hash::{FxHashMap, FxHasher};
 use std::{
     hash::{Hash, Hasher},
     num::NonZeroU16,
-    rc::Rc,
+    sync::Arc,
 };
 
 /// The aliases that a client has set, at most the announced Topic Alias Maximum. Holds no heap memory while empty.
 #[derive(Debug, Default)]
 pub struct InboundAliases {
     /// Indexed by alias - 1.
-    topics: Vec<Option<Rc<str>>>,
+    topics: Vec<Option<Arc<str>>>,
 }
 
 impl InboundAliases {
@@ -34,7 +34,7 @@ impl InboundAliases {
         alias: NonZeroU16,
         topic: &str,
         maximum: u16,
-    ) -> Result<Rc<str>, ReasonCode> {
+    ) -> Result<Arc<str>, ReasonCode> {
         if alias.get() > maximum {
             return Err(ReasonCode::TopicAliasInvalid);
         }
@@ -53,8 +53,8 @@ impl InboundAliases {
         self.topics.get(index)?.as_deref()
     }
 
-    fn set(&mut self, index: usize, topic: &str) -> Rc<str> {
-        let topic: Rc<str> = topic.into();
+    fn set(&mut self, index: usize, topic: &str) -> Arc<str> {
+        let topic: Arc<str> = topic.into();
         if self.topics.len() <= index {
             self.topics.resize(index + 1, None);
         }
@@ -81,7 +81,7 @@ const EVICTION_LOOKS_MAX: usize = 8;
 #[derive(Debug)]
 pub struct OutboundAliases {
     maximum: NonZeroU16,
-    by_topic: FxHashMap<Rc<str>, NonZeroU16>,
+    by_topic: FxHashMap<Arc<str>, NonZeroU16>,
     /// Indexed by alias - 1.
     given: Vec<Given>,
     /// The index at which the next eviction search starts.
@@ -92,7 +92,7 @@ pub struct OutboundAliases {
 
 #[derive(Debug)]
 struct Given {
-    topic: Rc<str>,
+    topic: Arc<str>,
     /// Whether the alias was used since the eviction search last checked it.
     used: bool,
 }
@@ -132,7 +132,7 @@ impl OutboundAliases {
         }
         let index = self.room()?;
         let alias = u16::try_from(index + 1).ok().and_then(NonZeroU16::new)?;
-        let topic: Rc<str> = topic.into();
+        let topic: Arc<str> = topic.into();
         let given = Given {
             topic: topic.clone(),
             used: false,

@@ -1,6 +1,11 @@
-//! Accepts connections on a port with TLS. The gRPC server gets a connection only after its handshake.
+//! Accepts connections, and passes each to the gRPC server or to the links. With TLS, the handshake comes first.
 
-use super::{HANDSHAKE_TIMEOUT, connection::Connection, credentials::Credentials};
+use super::{
+    HANDSHAKE_TIMEOUT,
+    connection::Connection,
+    credentials::Credentials,
+    link_stream::{LINK_PREFACE, LINK_PROTOCOL, LinkStream},
+};
 use crate::listener::log_throttle::LogThrottle;
 use std::{
     collections::VecDeque,
@@ -25,8 +30,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Runs until the future is dropped.
 pub(super) async fn run(
     listener: TcpListener,
-    tls: Arc<Credentials>,
+    tls: Option<Arc<Credentials>>,
     admitted: mpsc::Sender<io::Result<Connection>>,
+    links: impl Fn(LinkStream) + Clone + Send + 'static,
 ) {
     let refusals = Arc::new(LogThrottle::default());
     let mut handshakes: VecDeque<JoinHandle<()>> = VecDeque::new();
@@ -42,13 +48,16 @@ pub(super) async fn run(
             oldest.abort();
         }
         let (tls, admitted, refusals) = (tls.clone(), admitted.clone(), refusals.clone());
+        let links = links.clone();
         handshakes.push_back(tokio::spawn(async move {
-            let result = timeout(HANDSHAKE_TIMEOUT, admit(socket, &tls)).await;
-            match result {
-                Ok(Ok(connection)) => {
-                    let _ = admitted.send(Ok(connection)).await;
-                }
-                Ok(Err(error)) if error.kind() == ErrorKind::InvalidData => {
+            let result = match &tls {
+                Some(tls) => timeout(HANDSHAKE_TIMEOUT, admit(socket, tls)).await,
+                None => Ok(admit_plain(socket).await),
+            };
+            match (result, tls) {
+                (Ok(Ok(Admitted::Grpc(connection))), _) => _ = admitted.send(Ok(connection)).await,
+                (Ok(Ok(Admitted::Link(stream))), _) => links(stream),
+                (Ok(Err(error)), Some(tls)) if error.kind() == ErrorKind::InvalidData => {
                     if let Some(left_out) = refusals.turn() {
                         let why = tls.explain(&error);
                         tracing::warn!(%from, why, left_out, "a connection to the port for nodes was refused");
@@ -61,14 +70,37 @@ pub(super) async fn run(
     }
 }
 
-async fn admit(socket: TcpStream, tls: &Credentials) -> io::Result<Connection> {
+enum Admitted {
+    Grpc(Connection),
+    Link(LinkStream),
+}
+
+async fn admit(socket: TcpStream, tls: &Credentials) -> io::Result<Admitted> {
+    if first_byte(&socket).await? != HANDSHAKE_RECORD && !tls.is_required {
+        return admit_plain(socket).await;
+    }
     socket.set_nodelay(true)?;
+    let stream = tls.acceptor().accept(socket).await?;
+    Ok(match stream.get_ref().1.alpn_protocol() {
+        Some(LINK_PROTOCOL) => Admitted::Link(LinkStream::tls(stream)),
+        _ => Admitted::Grpc(Connection::new(stream)),
+    })
+}
+
+/// A link writes at once. A channel whose request was cancelled stays silent until its next request.
+async fn admit_plain(socket: TcpStream) -> io::Result<Admitted> {
+    socket.set_nodelay(true)?;
+    let first = timeout(HANDSHAKE_TIMEOUT, first_byte(&socket)).await;
+    Ok(match first.ok().transpose()? == Some(LINK_PREFACE[0]) {
+        true => Admitted::Link(LinkStream::plain(socket)),
+        false => Admitted::Grpc(Connection::new(socket)),
+    })
+}
+
+async fn first_byte(socket: &TcpStream) -> io::Result<u8> {
     let mut first = [0];
-    if socket.peek(&mut first).await? == 0 {
-        return Err(ErrorKind::UnexpectedEof.into());
+    match socket.peek(&mut first).await? {
+        0 => Err(ErrorKind::UnexpectedEof.into()),
+        _ => Ok(first[0]),
     }
-    if first != [HANDSHAKE_RECORD] && !tls.is_required {
-        return Ok(Connection::new(socket));
-    }
-    Ok(Connection::new(tls.acceptor().accept(socket).await?))
 }

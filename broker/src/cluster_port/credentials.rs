@@ -1,6 +1,9 @@
 //! This node's certificate, key and CAs for the cluster port. A reload applies to new connections only.
 
-use super::verifier::{NODE_NAME, NodeVerifier, explained};
+use super::{
+    link_stream::LINK_PROTOCOL,
+    verifier::{NODE_NAME, NodeVerifier, explained},
+};
 use crate::config::{Config, Peer};
 use parking_lot::{Mutex, RwLock};
 use raftmq_api::{FileStamp, TlsError, TlsFiles, Validity};
@@ -27,6 +30,7 @@ struct Loaded {
     stamp: FileStamp,
     acceptor: TlsAcceptor,
     connector: TlsConnector,
+    link_connector: TlsConnector,
     validity: Validity,
 }
 
@@ -76,6 +80,10 @@ impl Credentials {
 
     pub(super) fn connector(&self) -> TlsConnector {
         self.current.read().connector.clone()
+    }
+
+    pub(super) fn link_connector(&self) -> TlsConnector {
+        self.current.read().link_connector.clone()
     }
 
     /// Words a failed handshake for the operator.
@@ -144,12 +152,15 @@ impl Source {
         // A resumed session would skip the check of the certificate.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
-        server.alpn_protocols = vec![b"h2".to_vec()];
+        server.alpn_protocols = vec![b"h2".to_vec(), LINK_PROTOCOL.to_vec()];
+        let mut link_client = client.clone();
+        link_client.alpn_protocols = vec![LINK_PROTOCOL.to_vec()];
         client.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Loaded {
             stamp,
             acceptor: Arc::new(server).into(),
             connector: Arc::new(client).into(),
+            link_connector: Arc::new(link_client).into(),
             validity,
         })
     }

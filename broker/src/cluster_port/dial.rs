@@ -1,9 +1,10 @@
-//! Opens TLS connections to other nodes.
+//! Opens TLS connections for gRPC, and the connections of links.
 
 use super::{
     HANDSHAKE_TIMEOUT, NODE_NAME,
     connection::Connection,
     credentials::{Credentials, tls_error},
+    link_stream::LinkStream,
 };
 use raftmq_api::node::{DialError, TcpTarget, layered_dialer};
 use raftmq_store::Dialer;
@@ -11,29 +12,59 @@ use rustls::pki_types::ServerName;
 use std::{
     io::{self, ErrorKind},
     sync::Arc,
+    time::Duration,
 };
 use tokio::{io::AsyncBufReadExt, net::TcpStream, time::timeout};
+
+/// Time limit for the TCP handshake of a link.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn dialer(tls: Arc<Credentials>) -> Dialer {
     layered_dialer(move |target| dial(target, tls.clone()))
 }
 
 async fn dial(target: TcpTarget, tls: Arc<Credentials>) -> Result<Connection, DialError> {
-    let socket = target.connect().await?;
-    let error = match timeout(HANDSHAKE_TIMEOUT, handshake(socket, &tls)).await {
-        Ok(Ok(connection)) => return Ok(connection),
+    let handshake = handshake(target.connect().await?, &tls);
+    match secured(handshake, &tls).await? {
+        Some(connection) => Ok(connection),
+        None => Ok(Connection::new(target.connect().await?)),
+    }
+}
+
+pub(super) async fn link(
+    address: &str,
+    tls: Option<&Credentials>,
+) -> Result<LinkStream, DialError> {
+    let target = TcpTarget::new(address, CONNECT_TIMEOUT)?;
+    if let Some(tls) = tls {
+        let name = ServerName::try_from(NODE_NAME)?;
+        // The server's verdict on our certificate arrives in place of its first reply.
+        let handshake = tls.link_connector().connect(name, target.connect().await?);
+        if let Some(stream) = secured(handshake, tls).await? {
+            return Ok(LinkStream::tls(stream));
+        }
+    }
+    Ok(LinkStream::plain(target.connect().await?))
+}
+
+/// Runs a TLS handshake. Returns `None` if the caller should connect again without TLS.
+async fn secured<S>(
+    handshake: impl Future<Output = io::Result<S>>,
+    tls: &Credentials,
+) -> Result<Option<S>, DialError> {
+    let error = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        Ok(Ok(stream)) => return Ok(Some(stream)),
         Ok(Err(error)) => error,
         Err(_) => return Err(io::Error::from(ErrorKind::TimedOut).into()),
     };
     match tls_error(&error) {
         // A node without TLS answers in HTTP/2, or closes the connection. Wrong certificates stay errors, so that the
         // operator sees them before TLS is required.
-        None | Some(rustls::Error::InvalidMessage(_)) if !tls.is_required => {}
+        None | Some(rustls::Error::InvalidMessage(_)) if !tls.is_required => Ok(None),
         // The store concludes from the kind of error whether the peer's process has ended.
-        None => return Err(error.into()),
-        Some(_) => return Err(io::Error::other(format!("TLS: {}", tls.explain(&error))).into()),
+        None => Err(error.into()),
+        Some(_) => Err(io::Error::other(format!("TLS: {}", tls.explain(&error))).into()),
     }
-    Ok(Connection::new(target.connect().await?))
 }
 
 async fn handshake(socket: TcpStream, tls: &Credentials) -> io::Result<Connection> {

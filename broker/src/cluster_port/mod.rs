@@ -5,13 +5,14 @@
 //! | `verifier` | decides whether a certificate is that of a node |
 //! | `credentials` | this node's files, and their reload |
 //! | `accept`, `dial` | the two ends of the handshake |
-//! | `connection` | the stream that results |
+//! | `connection`, `link_stream` | the stream that results, for gRPC or for a link |
 //! | `remote_peers` | the warning about plain traffic between machines |
 
 mod accept;
 mod connection;
 mod credentials;
 mod dial;
+mod link_stream;
 mod remote_peers;
 mod verifier;
 
@@ -20,17 +21,15 @@ mod tests;
 
 use crate::config::{Config, Peer};
 use credentials::Credentials;
-use raftmq_api::TlsError;
+use raftmq_api::{TlsError, node::DialError};
 use raftmq_store::Dialer;
 use remote_peers::RemotePeers;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{
-    self,
-    server::{Router, TcpIncoming},
-};
+use tonic::transport::{self, server::Router};
 
+pub use link_stream::{LINK_PREFACE, LinkReader, LinkStream, LinkWriter};
 pub use verifier::{NODE_NAME, NodeVerifier};
 
 /// Polling interval for the files and the members.
@@ -69,20 +68,35 @@ impl ClusterPort {
         self.tls.clone().map_or_else(Dialer::default, dial::dialer)
     }
 
-    /// Serves the other nodes until the future is dropped.
+    /// Opens the connection of a link to "host:port".
+    ///
+    /// # Errors
+    /// The same as for a channel, so that [`raftmq_store::cause`] understands them.
+    pub async fn dial_link(&self, address: &str) -> Result<LinkStream, DialError> {
+        dial::link(address, self.tls.as_deref()).await
+    }
+
+    /// Words the error of a link's connection for the operator.
+    pub fn explain(&self, error: &io::Error) -> String {
+        match &self.tls {
+            Some(tls) if credentials::tls_error(error).is_some() => {
+                format!("TLS: {}", tls.explain(error))
+            }
+            _ => error.to_string(),
+        }
+    }
+
+    /// Serves the other nodes until the future is dropped. `links` gets the connections that are not for gRPC.
     pub async fn serve(
         &self,
         router: Router,
+        links: impl Fn(LinkStream) + Clone + Send + 'static,
         listener: TcpListener,
     ) -> Result<(), transport::Error> {
-        let Some(tls) = self.tls.clone() else {
-            let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            return Box::pin(router.serve_with_incoming(incoming)).await;
-        };
         let (admitted, incoming) = mpsc::channel(accept::HANDSHAKES_MAX);
         tokio::select! {
             served = Box::pin(router.serve_with_incoming(ReceiverStream::new(incoming))) => served,
-            () = accept::run(listener, tls, admitted) => Ok(()),
+            () = accept::run(listener, self.tls.clone(), admitted, links) => Ok(()),
         }
     }
 

@@ -8,7 +8,10 @@ use rcgen::{
 };
 use std::fs;
 use tempfile::TempDir;
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 use tonic::{Code, service::Routes, transport::Server};
 
 struct Authority {
@@ -53,20 +56,50 @@ fn optional(config: &Config) -> Config {
     config
 }
 
-/// Starts a port without services, and returns its address.
+/// Starts a port that has no services and echoes links, and returns its address.
 async fn serve(config: &Config) -> String {
     let port = ClusterPort::new(config).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let router = Server::builder().add_routes(Routes::default());
-    tokio::spawn(async move { port.serve(router, listener).await });
+    let echo = |mut link: LinkStream| {
+        tokio::spawn(async move { tokio::io::copy(&mut link.reader, &mut link.writer).await });
+    };
+    tokio::spawn(async move { port.serve(router, echo, listener).await });
     address
 }
 
 const REACHED: &str = "reached";
 
-/// [`REACHED`] if the gRPC server answers, or else the cause.
+/// [`REACHED`] if the server answers a request and a link, or else the cause. Both kinds must have the same result.
 async fn call(config: &Config, address: &str) -> String {
+    let (request, link) = (request(config, address).await, link(config, address).await);
+    let has_own_words =
+        |cause: &str| cause.starts_with("TLS: ") || cause == raftmq_store::NAME_UNRESOLVED;
+    assert_eq!(request == REACHED, link == REACHED, "{request}; {link}");
+    assert!(
+        !has_own_words(&request) || has_own_words(&link),
+        "{request}; {link}"
+    );
+    request
+}
+
+async fn link(config: &Config, address: &str) -> String {
+    let port = ClusterPort::new(config).unwrap();
+    let mut link = match port.dial_link(address).await {
+        Ok(link) => link,
+        Err(error) => return raftmq_store::cause(&tonic::Status::from_error(error)),
+    };
+    let mut echo = [0; LINK_PREFACE.len()];
+    let _ = link.writer.write_all(LINK_PREFACE).await;
+    match link.reader.read_exact(&mut echo).await {
+        Ok(_) if echo == *LINK_PREFACE => REACHED.to_owned(),
+        Ok(_) => format!("{echo:?}"),
+        Err(error) => port.explain(&error),
+    }
+}
+
+async fn request(config: &Config, address: &str) -> String {
     let dialer = ClusterPort::new(config).unwrap().dialer();
     let mut client = RaftClient::new(dialer.channel(crate::link::endpoint(address).unwrap()));
     let status = client.hello(HelloRequest::default()).await.unwrap_err();

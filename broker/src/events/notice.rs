@@ -324,8 +324,8 @@ pub(crate) trait NoticeListener: Send + Sync {
     /// The notices that the plugin wants.
     fn interest(&self) -> &Interest;
 
-    /// Receives the notices of one turn of one shard, which may include notices that only other plugins want. Runs on
-    /// the shard's thread, so it must neither block nor do the work itself.
+    /// Receives the notices of one turn of one shard, which may include notices that only other plugins want. Runs
+    /// within that turn, so it must neither block nor do the work itself.
     fn hear(&self, notices: &[Arc<Notice>]);
 
     /// Whether the plugin can queue many more notices. Only callers that can wait check this.

@@ -8,7 +8,10 @@
 //! | --- | --- |
 //! | [`outbox`] | unsent and unacknowledged batches for a peer |
 //! | [`sender`] | the stream to a peer |
-//! | [`receiver`] | the streams from peers, into the shards |
+//! | [`transmitter`] | who writes the batches |
+//! | [`framing`] | the bytes of a stream |
+//! | [`receiver`] | the streams from peers |
+//! | [`distribution`] | from batches into the shards |
 //! | [`progress`] | which batches of a peer have arrived, and when they are acknowledged |
 //! | [`requests`] | requests to a peer |
 //! | [`registry`] | the set of links |
@@ -16,12 +19,15 @@
 //! | [`cluster_log`] | logs which nodes answer, and whether this one serves |
 
 mod cluster_log;
+mod distribution;
+mod framing;
 mod outbox;
 mod progress;
 mod receiver;
 mod registry;
 mod requests;
 mod sender;
+mod transmitter;
 mod vitals;
 
 pub use outbox::{Chunk, Link};
@@ -33,6 +39,3 @@ pub use registry::{
 };
 pub use requests::hear_out;
 pub use vitals::LinkStatus;
-
-/// Largest gRPC message of a link, in bytes: a batch and the largest MQTT packet.
-pub const MESSAGE_BYTES_MAX: usize = 512 << 20;

@@ -1,9 +1,12 @@
 //! The sending end of a link, as the shards see it.
 
-use super::vitals::Vitals;
+use super::{transmitter::Transmitter, vitals::Vitals};
 use crate::{
     ids::ShardId,
-    shard::event_loop::mailbox::{Mail, Mailbox},
+    shard::event_loop::{
+        mailbox::{Mail, Mailbox},
+        visit::Budget,
+    },
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -76,7 +79,7 @@ struct Queues {
 /// The link to one peer.
 pub struct Link {
     peer: u64,
-    /// The peer's address and the connection to it. `None` until first use.
+    /// The peer's address, and the channel for requests to it. `None` until first use.
     way: Mutex<Option<(String, PeerChannel)>>,
     /// The peer is not a member (any more).
     rests: AtomicBool,
@@ -85,6 +88,9 @@ pub struct Link {
     queues: Mutex<Queues>,
     /// Bytes waiting or not acknowledged.
     held_bytes: AtomicUsize,
+    /// `None` while the link is down. Locked before `queues`.
+    pub(super) transmitter: Mutex<Option<Transmitter>>,
+    /// Wakes the link's task.
     pub(super) wake: Notify,
     pub(super) vitals: Vitals,
     /// Per shard: the number of its last publication that the peer has acknowledged.
@@ -109,6 +115,7 @@ impl Link {
             window_bytes,
             queues: Mutex::default(),
             held_bytes: AtomicUsize::new(0),
+            transmitter: Mutex::default(),
             wake: Notify::new(),
             vitals: Vitals::default(),
             sent: mailboxes.iter().map(|_| AtomicU64::new(0)).collect(),
@@ -196,7 +203,7 @@ impl Link {
         &self.acknowledged[shard.index()]
     }
 
-    /// Asks for mail as the peer acknowledges the shard's publications up to this number. Call it before
+    /// Asks for a visit or mail as the peer acknowledges the shard's publications up to this number. Call it before
     /// [`Link::send`].
     pub fn await_upto(&self, shard: ShardId, upto: u64) {
         self.awaited[shard.index()].store(upto, Ordering::Release);
@@ -207,7 +214,7 @@ impl Link {
             > self.acknowledged(shard).load(Ordering::Acquire)
     }
 
-    /// Queues the publications of one turn of a shard. If the peer has gone down since they were routed, drops them,
+    /// Sends the publications of one turn of a shard. If the peer has gone down since they were routed, drops them,
     /// because no stream would carry them.
     pub fn send(&self, chunk: Chunk) {
         self.sent[chunk.shard.index()].store(chunk.upto, Ordering::Release);
@@ -220,7 +227,11 @@ impl Link {
             .fetch_add(chunk.frames.len(), Ordering::Relaxed);
         queues.waiting.push_back(chunk);
         drop(queues);
-        self.wake.notify_one();
+        self.write_now();
+    }
+
+    pub(super) fn has_queued(&self) -> bool {
+        !self.queues.lock().waiting.is_empty()
     }
 
     /// Builds the next batch from queued chunks that were routed at the same log index, up to the size limit. `None` if
@@ -331,10 +342,18 @@ impl Link {
                 moved.extend(batch.parts);
             }
         }
-        let awaited = moved.iter().filter(|(shard, _)| self.is_awaited_by(*shard));
-        let awaited: Vec<_> = awaited.copied().collect();
-        self.advance(&moved);
-        self.tell(&awaited);
+        let mut budget = Budget::default();
+        for (index, mailbox) in self.mailboxes.iter().enumerate() {
+            // A shard's positions ascend.
+            let Some(last) = moved.iter().rfind(|(shard, _)| shard.index() == index) else {
+                continue;
+            };
+            let is_awaited = self.is_awaited_by(last.0);
+            let count = self.advance(&[*last]);
+            if is_awaited {
+                mailbox.confirm(count as usize, &mut budget);
+            }
+        }
         latest.map(|sent_at| sent_at.elapsed())
     }
 

@@ -7,7 +7,8 @@ use futures::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use raftmq_mqtt::codec::QoS;
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -37,24 +38,29 @@ pub(super) struct Progress {
 #[derive(Default)]
 struct Taken {
     upto: u64,
-    ahead: BTreeSet<u64>,
+    /// The first and the last number of each later run of accepted batches.
+    ahead: BTreeMap<u64, u64>,
     /// The last batch whose acknowledgement must not wait.
     urgent: u64,
     /// The bytes that have arrived since that batch.
     unhurried_bytes: usize,
 }
 
-/// Waits for all shards that got a part of a batch.
+/// Waits for all shards that got a part of some consecutive batches.
 pub struct BatchGate {
-    seq: u64,
+    batches: RangeInclusive<u64>,
     parts: AtomicUsize,
     progress: Arc<Progress>,
 }
 
 impl BatchGate {
-    pub(super) fn new(progress: &Arc<Progress>, seq: u64, parts: usize) -> Arc<BatchGate> {
+    pub(super) fn new(
+        progress: &Arc<Progress>,
+        batches: RangeInclusive<u64>,
+        parts: usize,
+    ) -> Arc<BatchGate> {
         Arc::new(BatchGate {
-            seq,
+            batches,
             parts: AtomicUsize::new(parts),
             progress: progress.clone(),
         })
@@ -63,7 +69,7 @@ impl BatchGate {
     /// Reports that one shard's sessions have accepted its part.
     pub fn taken(&self) {
         if self.parts.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.progress.batch_taken(self.seq);
+            self.progress.taken(self.batches.clone());
         }
     }
 }
@@ -78,7 +84,7 @@ impl Progress {
         }
     }
 
-    /// Announces a batch before the shards get it. `qos` is the highest of its messages.
+    /// Announces the batches up to `seq` before the shards get them. `qos` is the highest of their messages.
     pub fn arrived(&self, seq: u64, bytes: usize, qos: QoS) {
         let mut taken = self.taken.lock();
         taken.unhurried_bytes += bytes;
@@ -87,17 +93,17 @@ impl Progress {
         }
     }
 
-    pub fn batch_taken(&self, seq: u64) {
+    /// Reports that the shards have accepted these batches.
+    pub fn taken(&self, batches: RangeInclusive<u64>) {
         let mut taken = self.taken.lock();
         let is_urgent = taken.upto < taken.urgent;
-        // The sender may have given the batch up meanwhile.
-        if seq > taken.upto {
-            taken.ahead.insert(seq);
+        let mut next = Some(batches.into_inner());
+        while let Some((_, last)) = next.take_if(|(first, _)| *first <= taken.upto + 1) {
+            // The sender may have given the batches up meanwhile.
+            taken.upto = taken.upto.max(last);
+            next = taken.ahead.pop_first();
         }
-        while taken.ahead.first() == Some(&(taken.upto + 1)) {
-            taken.ahead.pop_first();
-            taken.upto += 1;
-        }
+        taken.ahead.extend(next);
         let upto = taken.upto;
         drop(taken);
         self.acked
@@ -115,7 +121,7 @@ impl Progress {
         *received = seq - 1;
         let mut taken = self.taken.lock();
         taken.upto = taken.upto.max(seq - 1);
-        taken.ahead.retain(|ahead| *ahead >= seq);
+        taken.ahead.retain(|_, last| *last >= seq);
     }
 
     /// The current acknowledgement, then later ones.
@@ -155,7 +161,7 @@ mod tests {
         assert_eq!(acks.next().await, Some(0));
         let mut take = |seq, bytes, qos| {
             progress.arrived(seq, bytes, qos);
-            progress.batch_taken(seq);
+            progress.taken(seq..=seq);
             acks.next().now_or_never().flatten()
         };
         assert_eq!(take(1, 100, QoS::AtMostOnce), Some(1));
@@ -175,18 +181,28 @@ mod tests {
         assert_eq!(acks.next().await, Some(0));
         progress.arrived(1, 100, QoS::AtMostOnce);
         progress.arrived(2, 100, QoS::AtLeastOnce);
-        progress.batch_taken(2);
+        progress.taken(2..=2);
         assert_eq!(acks.next().now_or_never(), None);
-        progress.batch_taken(1);
+        progress.taken(1..=1);
         assert_eq!(acks.next().now_or_never(), Some(Some(2)));
+    }
+
+    #[test]
+    fn runs_of_batches_are_acknowledged_when_the_gaps_before_them_close() {
+        let progress = Progress::new();
+        let acked = [8..=9, 3..=5, 1..=2, 6..=7].map(|batches| {
+            progress.taken(batches);
+            *progress.acked.borrow()
+        });
+        assert_eq!(acked, [0, 0, 5, 9]);
     }
 
     #[test]
     fn a_batch_abandoned_by_its_sender_does_not_block_later_ones() {
         let progress = Progress::new();
         progress.begin_at(&mut 3, 6);
-        progress.batch_taken(3);
-        progress.batch_taken(6);
+        progress.taken(3..=3);
+        progress.taken(6..=6);
         assert_eq!(*progress.acked.borrow(), 6);
     }
 }

@@ -1,21 +1,22 @@
-//! The streams from peers: distributes batches to the shards that have subscribers, and sends acknowledgements back.
+//! The streams from peers: checks the sender, reads its batches in order, and sends acknowledgements back.
 
-use super::progress::{BatchGate, Progress};
+use super::{
+    distribution::Distribution,
+    framing::{self, BATCH_BYTES_MAX, Incoming},
+    progress::Progress,
+};
 use crate::{
+    cluster_port::{LINK_PREFACE, LinkReader, LinkStream},
     engine::Engine,
-    ids::{ShardId, shard_of},
-    router::{ShardSet, TopicCache},
-    shard::{event_loop::mailbox::Mail, finish_old_connection},
+    shard::finish_old_connection,
 };
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
-use raftmq_mqtt::{
-    codec::QoS,
-    publication::{FRAME_VERSION, Publication},
-};
-use raftmq_proto::v1::{self, link_reply, link_request, link_server};
-use std::{collections::HashMap, pin::Pin, sync::Arc};
-use tonic::{Request, Response, Status, Streaming};
+use raftmq_mqtt::publication::FRAME_VERSION;
+use raftmq_proto::v1::{self, link_reply, link_server};
+use std::{collections::HashMap, convert::Infallible, io, sync::Arc, time::Duration};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tonic::{Code, Request, Response, Status};
 
 /// A peer's node id and incarnation.
 type Sender = (u64, u64);
@@ -24,7 +25,9 @@ type Sender = (u64, u64);
 const UNNAMED: u64 = 0;
 
 /// Polling interval while the table catches up with the sender's.
-const CATCH_UP_POLL: std::time::Duration = std::time::Duration::from_millis(1);
+const CATCH_UP_POLL: Duration = Duration::from_millis(1);
+/// How long a new connection may take to send its hello.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Accepts links from peers.
 #[derive(Clone)]
@@ -59,11 +62,52 @@ impl LinkService {
         }
     }
 
-    /// The gRPC service.
+    /// The gRPC service for requests.
     pub fn into_server(self) -> link_server::LinkServer<LinkService> {
         link_server::LinkServer::new(self)
-            .max_decoding_message_size(super::MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(super::MESSAGE_BYTES_MAX)
+    }
+
+    /// Serves the connection of a peer's link in a new task.
+    pub fn accept(&self, stream: LinkStream) {
+        let (service, mut ended) = (self.clone(), self.engine.ended.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                // The sender reopens the stream.
+                Err(error) = service.serve(stream) => tracing::debug!(%error, "a link from a peer ended"),
+                _ = ended.wait_for(|end| *end) => {}
+            }
+        });
+    }
+
+    async fn serve(&self, LinkStream { reader, mut writer }: LinkStream) -> io::Result<Infallible> {
+        let (hello, batches) = tokio::time::timeout(HELLO_TIMEOUT, read_hello(reader)).await??;
+        if let Err(status) = self.check(&hello) {
+            let refusal = v1::LinkRefusal {
+                reason: status.message().to_owned(),
+                is_passing: status.code() == Code::Unavailable,
+            };
+            reply(&mut writer, link_reply::Kind::Refusal(refusal)).await?;
+            return Err(io::Error::other(status));
+        }
+        let progress = self.progress_of((hello.from_node_id, hello.numbered_since));
+        let last_seq = {
+            let mut received = progress.received.lock().await;
+            progress.begin_at(&mut received, hello.first_seq);
+            *received
+        };
+        let welcome = v1::LinkWelcome {
+            last_seq,
+            speaker: Some(self.engine.store.peer_versions().own()),
+        };
+        let sender = (hello.from_node_id, hello.from_incarnation);
+        // Reading a backlog can use up the task's share of the runtime, and must not hold back the acknowledgements.
+        let replies = send_replies(writer, welcome, progress.clone().acks());
+        tokio::select! {
+            biased;
+            ended = self.receive(sender, &progress, batches) => ended,
+            ended = tokio::task::coop::unconstrained(replies) => ended,
+        }
     }
 
     fn check(&self, hello: &v1::LinkHello) -> Result<(), Status> {
@@ -100,29 +144,35 @@ impl LinkService {
     }
 
     async fn receive(
-        self,
+        &self,
         sender: Sender,
-        progress: Arc<Progress>,
-        mut requests: Streaming<v1::LinkRequest>,
-    ) -> Result<(), Status> {
-        let mut topics = TopicCache::new(self.engine.store.table().clone());
-        while let Some(request) = requests.message().await? {
-            let Some(link_request::Kind::Batch(batch)) = request.kind else {
-                continue;
-            };
-            self.check_alive(sender)?;
+        progress: &Arc<Progress>,
+        mut incoming: Incoming<LinkReader>,
+    ) -> io::Result<Infallible> {
+        let mut distribution = Distribution::new(self.engine.clone(), progress.clone());
+        let mut batches: Vec<v1::LinkBatch> = Vec::new();
+        incoming.bytes_max = BATCH_BYTES_MAX;
+        loop {
+            batches.push(incoming.next().await?);
+            while let Some(batch) = incoming.next_buffered()? {
+                batches.push(batch);
+            }
+            self.check_alive(sender).map_err(io::Error::other)?;
             let mut received = progress.received.lock().await;
-            if batch.seq <= *received {
-                continue;
+            batches.retain(|batch| batch.seq > *received);
+            let is_one_run = |a: &v1::LinkBatch, b: &v1::LinkBatch| {
+                a.routed_at == b.routed_at && b.seq - 1 == a.seq
+            };
+            for run in batches.chunk_by(is_one_run) {
+                if run[0].seq != *received + 1 {
+                    return Err(io::Error::other("a batch is missing"));
+                }
+                self.catch_up(run[0].routed_at).await;
+                distribution.distribute(run).map_err(io::Error::other)?;
+                *received += run.len() as u64;
             }
-            if batch.seq != *received + 1 {
-                return Err(Status::data_loss("a batch is missing"));
-            }
-            self.catch_up(batch.routed_at).await;
-            self.distribute(&batch, &progress, &mut topics)?;
-            *received = batch.seq;
+            batches.clear();
         }
-        Ok(())
     }
 
     /// Waits until the table has applied `routed_at`. The sender may have seen a subscription before this node
@@ -132,106 +182,10 @@ impl LinkService {
             tokio::time::sleep(CATCH_UP_POLL).await;
         }
     }
-
-    /// Gives each shard the publications that it has subscribers for.
-    fn distribute(
-        &self,
-        batch: &v1::LinkBatch,
-        progress: &Arc<Progress>,
-        topics: &mut TopicCache<ShardSet>,
-    ) -> Result<(), Status> {
-        let (parts, qos) = self.sort(batch, topics)?;
-        progress.arrived(batch.seq, batch.frames.len(), qos);
-        let count = parts.iter().filter(|part| !part.is_empty()).count();
-        if count == 0 {
-            progress.batch_taken(batch.seq);
-            return Ok(());
-        }
-        let gate = BatchGate::new(progress, batch.seq, count);
-        for (mailbox, frames) in self.engine.mailboxes.iter().zip(parts) {
-            if !frames.is_empty() {
-                mailbox.put(Mail::Publications {
-                    frames,
-                    routed_at: batch.routed_at,
-                    gate: Some(gate.clone()),
-                });
-            }
-        }
-        Ok(())
-    }
-
-    /// The frames for each shard, and their highest QoS.
-    fn sort(
-        &self,
-        batch: &v1::LinkBatch,
-        topics: &mut TopicCache<ShardSet>,
-    ) -> Result<(Vec<Vec<u8>>, QoS), Status> {
-        let shards = self.engine.mailboxes.len();
-        let resolver = self.engine.resolver();
-        let mut parts = vec![Vec::<u8>::new(); shards];
-        let mut qos = QoS::AtMostOnce;
-        let mut append = |shard: ShardId, frame: &[u8]| {
-            let part = &mut parts[shard.index()];
-            if part.is_empty() {
-                part.reserve(frame.len().max(batch.frames.len() / shards));
-            }
-            part.extend_from_slice(frame);
-        };
-        let mut rest = &batch.frames[..];
-        while !rest.is_empty() {
-            let (publication, behind) = Publication::parse(rest)
-                .map_err(|error| Status::invalid_argument(error.to_string()))?;
-            let frame = &rest[..rest.len() - behind.len()];
-            (rest, qos) = (behind, qos.max(publication.qos));
-            if let Some(target) = publication.target {
-                append(shard_of(target.client_id, shards), frame);
-                continue;
-            }
-            let topic = publication.topic;
-            let wanted = match topics.get(topic) {
-                Some(wanted) => wanted,
-                None => topics.resolve(topic, |table| resolver.local_shards(table, topic)),
-            };
-            for shard in wanted.iter() {
-                append(shard, frame);
-            }
-        }
-        Ok((parts, qos))
-    }
 }
-
-type Replies = Pin<Box<dyn Stream<Item = Result<v1::LinkReply, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl link_server::Link for LinkService {
-    type ForwardStream = Replies;
-
-    async fn forward(
-        &self,
-        request: Request<Streaming<v1::LinkRequest>>,
-    ) -> Result<Response<Replies>, Status> {
-        let mut requests = request.into_inner();
-        let first = requests.message().await?.and_then(|request| request.kind);
-        let Some(link_request::Kind::Hello(hello)) = first else {
-            return Err(Status::invalid_argument("the first message is not a hello"));
-        };
-        self.check(&hello)?;
-        let sender = (hello.from_node_id, hello.from_incarnation);
-        let progress = self.progress_of((hello.from_node_id, hello.numbered_since));
-        let last_seq = {
-            let mut received = progress.received.lock().await;
-            progress.begin_at(&mut received, hello.first_seq);
-            *received
-        };
-        let acked = progress.clone().acks();
-        let receiving = self.clone().receive(sender, progress, requests);
-        let welcome = v1::LinkWelcome {
-            last_seq,
-            speaker: Some(self.engine.store.peer_versions().own()),
-        };
-        Ok(Response::new(replies(welcome, acked, receiving)))
-    }
-
     async fn hear_out(
         &self,
         request: Request<v1::HearOutRequest>,
@@ -243,53 +197,68 @@ impl link_server::Link for LinkService {
     }
 }
 
-/// The reply stream: the welcome, the current acknowledgement, then each later one, until `receiving` ends. Batches up
-/// to the welcome's `last_seq` have been received, but may not be delivered yet.
-fn replies(
+async fn read_hello(mut reader: LinkReader) -> io::Result<(v1::LinkHello, Incoming<LinkReader>)> {
+    let mut preface = [0; LINK_PREFACE.len()];
+    reader.read_exact(&mut preface).await?;
+    if preface != *LINK_PREFACE {
+        return Err(io::Error::other("the connection is not a link"));
+    }
+    let mut incoming = Incoming::new(reader);
+    Ok((incoming.next().await?, incoming))
+}
+
+/// Sends the welcome, the current acknowledgement, then each later one. Batches up to the welcome's `last_seq` have been
+/// received, but may not be delivered yet. Each beat repeats the acknowledgement, as a sign of life.
+async fn send_replies(
+    mut writer: impl AsyncWrite + Unpin,
     welcome: v1::LinkWelcome,
-    acked: impl Stream<Item = u64> + Send + 'static,
-    receiving: impl Future<Output = Result<(), Status>> + Send + 'static,
-) -> Replies {
-    let reply = |kind| Ok(v1::LinkReply { kind: Some(kind) });
-    let welcome = futures::stream::once(async move { reply(link_reply::Kind::Welcome(welcome)) });
-    let acks = acked.map(move |seq| reply(link_reply::Kind::AckedSeq(seq)));
-    let (end, ended) = tokio::sync::oneshot::channel();
-    tokio::spawn(async move {
-        let _ = end.send(receiving.await);
-    });
-    let until_end = acks.take_until(async move {
-        // The end of the stream carries no status; the sender reopens it.
-        if let Ok(Err(status)) = ended.await {
-            tracing::debug!(%status, "a link from a peer ended");
+    acks: impl Stream<Item = u64>,
+) -> io::Result<Infallible> {
+    reply(&mut writer, link_reply::Kind::Welcome(welcome)).await?;
+    let (mut acks, mut beats, mut acked) = (std::pin::pin!(acks), framing::beats(), 0);
+    loop {
+        tokio::select! {
+            biased;
+            Some(seq) = acks.next() => acked = seq,
+            _ = beats.tick() => {}
         }
-    });
-    Box::pin(welcome.chain(until_end))
+        reply(&mut writer, link_reply::Kind::AckedSeq(acked)).await?;
+    }
+}
+
+async fn reply(writer: &mut (impl AsyncWrite + Unpin), kind: link_reply::Kind) -> io::Result<()> {
+    let mut bytes = Vec::with_capacity(16);
+    framing::put(&v1::LinkReply { kind: Some(kind) }, &mut bytes);
+    writer.write_all(&bytes).await?;
+    writer.flush().await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    async fn next(replies: &mut Replies) -> link_reply::Kind {
-        let reply = replies.next().await.expect("a reply").expect("no error");
-        reply.kind.expect("a kind")
-    }
+    use link_reply::Kind::{AckedSeq, Welcome};
 
     #[tokio::test]
     async fn a_new_stream_acknowledges_accepted_batches_and_not_merely_received_ones() {
         let progress = Arc::new(Progress::new());
-        (1..=3).for_each(|seq| progress.batch_taken(seq));
-        let receiving = std::future::pending();
+        progress.taken(1..=3);
         let welcome = v1::LinkWelcome {
             last_seq: 5,
             speaker: None,
         };
-        let acked = progress.clone().acks();
-        let mut replies = replies(welcome.clone(), acked, receiving);
-        assert_eq!(next(&mut replies).await, link_reply::Kind::Welcome(welcome));
-        assert_eq!(next(&mut replies).await, link_reply::Kind::AckedSeq(3));
-        progress.batch_taken(5);
-        progress.batch_taken(4);
-        assert_eq!(next(&mut replies).await, link_reply::Kind::AckedSeq(5));
+        let (writer, reader) = tokio::io::duplex(100);
+        tokio::spawn(send_replies(
+            writer,
+            welcome.clone(),
+            progress.clone().acks(),
+        ));
+        let mut replies = Incoming::new(reader);
+        let mut next = async || replies.next::<v1::LinkReply>().await.unwrap().kind.unwrap();
+        assert_eq!(next().await, Welcome(welcome));
+        assert_eq!(next().await, AckedSeq(3));
+        progress.taken(5..=5);
+        assert_eq!(next().await, AckedSeq(3), "a sign of life");
+        progress.taken(4..=4);
+        assert_eq!(next().await, AckedSeq(5));
     }
 }

@@ -118,7 +118,7 @@ impl Links {
         list.iter().find(|link| link.peer() == node).cloned()
     }
 
-    /// The connection to the peer's current address, or `None` if the peer is not a member.
+    /// The channel for requests to the peer's current address, or `None` if the peer is not a member.
     pub fn channel(&self, engine: &Engine, link: &Link) -> Option<Channel> {
         let members = engine.store.members();
         let known = match members.is_empty() {
@@ -133,6 +133,11 @@ impl Links {
             let dialer = engine.cluster_port.dialer();
             Ok(PeerChannel::new(dialer, endpoint(address)?))
         })
+    }
+
+    /// Like [`Links::channel`], but returns the address.
+    pub(super) fn follow_address(&self, engine: &Engine, link: &Link) -> Option<String> {
+        self.channel(engine, link).map(|_| link.address())
     }
 
     fn start(&self, link: &Arc<Link>) {
@@ -169,7 +174,7 @@ fn look_at_nodes(engine: &Engine) {
     }
 }
 
-/// The settings of a link's connection.
+/// The settings of a connection for requests to a peer.
 ///
 /// # Errors
 /// The address is invalid.

@@ -1,25 +1,28 @@
 //! The stream to one peer: connects, identifies this node, resends batches that may be lost, then sends new ones.
 
-use super::Link;
-use crate::engine::Engine;
+use super::{
+    Link,
+    framing::{self, Incoming},
+};
+use crate::{
+    cluster_port::{LINK_PREFACE, LinkReader, LinkStream},
+    engine::Engine,
+};
 use raftmq_mqtt::publication::FRAME_VERSION;
-use raftmq_proto::v1::{self, link_client::LinkClient, link_reply, link_request};
+use raftmq_proto::v1::{self, link_reply};
 use raftmq_store::cause;
-use std::{sync::Arc, time::Duration};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, transport::Channel};
+use std::{io, sync::Arc, time::Duration};
+use tokio::io::AsyncWriteExt;
+use tonic::{Code, Status};
 
 /// Pause before the stream is opened again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// Polling interval while the peer is not a member.
 const REST: Duration = Duration::from_millis(200);
-/// Batches handed to the transport and not yet sent.
-const BATCHES_AHEAD: usize = 16;
-/// How long a peer may take to answer a hello.
+/// The same after a refusal that will last. It limits the lookups and handshakes.
+const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+/// How long a peer may take to accept the connection and answer its hello.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval of probes on an idle link.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps the stream to a peer going until the node ends.
 pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
@@ -27,21 +30,20 @@ pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
     let forever = async {
         loop {
             give_up_if_down(&engine, &link);
-            let Some(channel) = engine.links.channel(&engine, &link) else {
+            let Some(address) = engine.links.follow_address(&engine, &link) else {
                 tokio::time::sleep(REST).await;
                 continue;
             };
-            let ended = stream(&engine, &link, channel).await;
+            let status = stream(&engine, &link, &address).await;
             link.set_up(false);
-            if let Err(status) = ended {
-                if status.code() == tonic::Code::FailedPrecondition {
-                    link.redial();
-                }
-                let versions = engine.store.peer_versions();
-                let refusal = versions.refusal(link.peer(), &status);
-                link.set_trouble(refusal.unwrap_or_else(|| cause(&status)));
+            let refusal = engine.store.peer_versions().refusal(link.peer(), &status);
+            link.set_trouble(refusal.unwrap_or_else(|| cause(&status)));
+            let mut pause = RECONNECT_PAUSE;
+            if status.code() == Code::FailedPrecondition {
+                link.redial();
+                pause = REFUSED_PAUSE;
             }
-            tokio::time::sleep(RECONNECT_PAUSE).await;
+            tokio::time::sleep(pause).await;
         }
     };
     tokio::select! {
@@ -63,16 +65,44 @@ fn give_up_if_down(engine: &Engine, link: &Link) {
     }
 }
 
-/// Runs one stream until it ends. `Ok` means that the peer closed it. `cluster_log` reports failures to the operator.
-async fn stream(engine: &Engine, link: &Link, channel: Channel) -> Result<(), Status> {
+/// Runs one stream, and returns the reason for its end. `cluster_log` reports it to the operator.
+async fn stream(engine: &Engine, link: &Link, address: &str) -> Status {
+    let opened = tokio::time::timeout(WELCOME_TIMEOUT, open(engine, link, address)).await;
+    let (stream, welcome) = match opened {
+        Ok(Ok(opened)) => opened,
+        Ok(Err(status)) => return status,
+        Err(_) => return Status::deadline_exceeded("no welcome in time"),
+    };
+    if let Some(speaker) = &welcome.speaker {
+        engine.store.peer_versions().note(speaker);
+    }
+    tracing::debug!(peer = link.peer(), address, "the link is up");
+    link.set_up(true);
+    // Skip the batches that the peer has received. Only the acknowledgements say whether it has delivered them.
+    let transmitting = link.transmit(stream.writer, welcome.last_seq);
+    let error = tokio::select! {
+        error = transmitting.run() => error,
+        error = read_acks(link, stream.reader, welcome.last_seq) => error,
+    };
+    tracing::debug!(peer = link.peer(), %error, "the link is down");
+    Status::unavailable(error.to_string())
+}
+
+/// Connects, and exchanges hello and welcome.
+async fn open(
+    engine: &Engine,
+    link: &Link,
+    address: &str,
+) -> Result<(LinkStream<Incoming<LinkReader>>, v1::LinkWelcome), Status> {
     let identity = engine.store.identity();
     if identity.cluster_id.is_none() {
         return Err(Status::unavailable(
             "this node does not belong to a cluster yet",
         ));
     }
-    let (requests, outgoing) = mpsc::channel(BATCHES_AHEAD);
-    let numbered_since = link.numbered_since(identity.incarnation);
+    let port = &engine.cluster_port;
+    let dialed = port.dial_link(address).await;
+    let LinkStream { reader, mut writer } = dialed.map_err(Status::from_error)?;
     let hello = v1::LinkHello {
         origin: engine.link_origin(),
         from_node_id: engine.node_id,
@@ -80,84 +110,46 @@ async fn stream(engine: &Engine, link: &Link, channel: Channel) -> Result<(), St
         to_node_id: link.peer(),
         frame_version: FRAME_VERSION,
         first_seq: link.first_seq(),
-        numbered_since,
+        numbered_since: link.numbered_since(identity.incarnation),
     };
-    send(&requests, link_request::Kind::Hello(hello)).await?;
-    let client = LinkClient::new(channel);
-    let mut client = client.max_encoding_message_size(super::MESSAGE_BYTES_MAX);
-    let opening = async {
-        let mut replies = client
-            .forward(ReceiverStream::new(outgoing))
-            .await?
-            .into_inner();
-        let welcome = replies.message().await?;
-        Ok::<_, Status>((replies, welcome))
+    let (mut reader, mut bytes) = (Incoming::new(reader), LINK_PREFACE.to_vec());
+    framing::put(&hello, &mut bytes);
+    let exchange = async {
+        writer.write_all(&bytes).await?;
+        writer.flush().await?;
+        reader.next::<v1::LinkReply>().await
     };
-    let (mut replies, first) = tokio::time::timeout(WELCOME_TIMEOUT, opening)
-        .await
-        .map_err(|_| Status::deadline_exceeded("no welcome in time"))??;
-    let Some(link_reply::Kind::Welcome(welcome)) = first.and_then(|reply| reply.kind) else {
-        return Err(Status::internal("the first reply is not a welcome"));
-    };
-    if let Some(speaker) = &welcome.speaker {
-        engine.store.peer_versions().note(speaker);
-    }
-    tracing::debug!(
-        peer = link.peer(),
-        address = link.address(),
-        "the link is up"
-    );
-    link.set_up(true);
-    // Skip the batches that the peer has received. Only the acknowledgements say whether it has delivered them.
-    let come_before = welcome.last_seq;
-    for batch in link.unacknowledged_after(come_before) {
-        send(&requests, link_request::Kind::Batch(batch)).await?;
-    }
-    let sending = async {
-        loop {
-            while let Some(batch) = link.next_batch() {
-                send(&requests, link_request::Kind::Batch(batch)).await?;
-            }
-            tokio::select! {
-                () = link.wake.notified() => {}
-                () = tokio::time::sleep(PROBE_INTERVAL) => {
-                    if let Some(probe) = link.probe() {
-                        send(&requests, link_request::Kind::Batch(probe)).await?;
-                    }
-                }
-            }
+    let reply = exchange.await;
+    match reply
+        .map_err(|error| Status::unavailable(port.explain(&error)))?
+        .kind
+    {
+        Some(link_reply::Kind::Welcome(welcome)) => Ok((LinkStream { reader, writer }, welcome)),
+        Some(link_reply::Kind::Refusal(refusal)) => Err(match refusal.is_passing {
+            true => Status::unavailable(refusal.reason),
+            false => Status::failed_precondition(refusal.reason),
+        }),
+        Some(link_reply::Kind::AckedSeq(_)) | None => {
+            Err(Status::internal("the first reply is not a welcome"))
         }
-    };
-    let receiving = async {
-        while let Some(reply) = replies.message().await? {
-            match reply.kind {
-                Some(link_reply::Kind::AckedSeq(seq)) => {
-                    let round_trip = link.acknowledge(seq);
-                    // For a batch of an earlier stream, the time would include the outage.
-                    if let Some(round_trip) = round_trip.filter(|_| seq > come_before) {
-                        link.measured(round_trip);
-                    }
-                }
-                Some(link_reply::Kind::Welcome(_)) | None => {}
-            }
-        }
-        Ok::<(), Status>(())
-    };
-    let ended: Result<(), Status> = tokio::select! {
-        ended = sending => ended,
-        ended = receiving => ended,
-    };
-    tracing::debug!(peer = link.peer(), reason = ?ended, "the link is down");
-    ended
+    }
 }
 
-async fn send(
-    requests: &mpsc::Sender<v1::LinkRequest>,
-    kind: link_request::Kind,
-) -> Result<(), Status> {
-    let request = v1::LinkRequest { kind: Some(kind) };
-    requests
-        .send(request)
-        .await
-        .map_err(|_| Status::unavailable("the stream is closed"))
+/// `come_before` is the last batch that an earlier stream has carried.
+async fn read_acks(link: &Link, mut replies: Incoming<LinkReader>, come_before: u64) -> io::Error {
+    loop {
+        let seq = match replies
+            .next::<v1::LinkReply>()
+            .await
+            .map(|reply| reply.kind)
+        {
+            Ok(Some(link_reply::Kind::AckedSeq(seq))) => seq,
+            Ok(_) => continue,
+            Err(error) => return error,
+        };
+        // For a batch of an earlier stream, the time would include the outage.
+        if let Some(round_trip) = link.acknowledge(seq).filter(|_| seq > come_before) {
+            link.measured(round_trip);
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// The counters that one thread writes.
+/// The counters that one thread writes at a time.
 pub struct ShardCounters {
     metrics: [AtomicU64; Metric::COUNT],
 }
@@ -22,7 +22,8 @@ impl Default for ShardCounters {
 }
 
 impl ShardCounters {
-    /// Adds to a counter. Only the owning thread calls it, so a load and a store are enough.
+    /// Adds to a counter. A load and a store are enough, because a counter has one writer at a time: its shard's
+    /// thread, or a visitor while that thread runs no task.
     pub fn add(&self, metric: Metric, n: u64) {
         if n > 0 {
             let counter = &self.metrics[metric as usize];

@@ -2,7 +2,7 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `counters` | counters, each written by one thread |
+//! | `counters` | counters, each written by one thread at a time |
 //! | `gauges` | current and highest values |
 //! | `takeovers` | client identifiers that are taken over again and again |
 //! | `not_retained` | messages that could not be retained |

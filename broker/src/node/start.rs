@@ -337,6 +337,7 @@ fn servers(
     let node = Arc::new(node);
     let local: Arc<dyn raftmq_api::Node> = node.clone();
     http.engine_handle.runs(engine, &local);
+    let links = LinkService::new(engine.clone());
     let router = Server::builder()
         .tcp_nodelay(true)
         .max_frame_size(FRAME_BYTES_MAX)
@@ -345,7 +346,7 @@ fn servers(
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .add_service(engine.store.service())
-        .add_service(LinkService::new(engine.clone()).into_server())
+        .add_service(links.clone().into_server())
         .add_service(raftmq_api::query_server(
             identity.clone(),
             local.clone(),
@@ -355,7 +356,7 @@ fn servers(
     let served_engine = engine.clone();
     let mut servers = vec![cluster.spawn(async move {
         let port = &served_engine.cluster_port;
-        let serving = port.serve(router, rpc);
+        let serving = port.serve(router, move |stream| links.accept(stream), rpc);
         let following = port.follow(|| served_engine.store.members());
         tokio::select! {
             served = serving => if let Err(error) = served {

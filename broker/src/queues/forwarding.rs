@@ -130,10 +130,7 @@ pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {
     }
     engine.mailboxes[0].put(Mail::Run(Box::new(move |shard| {
         for publication in unwanted.iter().filter_map(publication_in) {
-            shard
-                .borrow_mut()
-                .deliverer()
-                .lose_unaddressed(&publication);
+            shard.lock().deliverer().lose_unaddressed(&publication);
         }
     })));
 }

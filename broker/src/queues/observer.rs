@@ -1,4 +1,4 @@
-//! Sorts the effects of applied records by shard. Each shard gets one mail for a whole log entry.
+//! Sorts the effects of applied records by shard. Each shard hears once of a whole log entry.
 
 use super::{Duties, gauges::OfflineWatch};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     events::NoticeKind,
     ids::shard_of,
     plugin::ExtensionsView,
-    shard::event_loop::mailbox::{Mail, Mailbox},
+    shard::event_loop::{mailbox::Mailbox, visit::Budget},
 };
 use raftmq_store::{
     QueueObserver,
@@ -21,6 +21,8 @@ use std::sync::Arc;
 pub(crate) struct News {
     /// Connected clients whose queues have more to send.
     pub sendable: Vec<Arc<str>>,
+    /// The number and the bytes of the new deliveries for these clients.
+    pub queued: (usize, usize),
     pub passed: Vec<Passed>,
     /// Messages that these clients will never get.
     pub lost: Vec<(Arc<str>, Message, Loss)>,
@@ -94,6 +96,10 @@ impl Effects for Observer {
         Options { qos, retain, .. }: Options<'_>,
     ) {
         if queue.is_connected() {
+            if queue.node() == self.node_id {
+                let (count, bytes) = &mut self.news_for(queue.client_id()).queued;
+                (*count, *bytes) = (*count + 1, *bytes + message.frame.len());
+            }
             return;
         }
         self.extensions.refresh();
@@ -158,9 +164,10 @@ impl QueueObserver for Observer {
         self.offline.update();
         self.listed.clear();
         self.up = None;
+        let mut budget = Budget::default();
         for (mailbox, news) in self.mailboxes.iter().zip(&mut self.news) {
             if let Some(news) = news.take() {
-                mailbox.put(Mail::Queues(news));
+                mailbox.tell(news, &mut budget);
             }
         }
     }

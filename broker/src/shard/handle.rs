@@ -1,15 +1,16 @@
 //! The way back into the shard for a task that outlives a call.
 
 use super::{Shard, ShardRef};
-use std::{cell::RefCell, rc::Weak};
+use parking_lot::Mutex;
+use std::sync::Weak;
 
 /// A weak reference to the shard. It begins a turn on entry, so a task cannot see an old clock or old plugins, and its
 /// output is flushed.
 #[derive(Clone)]
-pub(super) struct Handle(Weak<RefCell<Shard>>);
+pub(super) struct Handle(Weak<Mutex<Shard>>);
 
 impl Handle {
-    pub fn new(shard: Weak<RefCell<Shard>>) -> Handle {
+    pub fn new(shard: Weak<Mutex<Shard>>) -> Handle {
         Handle(shard)
     }
 
@@ -21,9 +22,9 @@ impl Handle {
     }
 
     /// Starts a task that begins its turns itself.
-    pub fn spawn<F: Future<Output = ()> + 'static>(&self, task: impl FnOnce(ShardRef) -> F) {
+    pub fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(ShardRef) -> F) {
         if let Some(shard) = self.0.upgrade() {
-            tokio::task::spawn_local(task(shard));
+            tokio::spawn(task(shard));
         }
     }
 }

@@ -1,13 +1,15 @@
 //! A shard: one single-threaded runtime with its connections and their sessions.
 //!
-//! A hash assigns each client identifier to one shard of the node. So one thread owns a session, even while it is
-//! offline, and needs no lock. All input for the session arrives at that shard: bytes from its socket, publications
+//! A hash assigns each client identifier to one shard of the node. So one shard owns a session, even while it is
+//! offline. All input for the session arrives at that shard: bytes from its socket, publications
 //! from other shards and nodes, and events of the replicated table.
 //!
 //! A turn is one pass of the event loop. Tasks with readable sockets decode packets in place and stage the output: they
 //! append it to the out-buffers of this shard's subscribers, to one buffer per other shard and to one buffer per link.
 //! The first of these tasks wakes the flusher, which runs after all ready tasks and writes each buffer once. So all
 //! messages of a turn share the cost of a system call, a lock or a wake-up.
+//!
+//! While the shard's thread sleeps, another thread may run a short turn for it: see `event_loop/visit`.
 //!
 //! Each part keeps its state in types of its own. Their methods return the work that others must do. A handler passes
 //! it on: it borrows the state of its own part and the parts below that it changes, for one call. Only `event_loop`
@@ -59,12 +61,11 @@ use crate::{
     clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
     plugin::ExtensionsView,
 };
+use parking_lot::{Mutex, MutexGuard};
 use raftmq_mqtt::fanout::Scratch;
 use sessions::Sessions;
 use std::{
-    cell::{RefCell, RefMut},
     ops::{Deref, DerefMut},
-    rc::Rc,
     sync::Arc,
 };
 
@@ -83,10 +84,10 @@ pub(crate) use policy::retain_limits::{Candidate, fits_table, may_retain};
 pub use publish::pending_acks::PublishOutcome;
 pub(crate) use report::dead_node_clients::{LostClient, report_lost_clients};
 
-/// The handle that all tasks of a shard share. Never borrow it across an await.
-pub(crate) type ShardRef = Rc<RefCell<Shard>>;
+/// The handle that all tasks of a shard share. The lock is not reentrant. Only a visitor can contend for it.
+pub(crate) type ShardRef = Arc<Mutex<Shard>>;
 
-/// One shard's state; lives on its thread.
+/// One shard's state.
 pub struct Shard {
     // The state of the parts, from the top to the bottom.
     timers: event_loop::timers::Timers,
@@ -123,8 +124,8 @@ pub struct Shard {
 }
 
 /// The shard with its clock, plugins and links up to date, as `Shard::enter` returns it. Entry points that depend on
-/// these are methods of this type, so a plain borrow cannot call them.
-pub struct Turn<'s>(RefMut<'s, Shard>);
+/// these are methods of this type, so a plain lock guard cannot call them.
+pub struct Turn<'s>(MutexGuard<'s, Shard>);
 
 impl Deref for Turn<'_> {
     type Target = Shard;
@@ -177,9 +178,13 @@ impl Shard {
         }
     }
 
-    /// Borrows the shard for a task. Refreshes the clock, the plugins and the links, and schedules the flusher.
+    /// Locks the shard for a task. Refreshes the clock, the plugins and the links, and schedules the flusher.
     pub(crate) fn enter(shard: &ShardRef) -> Turn<'_> {
-        let mut shard = shard.borrow_mut();
+        Shard::begin_turn(shard.lock())
+    }
+
+    #[inline(always)]
+    fn begin_turn(mut shard: MutexGuard<'_, Shard>) -> Turn<'_> {
         shard.clock.tick();
         if shard.extensions.is_stale() {
             // Collected notices go to the old set of plugins, which asked for them.

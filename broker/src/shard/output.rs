@@ -2,7 +2,7 @@
 //! once.
 
 use super::{
-    event_loop::mailbox::{Mail, Mailbox},
+    event_loop::{mailbox::Mailbox, visit::Budget},
     sessions::{SessionKey, Sessions},
 };
 use crate::{
@@ -14,6 +14,8 @@ use std::{collections::VecDeque, sync::Arc, task::Waker};
 
 /// The most that a buffer of publications reserves in advance.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
+/// Copying a payload of this size into a frame costs more than a visit of its own.
+const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
 /// The number of connections that may keep a large out-buffer between two writes.
 const LARGE_BUFFERS_MAX: usize = 32;
 
@@ -34,6 +36,8 @@ pub(super) struct Output {
     has_staged: bool,
     /// The log index of the table state that routed all staged publications.
     routed_at: u64,
+    /// The budget of the visits up to the next hand-over, and in it.
+    budget: Budget,
     flusher: Option<Waker>,
 }
 
@@ -50,7 +54,7 @@ struct Staged {
     awaited: u64,
 }
 
-/// Publications back to back. The buffer leaves the shard, so each turn allocates one with the size of the last.
+/// Publications back to back. If the buffer leaves the shard, the next one gets the size of the last.
 #[derive(Clone, Default)]
 struct Frames {
     bytes: Vec<u8>,
@@ -66,12 +70,13 @@ impl Frames {
         publication.append_to(&mut self.bytes);
     }
 
-    fn take(&mut self) -> Option<Vec<u8>> {
+    /// The buffer for the caller to empty, unless it is empty.
+    fn filled(&mut self) -> Option<&mut Vec<u8>> {
         if self.bytes.is_empty() {
             return None;
         }
         self.last_len = self.bytes.len().min(RESERVED_BYTES_MAX);
-        Some(std::mem::take(&mut self.bytes))
+        Some(&mut self.bytes)
     }
 }
 
@@ -87,6 +92,7 @@ impl Output {
             links: Vec::new(),
             has_staged: false,
             routed_at: 0,
+            budget: Budget::default(),
             flusher: None,
         }
     }
@@ -104,6 +110,12 @@ impl Output {
         }
     }
 
+    /// The number of connections that wait for a write.
+    #[inline]
+    pub fn dirty_count(&self) -> usize {
+        self.dirty.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.dirty.is_empty() && !self.has_staged
     }
@@ -111,6 +123,11 @@ impl Output {
     /// Registers the flusher for the next call of [`Output::wake`].
     pub fn set_flusher(&mut self, flusher: &Waker) {
         self.flusher = Some(flusher.clone());
+    }
+
+    /// Unregisters the flusher. Returns `None` if it is already scheduled.
+    pub fn take_flusher(&mut self) -> Option<Waker> {
+        self.flusher.take()
     }
 
     #[inline(always)]
@@ -151,7 +168,7 @@ impl Output {
         }
     }
 
-    /// Stages a publication for another shard.
+    /// Stages a publication for another shard, or delivers a large one at once.
     #[inline]
     pub fn stage_for_shard(
         &mut self,
@@ -163,7 +180,13 @@ impl Output {
             return Err(Full("shard_full"));
         }
         self.begin_staging(routed_at);
-        self.shards[shard.index()].append(publication);
+        let staged = &mut self.shards[shard.index()];
+        let is_delivered = publication.payload.len() >= LARGE_PAYLOAD_BYTES
+            && staged.bytes.is_empty()
+            && self.mailboxes[shard.index()].hand(publication, routed_at, &mut self.budget);
+        if !is_delivered {
+            staged.append(publication);
+        }
         Ok(())
     }
 
@@ -186,7 +209,7 @@ impl Output {
         Ok(staged.position)
     }
 
-    /// Asks for mail when the link confirms the publication that was just staged for it.
+    /// Asks for a visit or mail when the link confirms the publication that was just staged for it.
     #[inline]
     pub fn await_link(&mut self, link: usize) {
         let staged = &mut self.links[link];
@@ -215,23 +238,14 @@ impl Output {
         self.wake();
     }
 
-    /// Passes the staged publications to the mailboxes and the links.
+    /// Passes the staged publications to the links and the other shards.
     pub fn hand_over(&mut self) {
         if !std::mem::take(&mut self.has_staged) {
             return;
         }
         let routed_at = self.routed_at;
-        for (mailbox, staged) in self.mailboxes.iter().zip(&mut self.shards) {
-            if let Some(frames) = staged.take() {
-                mailbox.put(Mail::Publications {
-                    frames,
-                    routed_at,
-                    gate: None,
-                });
-            }
-        }
         for (link, staged) in self.peers.iter().zip(&mut self.links) {
-            if let Some(frames) = staged.frames.take() {
+            if let Some(frames) = staged.frames.filled().map(std::mem::take) {
                 link.await_upto(self.id, staged.awaited);
                 link.send(Chunk {
                     shard: self.id,
@@ -239,6 +253,12 @@ impl Output {
                     routed_at,
                     frames,
                 });
+            }
+        }
+        let mut budget = std::mem::take(&mut self.budget);
+        for (mailbox, staged) in self.mailboxes.iter().zip(&mut self.shards) {
+            if let Some(frames) = staged.filled() {
+                mailbox.deliver(frames, routed_at, None, &mut budget);
             }
         }
     }
@@ -260,6 +280,7 @@ impl Output {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::event_loop::mailbox::Mail;
     use crate::shard::testing::{Wakes, keys, publication};
 
     fn three_shards() -> (Output, [Arc<Mailbox>; 3]) {

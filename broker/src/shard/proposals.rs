@@ -16,10 +16,7 @@ use prost::Message;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{Pledge, ProposeError, client_of, table::Outcome};
 use rustc_hash::FxHashMap;
-use std::{
-    rc::{Rc, Weak},
-    sync::Arc,
-};
+use std::sync::{Arc, Weak};
 use tokio::sync::oneshot;
 
 /// A command with more encoded bytes is proposed alone, because the store may send it in parts.
@@ -35,7 +32,7 @@ pub(super) enum Continuation {
         /// The pending acknowledgement that waits for the table.
         ack: Option<AckId>,
         /// Held until the table has decided.
-        pledge: Option<Rc<Pledge>>,
+        pledge: Option<Arc<Pledge>>,
     },
     Delay {
         /// The pending acknowledgement that waits for the table.
@@ -104,7 +101,7 @@ impl Group {
     }
 
     fn send(self, engine: &Arc<Engine>, me: &Handle) {
-        tokio::task::spawn_local(propose_group(engine.clone(), me.clone(), self));
+        tokio::spawn(propose_group(engine.clone(), me.clone(), self));
     }
 }
 
@@ -131,10 +128,10 @@ impl Proposals {
     }
 
     /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.
-    pub fn pledge(&mut self, engine: &Engine) -> Rc<Pledge> {
+    pub fn pledge(&mut self, engine: &Engine) -> Arc<Pledge> {
         self.pledge.upgrade().unwrap_or_else(|| {
-            let pledge = Rc::new(engine.store.pledge());
-            self.pledge = Rc::downgrade(&pledge);
+            let pledge = Arc::new(engine.store.pledge());
+            self.pledge = Arc::downgrade(&pledge);
             pledge
         })
     }
@@ -191,7 +188,7 @@ impl Proposals {
             && let Some(message) = &set.message
             && let Some(narrow) = pledge.for_topic(&message.topic)
         {
-            *pledge = Rc::new(narrow);
+            *pledge = Arc::new(narrow);
         }
         let large_client = client_of(&op).filter(|_| is_large(&op)).map(Box::from);
         if let Some(client) = large_client.clone() {
@@ -218,7 +215,7 @@ impl Proposals {
 pub(super) async fn ask(shard: &ShardRef, op: v1::Op) -> Result<Outcome, ProposeError> {
     let (reply, decided) = oneshot::channel();
     {
-        let shard = &mut *shard.borrow_mut();
+        let shard = &mut *shard.lock();
         let continuation = Continuation::Reply(reply);
         shard
             .proposals

@@ -15,9 +15,9 @@ use super::{
         frame::{self, NORMAL_CLOSURE},
     },
 };
+use parking_lot::Mutex;
 use rustls::ServerConnection;
 use std::{
-    cell::RefCell,
     io::{self, ErrorKind, IoSlice, Read, Write},
     task::{Context, Poll},
 };
@@ -30,10 +30,10 @@ pub(super) const READ_ROOM_BYTES: usize = 32 * 1024;
 /// Maximum number of bytes that one write accepts.
 const WRITE_BYTES_MAX: usize = 32 * 1024;
 
-/// A socket with its layers. Used by one thread; never borrowed across an await.
+/// A socket with its layers. Only its shard uses it, so the lock is never contended.
 pub(crate) struct Layered {
     socket: TcpStream,
-    layers: RefCell<Layers>,
+    layers: Mutex<Layers>,
 }
 
 /// The layers without their socket.
@@ -233,12 +233,12 @@ impl Layered {
     pub fn new(socket: TcpStream, layers: Layers) -> Layered {
         Layered {
             socket,
-            layers: RefCell::new(layers),
+            layers: Mutex::new(layers),
         }
     }
 
     pub fn with_websocket(self) -> Layered {
-        self.layers.borrow_mut().websocket = Some(Decoder::new());
+        self.layers.lock().websocket = Some(Decoder::new());
         self
     }
 
@@ -252,7 +252,7 @@ impl Layered {
 
     pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // The socket may never become readable again, but the caller has to read to see the end of the stream.
-        if self.layers.borrow().is_over {
+        if self.layers.lock().is_over {
             return Poll::Ready(Ok(()));
         }
         self.socket.poll_read_ready(cx)
@@ -261,7 +261,7 @@ impl Layered {
     /// As [`Transport::try_read`](super::Transport::try_read).
     pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         debug_assert!(buffer.len() >= READ_ROOM_BYTES);
-        let mut layers = self.layers.borrow_mut();
+        let mut layers = self.layers.lock();
         if layers.is_over {
             return Ok(0);
         }
@@ -287,14 +287,14 @@ impl Layered {
 
     /// Decodes the frames that arrived together with the opening handshake, and returns their MQTT bytes.
     pub fn unframe(&self, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-        let n = self.layers.borrow_mut().unframe(&mut bytes)?;
+        let n = self.layers.lock().unframe(&mut bytes)?;
         bytes.truncate(n);
         Ok(bytes)
     }
 
     /// As [`Transport::try_write`](super::Transport::try_write).
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        let mut layers = self.layers.borrow_mut();
+        let mut layers = self.layers.lock();
         layers.flush(&self.socket)?;
         let n = bytes.len().min(WRITE_BYTES_MAX);
         if n == 0 {
@@ -308,10 +308,10 @@ impl Layered {
     }
 
     pub fn is_flushed(&self) -> bool {
-        self.layers.borrow().is_flushed()
+        self.layers.lock().is_flushed()
     }
 
     pub fn say_closed(&self) {
-        self.layers.borrow_mut().say_closed();
+        self.layers.lock().say_closed();
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod quic;
 pub(crate) mod tls;
 mod websocket;
 
+use bytes::BufMut;
 use layered::{Layered, Layers};
 use rustls::ServerConnection;
 use std::{
@@ -122,6 +123,17 @@ impl Transport {
                 Ok(n)
             }
             Transport::Layered(layered) => layered.try_read(buffer),
+        }
+    }
+
+    /// Like [`try_read`](Self::try_read), but appends up to `bytes_max`, for which `buffer` has the capacity. Returns
+    /// `None` if the transport's layers need a buffer of their own.
+    pub fn try_append(&self, buffer: &mut Vec<u8>, bytes_max: usize) -> Option<io::Result<usize>> {
+        let mut space = buffer.limit(bytes_max);
+        match self {
+            Transport::Tcp(socket) => Some(socket.try_read_buf(&mut space)),
+            Transport::Unix(socket) => Some(socket.try_read_buf(&mut space)),
+            Transport::Layered(_) => None,
         }
     }
 

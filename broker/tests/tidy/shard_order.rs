@@ -84,14 +84,7 @@ impl Source {
     }
 
     fn calls_method(&self, name: &str) -> bool {
-        let receivers = [
-            "self",
-            "shard",
-            "borrow()",
-            "borrow_mut()",
-            "enter(shard)",
-            "enter(&shard)",
-        ];
+        let receivers = ["self", "shard", "lock()", "enter(shard)", "enter(&shard)"];
         self.code
             .match_indices(&format!(".{name}("))
             .any(|(at, _)| {
@@ -209,7 +202,7 @@ fn an_upward_call_is_found_in_each_form() {
         ];
         Vec::from_iter(upward_calls(&sources))
     };
-    for code in ["self.route()", "shard\n.borrow()\n.route()"] {
+    for code in ["self.route()", "shard\n.lock()\n.route()"] {
         assert_eq!(calls("output.rs", code), ["output -> publish::route"]);
         assert!(calls("connect/claim.rs", code).is_empty());
     }

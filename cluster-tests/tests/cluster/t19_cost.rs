@@ -28,7 +28,6 @@ const PAIRS: Scenario = Scenario {
     burst: 16,
     is_persistent: false,
     rounds: 40,
-    // System calls vary more, because the size of a commit depends on the disk.
     worse_max_percent: [2.0, 5.0],
 };
 
@@ -105,6 +104,8 @@ async fn publishers_to_persistent_sessions() {
         qos: 2,
         is_persistent: true,
         rounds: 150,
+        // The thread of Raft delivers these messages, and its work depends on the size of the commits.
+        worse_max_percent: [10.0, 20.0],
         ..PAIRS
     };
     check(CountedNodes::single, &[scenario]).await;

@@ -1,25 +1,23 @@
 //! A publication in memory, shared by all sessions that still have to deliver it.
 
 use super::{FrameError, LENGTH_PREFIX_BYTES, ORIGIN_SHIFT, Origin, Publication};
-use std::{rc::Rc, sync::Arc};
+use std::sync::Arc;
 
 /// A frame, and the time at which it was stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stored(Memory);
+pub struct Stored {
+    frame: Memory,
+    kept_at_ms: u64,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Memory {
-    /// The frame followed by the time, for the sessions of one thread.
-    Local(Rc<[u8]>),
-    /// The same for a large frame, which is worth a second allocation to save a copy.
-    Large(Rc<Vec<u8>>),
-    /// A frame that other threads hold, too.
-    Shared { frame: Arc<[u8]>, kept_at_ms: u64 },
+    Slice(Arc<[u8]>),
+    /// A large frame is worth a second allocation to save a copy.
+    Large(Arc<Vec<u8>>),
 }
 
-/// Size of the timestamp after a stored frame.
-const KEPT_AT_BYTES: usize = 8;
-/// A longer frame is [`Memory::Large`].
+/// A longer frame is copied into [`Memory::Large`].
 const SMALL_BYTES_MAX: usize = 2048;
 
 impl Stored {
@@ -34,15 +32,17 @@ impl Stored {
         publication: &Publication<'_>,
         now_ms: u64,
     ) -> Stored {
-        let bytes = publication.frame_len() + KEPT_AT_BYTES;
+        let bytes = publication.frame_len();
         buffer.clear();
         buffer.reserve_exact(bytes);
         publication.append_to(buffer);
-        buffer.extend_from_slice(&now_ms.to_le_bytes());
-        Stored(match bytes > SMALL_BYTES_MAX {
-            true => Memory::Large(Rc::new(std::mem::take(buffer))),
-            false => Memory::Local(buffer.as_slice().into()),
-        })
+        Stored {
+            frame: match bytes > SMALL_BYTES_MAX {
+                true => Memory::Large(Arc::new(std::mem::take(buffer))),
+                false => Memory::Slice(buffer.as_slice().into()),
+            },
+            kept_at_ms: now_ms,
+        }
     }
 
     /// Shares a frame that was stored at `kept_at_ms`, Unix milliseconds.
@@ -51,28 +51,25 @@ impl Stored {
     /// [`FrameError`] when `frame` is not exactly one frame.
     pub fn shared(frame: Arc<[u8]>, kept_at_ms: u64) -> Result<Stored, FrameError> {
         match Publication::parse(&frame)? {
-            (_, []) => Ok(Stored(Memory::Shared { frame, kept_at_ms })),
+            (_, []) => Ok(Stored {
+                frame: Memory::Slice(frame),
+                kept_at_ms,
+            }),
             _ => Err(FrameError::Truncated),
         }
     }
 
     /// The frame with its length prefix.
     pub fn frame(&self) -> &[u8] {
-        match &self.0 {
-            Memory::Local(bytes) => &bytes[..bytes.len() - KEPT_AT_BYTES],
-            Memory::Large(bytes) => &bytes[..bytes.len() - KEPT_AT_BYTES],
-            Memory::Shared { frame, .. } => frame,
+        match &self.frame {
+            Memory::Slice(bytes) => bytes,
+            Memory::Large(bytes) => bytes,
         }
     }
 
     /// When this node stored the publication, Unix milliseconds.
     pub fn kept_at_ms(&self) -> u64 {
-        let bytes: &[u8] = match &self.0 {
-            Memory::Local(bytes) => bytes,
-            Memory::Large(bytes) => bytes,
-            Memory::Shared { kept_at_ms, .. } => return *kept_at_ms,
-        };
-        bytes.last_chunk().map_or(0, |at| u64::from_le_bytes(*at))
+        self.kept_at_ms
     }
 
     /// The source of the publication.

@@ -128,7 +128,7 @@ pub(crate) async fn subscribe(
     qos: QoS,
 ) -> Result<Vec<bool>, SubscribeRefusal> {
     let key = Shard::enter(&shard).inspector().online(&client_id)?;
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let options = SubscriptionOptions {
         qos,
         ..SubscriptionOptions::default()
@@ -140,7 +140,7 @@ pub(crate) async fn subscribe(
             .begin_subscribe(key, Source::Api, filters, None);
     let (request, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
     let Some(each) = request.propose(&engine, op).await else {
-        shard.borrow_mut().subscriptions().count_unsettled(&request);
+        shard.lock().subscriptions().count_unsettled(&request);
         return Err(SubscribeRefusal::NotReplicated);
     };
     let codes = Shard::enter(&shard)
@@ -156,7 +156,7 @@ pub(crate) async fn unsubscribe(
     filter: String,
 ) -> Result<bool, SubscribeRefusal> {
     let key = Shard::enter(&shard).inspector().online(&client_id)?;
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let begun = Shard::enter(&shard)
         .subscriptions()
         .begin_unsubscribe(key, [filter.as_str()]);

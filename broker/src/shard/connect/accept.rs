@@ -35,13 +35,13 @@ pub(in crate::shard) fn start(
     listener: Arc<Listener>,
 ) -> io::Result<()> {
     let listen_socket = Acceptor::new(listen_socket)?;
-    tokio::task::spawn_local(accept(shard.clone(), listen_socket, listener));
+    tokio::spawn(accept(shard.clone(), listen_socket, listener));
     Ok(())
 }
 
 /// Accepts connections until the node stops. [MQTT-4.2-1]
 async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<Listener>) {
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let mut stopping = engine.stopping.clone();
     loop {
         let accepted = tokio::select! {
@@ -82,7 +82,7 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
                     tickets,
                     named: Named::Nobody,
                 };
-                tokio::task::spawn_local(handshake::handshake(shard.clone(), arrival));
+                tokio::spawn(handshake::handshake(shard.clone(), arrival));
             }
             Err(error) => {
                 if let Some(left_out) = REFUSED_BY_SYSTEM.admit(Instant::now()) {
@@ -96,5 +96,5 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
 }
 
 fn count(shard: &ShardRef, metric: Metric) {
-    shard.borrow().counters.add(metric, 1);
+    shard.lock().counters.add(metric, 1);
 }

@@ -54,7 +54,7 @@ pub(super) async fn authenticate(
             proven: proven?,
         }),
         Err(_) => {
-            let counters = shard.borrow().counters.clone();
+            let counters = shard.lock().counters.clone();
             counters.add(Metric::ClientHandshakingTimeout, 1);
             let why = "the authentication took longer than mqtt.connect_timeout";
             Err(Refusal::new(ReasonCode::NotAuthorized, why))

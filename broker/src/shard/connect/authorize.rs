@@ -144,7 +144,7 @@ pub(in crate::shard) async fn authorize(
 
 /// Applies the topic rewrite rules to the will, as for a PUBLISH of the same client.
 fn rewrite_will(shard: &ShardRef, request: &mut ConnectRequest) {
-    let shard = shard.borrow();
+    let shard = shard.lock();
     let will = request.will.as_mut().and_then(|will| will.message.as_mut());
     let rules = shard.extensions.get().rewrite.as_ref();
     let Some((rules, message)) = rules.zip(will) else {
@@ -163,7 +163,7 @@ fn check(
     request: &ConnectRequest,
     settings: &EngineSettings,
 ) -> Result<(), Refusal> {
-    let shard = shard.borrow();
+    let shard = shard.lock();
     if shard.stopping {
         return Err(Refusal::try_again("this node is shutting down"));
     }
@@ -299,7 +299,7 @@ fn is_client_id_of_3_1(request: &ConnectRequest, settings: &EngineSettings) -> b
 
 fn not_admitted(shard: &ShardRef, login_kind: LoginKind) -> Refusal {
     if login_kind == LoginKind::Anonymous {
-        let counters = &shard.borrow().counters;
+        let counters = &shard.lock().counters;
         counters.add(Metric::ClientAuthAnonymousError, 1);
         return Refusal::new(
             ReasonCode::NotAuthorized,
@@ -320,7 +320,7 @@ fn check_will_access(
     let Some(message) = request.will.as_ref().and_then(|w| w.message.as_ref()) else {
         return Ok(());
     };
-    let shard = shard.borrow();
+    let shard = shard.lock();
     let access = shard.extensions.get().access.as_ref();
     let will = AccessRequest::publish(&message.topic, request.will_qos, message.retain);
     if identity.may_set_will(&request.client_id, access, &will) {

@@ -20,7 +20,7 @@ pub(in crate::shard) fn check(
     request: &ConnectRequest,
     peer: SocketAddr,
 ) -> Result<(), Refusal> {
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let table = engine.store.table().read();
     match table.ban_of(&suspect(request, peer), wall_clock_ms()) {
         Some(ban) if ban.reason.is_empty() => Err(banned(WHY)),
@@ -45,7 +45,7 @@ pub(super) fn withdrawn(
     peer: SocketAddr,
     epoch: u64,
 ) -> Option<Refusal> {
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let table = engine.store.table().read();
     let session = table.session(&request.client_id);
     if session.is_some_and(|session| session.connected || u64::from(session.epoch) != epoch) {

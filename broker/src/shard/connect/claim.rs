@@ -70,15 +70,11 @@ pub(super) fn may_be_applied(error: &ProposeError) -> bool {
 /// release, the session would never expire and its will would not be published.
 pub(super) fn release_unanswered(shard: &ShardRef, client_id: &str) {
     let (shard, client_id) = (shard.clone(), client_id.to_owned());
-    tokio::task::spawn_local(async move {
+    tokio::spawn(async move {
         let mut pause = Duration::from_secs(1);
         while pause <= UNANSWERED_MAX {
             tokio::time::sleep(pause).await;
-            if shard
-                .borrow_mut()
-                .claimant()
-                .release_if_unanswered(&client_id)
-            {
+            if shard.lock().claimant().release_if_unanswered(&client_id) {
                 return;
             }
             pause *= 2;

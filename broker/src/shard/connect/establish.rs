@@ -34,13 +34,13 @@ use raftmq_store::{
     queues::Claim,
     table::{Outcome, Previous},
 };
-use std::{net::SocketAddr, rc::Rc};
+use std::{net::SocketAddr, sync::Arc};
 
 /// Takes over a connection that another shard accepted.
 pub(in crate::shard) fn adopt(shard: &ShardRef, handed_over: HandedOver) {
     let peer = handed_over.peer;
     match handed_over.moved(crate::transport::Detached::attach) {
-        Ok(connecting) => drop(tokio::task::spawn_local(admit(shard.clone(), connecting))),
+        Ok(connecting) => drop(tokio::spawn(admit(shard.clone(), connecting))),
         Err(error) => tracing::debug!(%peer, %error, "connection lost between shards"),
     }
 }
@@ -66,11 +66,11 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         tickets,
         handshaking,
     } = connecting;
+    let engine = shard.lock().engine.clone();
     debug_assert_eq!(
-        shard_of(&request.client_id, shard.borrow().engine.mailboxes.len()),
-        shard.borrow().id
+        shard_of(&request.client_id, engine.mailboxes.len()),
+        shard.lock().id
     );
-    let engine = shard.borrow().engine.clone();
     Shard::enter(&shard)
         .reporter()
         .notify_connect(&request, peer);
@@ -105,7 +105,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
             return;
         }
     };
-    let stream = Rc::new(stream);
+    let stream = Arc::new(stream);
     let is_internal = listener.is_internal;
     let key = in_flight.key();
     let established = Shard::enter(&shard).installer().install(
@@ -120,16 +120,16 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
     match established {
         Some(id) => {
             if !is_internal {
-                let mut shard = shard.borrow_mut();
+                let mut shard = shard.lock();
                 shard.subscriptions().end_denied_subscriptions(key);
                 shard.subscriptions().auto_subscribe(key);
             }
-            tokio::task::spawn_local(read_loop::drive(shard, key, id, stream, tickets));
+            tokio::spawn(read_loop::drive(shard, key, id, stream, tickets));
         }
         None => {
-            let counters = shard.borrow().counters.clone();
+            let counters = shard.lock().counters.clone();
             shard
-                .borrow_mut()
+                .lock()
                 .reporter()
                 .notify_connack(&request, peer, ReasonCode::Success);
             send_taken_over(&stream, &request, &won, &counters).await;
@@ -145,9 +145,9 @@ async fn refuse(
     peer: SocketAddr,
     refusal: &Refusal,
 ) {
-    let counters = shard.borrow().counters.clone();
+    let counters = shard.lock().counters.clone();
     if handshake::has_refusal_code(request.version, refusal.reason) {
-        let mut shard = shard.borrow_mut();
+        let mut shard = shard.lock();
         shard
             .reporter()
             .notify_connack(request, peer, refusal.reason);
@@ -204,13 +204,13 @@ async fn claim(
     request: &mut ConnectRequest,
     peer: SocketAddr,
 ) -> Result<(ClaimInFlight, WonClaim, Authorized), Refusal> {
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let ConnectStream {
         stream,
         listener,
         rest,
     } = connect_stream;
-    let arrival = shard.borrow_mut().arrivals.number();
+    let arrival = shard.lock().arrivals.number();
     let hold = ServingWait::new(&engine);
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
@@ -236,7 +236,7 @@ async fn claim(
     claim::set_superuser(&mut op, authorized.identity.superuser);
     let limits = engine.settings.outbound_limits_of(&request.client_id);
     let in_flight = shard
-        .borrow_mut()
+        .lock()
         .sessions
         .begin_claim(&request.client_id, arrival, limits);
     let key = in_flight.key();
@@ -258,11 +258,11 @@ async fn claim(
             }),
         },
         Ok(other) => {
-            shard.borrow_mut().claimant().abandon_claim(in_flight);
+            shard.lock().claimant().abandon_claim(in_flight);
             return Err(bans::refused_claim(&other));
         }
         Err(error) => {
-            shard.borrow_mut().claimant().abandon_claim(in_flight);
+            shard.lock().claimant().abandon_claim(in_flight);
             if claim::may_be_applied(&error) {
                 claim::release_unanswered(shard, &request.client_id);
             }
@@ -273,11 +273,8 @@ async fn claim(
         }
     };
     if let Err(refusal) = queue_claim::claim(shard, key, request, &won, &listener.settings).await {
-        shard
-            .borrow_mut()
-            .claimant()
-            .lost_before_established(key, &won);
-        shard.borrow_mut().claimant().abandon_claim(in_flight);
+        shard.lock().claimant().lost_before_established(key, &won);
+        shard.lock().claimant().abandon_claim(in_flight);
         claim::release_unanswered(shard, &request.client_id);
         return Err(refusal);
     }

@@ -21,7 +21,7 @@ use raftmq_api::counters::{Metric, Stat};
 use raftmq_mqtt::codec::{
     self, ConnAck, DecodeError, Frame, Packet, PacketType, ReasonCode, Version,
 };
-use std::{cell::Cell, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// A socket that has just been accepted.
@@ -71,8 +71,8 @@ impl<T> Connecting<T> {
 
 /// Reads CONNECT, and passes the connection to the client's shard. Closes the connection on failure.
 pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket) {
-    let engine = shard.borrow().engine.clone();
-    let counters = shard.borrow().counters.clone();
+    let engine = shard.lock().engine.clone();
+    let counters = shard.lock().counters.clone();
     let handshaking = engine.gauges.counted(Stat::Handshakings);
     let deadline = engine.settings.connect_timeout;
     let AcceptedSocket {
@@ -87,14 +87,15 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
         counters: &counters,
         listener: &listener,
     };
-    let known = Cell::new(peer);
-    let receiving = ingress.receive_connect(transport, &known, named);
-    let received = match timeout(deadline, receiving).await {
+    let mut known = peer;
+    let receiving = ingress.receive_connect(transport, &mut known, named);
+    let received = timeout(deadline, receiving).await;
+    let received = match received {
         Ok(received) => received,
         Err(_) => {
             counters.add(Metric::ClientHandshakingTimeout, 1);
             let why = "no complete CONNECT arrived within mqtt.connect_timeout";
-            ingress.tell_refused(known.get(), why, None);
+            ingress.tell_refused(known, why, None);
             return;
         }
     };
@@ -109,7 +110,7 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
         return;
     }
     let owner = shard_of(&request.client_id, engine.mailboxes.len());
-    let is_mine = owner == shard.borrow().id;
+    let is_mine = owner == shard.lock().id;
     let connecting = Connecting {
         transport,
         listener,
@@ -142,14 +143,14 @@ impl Ingress<'_> {
     async fn receive_connect(
         &self,
         transport: Transport,
-        known: &Cell<SocketAddr>,
+        known: &mut SocketAddr,
         named: Named,
     ) -> Option<Received> {
         let opened = match prelude::open(transport, known, self.listener).await {
             Ok(opened) => opened,
             Err(closed) => {
                 self.counters.add(Metric::ListenerHandshakeError, 1);
-                self.report_closed(known.get(), &closed);
+                self.report_closed(*known, &closed);
                 return None;
             }
         };

@@ -25,7 +25,7 @@ use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, ReasonCode, Version},
     topic_alias::OutboundAliases,
 };
-use std::{rc::Rc, sync::Arc};
+use std::sync::Arc;
 
 /// Creates connections. It cannot route, subscribe or read from a socket.
 pub(super) struct Installer<'s> {
@@ -170,6 +170,7 @@ impl Installer<'_> {
             requests: 0,
             dirty: false,
             blocked: false,
+            has_yielded: false,
             paused: false,
             is_at_read_barrier: false,
             has_passed_read_barrier: false,
@@ -179,4 +180,4 @@ impl Installer<'_> {
 }
 
 /// A connection's transport, and the listener that accepted it.
-type Endpoint = (Rc<Transport>, Arc<Listener>);
+type Endpoint = (Arc<Transport>, Arc<Listener>);

@@ -73,9 +73,9 @@ impl Arrivals {
 /// CONNECT of the client has reached this node meanwhile. The caller must not claim then, or the older CONNECT could
 /// take over from the newer one.
 pub(super) async fn await_earlier(shard: &ShardRef, client_id: &str, arrival: u64) -> bool {
-    shard.borrow_mut().arrivals.waits(client_id, arrival);
+    shard.lock().arrivals.waits(client_id, arrival);
     wait_for_old_connection(shard, client_id).await;
-    let mut shard = shard.borrow_mut();
+    let mut shard = shard.lock();
     shard.arrivals.goes_on(client_id, arrival)
         && shard
             .sessions
@@ -85,7 +85,7 @@ pub(super) async fn await_earlier(shard: &ShardRef, client_id: &str, arrival: u6
 
 async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
     until_claimed(shard, client_id).await;
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let node = {
         let table = engine.store.table().read();
         let session = table.session(client_id);
@@ -122,7 +122,7 @@ pub(super) async fn ask_old_node(engine: &Engine, node: u64, client_id: &str) {
 /// Waits until the client has no claim in flight on this node.
 async fn until_claimed(shard: &ShardRef, client_id: &str) {
     let is_claiming = || {
-        let shard = shard.borrow();
+        let shard = shard.lock();
         let entry = shard.sessions.find(client_id);
         let entry = entry.and_then(|key| shard.sessions.get(key));
         entry.is_some_and(|entry| entry.ownership.is_claiming())
@@ -139,7 +139,7 @@ pub(crate) async fn finish_old_connection(engine: &Engine, request: v1::HearOutR
         .mailbox_of(&request.client_id)
         .put(Mail::Run(Box::new(move |shard| {
             let shard = shard.clone();
-            tokio::task::spawn_local(async move {
+            tokio::spawn(async move {
                 hear_out(&shard, &request.client_id).await;
                 answer.send(()).ok()
             });
@@ -153,7 +153,7 @@ async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
         for _ in 0..YIELDS {
             tokio::task::yield_now().await;
         }
-        if !read_barrier::holds(&shard.borrow().sessions, client_id) {
+        if !read_barrier::holds(&shard.lock().sessions, client_id) {
             return;
         }
         tokio::time::sleep(ARRIVAL_POLL).await;
@@ -164,7 +164,7 @@ async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
 async fn hear_out(shard: &ShardRef, client_id: &str) {
     let finishing = async {
         read_received_bytes(shard, client_id).await;
-        let engine = shard.borrow().engine.clone();
+        let engine = shard.lock().engine.clone();
         let is_persistent = engine
             .store
             .table()
@@ -172,11 +172,11 @@ async fn hear_out(shard: &ShardRef, client_id: &str) {
             .session(client_id)
             .is_some_and(|session| session.is_persistent);
         if is_persistent {
-            let applied = shard.borrow_mut().records_applied();
+            let applied = shard.lock().records_applied();
             let _ = applied.await;
         }
         loop {
-            let Some(decided) = shard.borrow().releases.awaited(client_id) else {
+            let Some(decided) = shard.lock().releases.awaited(client_id) else {
                 return;
             };
             decided.notified().await;

@@ -13,7 +13,6 @@ use crate::{
     },
 };
 use std::{
-    cell::Cell,
     io::{self, ErrorKind},
     net::SocketAddr,
 };
@@ -55,10 +54,10 @@ impl From<io::Error> for Closed {
 /// Runs the steps that the listener requires. `known` holds the client's address, and is updated from a PROXY header.
 pub(in crate::shard) async fn open(
     transport: Transport,
-    known: &Cell<SocketAddr>,
+    known: &mut SocketAddr,
     listener: &Listener,
 ) -> Result<Opened, Closed> {
-    let peer = known.get();
+    let peer = *known;
     let mut opened = Opened {
         transport,
         bytes: Vec::new(),
@@ -72,7 +71,7 @@ pub(in crate::shard) async fn open(
     };
     if believed != ProxyProtocol::Off {
         receive_proxy_header(&mut opened, believed, listener).await?;
-        known.set(opened.peer);
+        *known = opened.peer;
     }
     match listener.transport {
         // The QUIC thread has already done the TLS handshake of a QUIC connection.

@@ -51,7 +51,7 @@ pub(super) async fn claim(
     won: &WonClaim,
     settings: &EngineSettings,
 ) -> Result<(), Refusal> {
-    let (engine, client_id) = (shard.borrow().engine.clone(), &*request.client_id);
+    let (engine, client_id) = (shard.lock().engine.clone(), &*request.client_id);
     await_will(&engine, client_id).await;
     let Some(claim) = won.queue else {
         return Ok(());
@@ -64,7 +64,7 @@ pub(super) async fn claim(
         Box::pin(ask_old_node(&engine, node, client_id)).await;
     }
     let applied = {
-        let mut shard = shard.borrow_mut();
+        let mut shard = shard.lock();
         shard.claimant().replace_connection(key, won.epoch);
         shard.records.push(&Record::Claimed(Owner {
             claim,

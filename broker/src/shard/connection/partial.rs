@@ -6,6 +6,8 @@ use raftmq_mqtt::codec;
 /// The buffer of an incomplete packet has at most this many times the bytes that have arrived. A length in a header
 /// alone reserves nothing.
 const GROWTH: usize = 4;
+/// A shorter rest is read together with the packets that follow it.
+const DIRECT_READ_BYTES_MIN: usize = 16 << 10;
 
 /// Passes `partial` and then `bytes` to `handle`, which returns the number of bytes that it has consumed. Leaves the rest
 /// in `partial`, which has no memory while it is empty.
@@ -36,6 +38,18 @@ pub(super) fn feed(
         append(partial, &bytes[used..]);
     }
     next
+}
+
+/// Space at the end of `partial` that the socket can be read into, if its packet lacks many bytes. That saves a copy.
+/// Returns the number of bytes to read, which end with the packet at the latest.
+#[inline]
+pub(super) fn reserve_for_read(partial: &mut Vec<u8>) -> Option<usize> {
+    let missing = missing_bytes(partial).filter(|missing| *missing >= DIRECT_READ_BYTES_MIN)?;
+    if partial.capacity() - partial.len() < DIRECT_READ_BYTES_MIN {
+        partial.reserve_exact(missing.min(partial.len() * (GROWTH - 1)));
+    }
+    let space = missing.min(partial.capacity() - partial.len());
+    (space >= DIRECT_READ_BYTES_MIN).then_some(space)
 }
 
 /// The bytes that the first packet lacks. `None` if it is complete, or its length is unknown.
@@ -106,6 +120,21 @@ mod tests {
             assert_eq!(seen, packets, "reads of {read_bytes} bytes, pause {pause}");
             assert_eq!(partial.capacity(), 0);
         }
+    }
+
+    #[test]
+    fn only_a_long_rest_is_read_in_place_and_never_beyond_its_packet() {
+        let space = |arrived| {
+            // A packet of 1 MiB after its header.
+            let mut partial = [&[0x30, 0x80, 0x80, 0x40][..], &vec![0; arrived]].concat();
+            let space = reserve_for_read(&mut partial);
+            assert!(partial.capacity() <= partial.len() * GROWTH);
+            space
+        };
+        assert_eq!(space(100), None, "too little has arrived");
+        assert_eq!(space(9_996), Some(30_000));
+        assert_eq!(space(1_000_000), Some(48_576));
+        assert_eq!(space(1_040_000), None);
     }
 
     #[test]

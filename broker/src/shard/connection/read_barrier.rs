@@ -54,11 +54,11 @@ impl ReadBarrier {
     }
 }
 
-/// Whether the client's connection has packets that wait for the other shards.
+/// Whether the client's connection has packets that wait for the other shards, or for its next turn.
 pub(in crate::shard) fn holds(sessions: &Sessions, client_id: &str) -> bool {
     let entry = sessions.of_client(client_id);
     let connection = entry.and_then(|entry| entry.connection.as_deref());
-    connection.is_some_and(|connection| connection.is_at_read_barrier)
+    connection.is_some_and(|connection| connection.is_at_read_barrier || connection.has_yielded)
 }
 
 impl Reader<'_> {
@@ -77,17 +77,17 @@ impl Reader<'_> {
 
 /// Runs rounds until no connection waits. Each connection needs a round that began after its bytes were read.
 async fn run_rounds(shard: ShardRef) {
-    let mut waiting = shard.borrow_mut().read_barrier.next_round();
+    let mut waiting = shard.lock().read_barrier.next_round();
     while !waiting.is_empty() {
         let others: Vec<_> = {
-            let shard = shard.borrow();
+            let shard = shard.lock();
             let mailboxes = shard.engine.mailboxes.iter().enumerate();
             let others = mailboxes.filter(|(index, _)| *index != shard.id.index());
             others.map(|(_, mailbox)| mailbox.clone()).collect()
         };
         let all = futures::future::join_all(others.iter().map(has_read));
         let _ = tokio::time::timeout(WAIT_MAX, all).await;
-        let shard = &mut *shard.borrow_mut();
+        let shard = &mut *shard.lock();
         waiting = shard
             .read_barrier
             .finish_round(waiting, &mut shard.sessions);
@@ -98,7 +98,7 @@ async fn run_rounds(shard: ShardRef) {
 async fn has_read(mailbox: &Arc<Mailbox>) {
     let (answer, answered) = oneshot::channel();
     mailbox.put(Mail::Run(Box::new(move |_: &ShardRef| {
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             // A task that yields resumes after the runtime has polled the sockets, and after the tasks that read them.
             tokio::task::yield_now().await;
             tokio::task::yield_now().await;

@@ -13,7 +13,7 @@ use crate::{
 use raftmq_api::counters::Metric;
 use std::{
     io::ErrorKind,
-    rc::Rc,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -30,7 +30,7 @@ pub(in crate::shard) fn drive(
     shard: ShardRef,
     key: SessionKey,
     id: ConnectionId,
-    stream: Rc<Transport>,
+    stream: Arc<Transport>,
     tickets: Tickets,
 ) -> impl Future<Output = ()> {
     std::future::poll_fn(move |cx| {
@@ -45,6 +45,8 @@ pub(in crate::shard) fn drive(
 enum Read {
     /// The available bytes, if any, were handled.
     Done,
+    /// A full read from the middle or the end of a large packet was handled.
+    Long,
     Closed,
 }
 
@@ -59,6 +61,7 @@ impl Reader<'_> {
         let Some(connection) = self.connection_of(key, id) else {
             return Poll::Ready(());
         };
+        connection.has_yielded = false;
         // A rate-limited client is read in small pieces, so that it cannot far exceed its limit.
         let bytes_max = match connection.rate {
             Some(_) => LIMITED_READ_BYTES,
@@ -91,6 +94,7 @@ impl Reader<'_> {
             match self.read(key, id, stream, bytes_max) {
                 Read::Closed => return Poll::Ready(()),
                 Read::Done => {}
+                Read::Long => return self.yield_to_sockets(key, id, cx),
             }
             match self.connection_of(key, id) {
                 None => return Poll::Ready(()),
@@ -98,7 +102,21 @@ impl Reader<'_> {
                 Some(_) => {}
             }
         }
-        cx.waker().wake_by_ref();
+        self.yield_to_sockets(key, id, cx)
+    }
+
+    /// Continues after the runtime has polled the other sockets, and their tasks have run.
+    fn yield_to_sockets(
+        &mut self,
+        key: SessionKey,
+        id: ConnectionId,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
+        let Some(connection) = self.connection_of(key, id) else {
+            return Poll::Ready(());
+        };
+        connection.has_yielded = true;
         Poll::Pending
     }
 
@@ -152,7 +170,12 @@ impl Reader<'_> {
         bytes_max: usize,
     ) -> Read {
         let mut buffer = std::mem::take(self.read_buffer);
-        let read = match stream.try_read(&mut buffer[..bytes_max]) {
+        let appended = self.connection_of(key, id).and_then(|connection| {
+            let space = partial::reserve_for_read(&mut connection.partial)?;
+            stream.try_append(&mut connection.partial, space.min(bytes_max))
+        });
+        let is_appended = appended.is_some();
+        let read = match appended.unwrap_or_else(|| stream.try_read(&mut buffer[..bytes_max])) {
             Ok(0) => {
                 self.publishing
                     .disconnector()
@@ -160,8 +183,12 @@ impl Reader<'_> {
                 Read::Closed
             }
             Ok(n) => {
-                self.feed(key, id, &buffer[..n]);
-                Read::Done
+                self.count_read(key, id, n);
+                self.feed(key, id, if is_appended { &[] } else { &buffer[..n] });
+                match is_appended && n == READ_BUFFER_BYTES {
+                    true => Read::Long,
+                    false => Read::Done,
+                }
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Read::Done,
             Err(error) => {
@@ -186,6 +213,16 @@ impl Reader<'_> {
         }
     }
 
+    #[inline]
+    fn count_read(&mut self, key: SessionKey, id: ConnectionId, bytes: usize) {
+        if let Some(connection) = self.connection_of(key, id) {
+            connection.has_passed_read_barrier = false;
+            if let Some(rate) = &mut connection.rate {
+                rate.took_bytes(bytes);
+            }
+        }
+    }
+
     /// Handles the complete packets among the buffered and the new bytes, and buffers the rest.
     fn feed(&mut self, key: SessionKey, id: ConnectionId, bytes: &[u8]) {
         let (now, now_ms) = (self.clock.now, self.clock.wrapping_ms());
@@ -193,10 +230,6 @@ impl Reader<'_> {
             return;
         };
         connection.received_at_ms = now_ms;
-        connection.has_passed_read_barrier &= bytes.is_empty();
-        if let Some(rate) = &mut connection.rate {
-            rate.took_bytes(bytes.len());
-        }
         let mut partial = std::mem::take(&mut connection.partial);
         let next = partial::feed(&mut partial, bytes, |bytes| self.packets(key, id, bytes));
         let Some(connection) = self.connection_of(key, id) else {

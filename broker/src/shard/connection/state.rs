@@ -12,7 +12,7 @@ use raftmq_mqtt::{
     topic::SharedFilter,
     topic_alias::{InboundAliases, OutboundAliases},
 };
-use std::{collections::VecDeque, rc::Rc, sync::Arc, task::Waker, time::Instant};
+use std::{collections::VecDeque, sync::Arc, task::Waker, time::Instant};
 
 /// Distinguishes a connection from earlier and later connections of the same session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct ConnectionId(pub u64);
 /// An established connection. It holds no buffer while idle.
 pub(crate) struct Connection {
     pub id: ConnectionId,
-    pub stream: Rc<Transport>,
+    pub stream: Arc<Transport>,
     /// The listener that accepted the connection, and whose settings apply.
     pub listener: Arc<Listener>,
     /// The client's rate limiter, if the listener has rate limits.
@@ -66,6 +66,8 @@ pub(crate) struct Connection {
     pub dirty: bool,
     /// A write would block, so the connection's task waits until the socket is writable.
     pub blocked: bool,
+    /// The connection has stopped reading for one turn, and may have more bytes.
+    pub has_yielded: bool,
     /// Reading is paused.
     pub paused: bool,
     /// The connection stays paused until the read barrier completes, even if other causes of a pause end.
@@ -208,6 +210,23 @@ impl Connection {
             true => Written::Held,
             false => Written::Blocked,
         })
+    }
+
+    /// Writes a full out-buffer before the turn ends, so that one turn's burst does not make a fast client count as slow.
+    #[inline(always)]
+    pub fn make_room(&mut self, applied: u64) {
+        if self.is_congested() && !self.blocked {
+            self.write_early(applied);
+        }
+    }
+
+    /// The connection's task writes the rest, and meets any error again.
+    #[cold]
+    fn write_early(&mut self, applied: u64) {
+        if !matches!(self.write(applied), Ok(Written::All | Written::Held)) {
+            self.blocked = true;
+            self.wake();
+        }
     }
 
     /// Resumes reading, unless the connection waits at the read barrier.

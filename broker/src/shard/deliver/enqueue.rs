@@ -50,7 +50,10 @@ pub(in crate::shard) fn offer(
             entry.session.outbound.enqueue(message.stored(), delivery)
         }
         _ => {
-            let mut wire = entry.connection.as_deref_mut().map(|c| c.wire());
+            let mut wire = entry.connection.as_deref_mut().map(|connection| {
+                connection.make_room(records.applied());
+                connection.wire()
+            });
             entry
                 .session
                 .outbound

@@ -343,7 +343,7 @@ impl Deliverer<'_> {
         };
         replay.is_scheduled = true;
         let me = self.me.clone();
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             tokio::task::yield_now().await;
             me.enter(|shard| {
                 let entry = shard.sessions.get_mut(key);

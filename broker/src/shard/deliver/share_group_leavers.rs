@@ -170,7 +170,7 @@ impl Deliverer<'_> {
     fn reassign_later(&self, client_id: &str, publication: &Publication<'_>) {
         let (me, client_id) = (self.me.clone(), client_id.to_owned());
         let message = Stored::new(publication, self.clock.unix_ms());
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             me.enter(|shard| {
                 shard
                     .publishing()

@@ -14,7 +14,7 @@ use raftmq_api::counters::Metric;
 use raftmq_mqtt::codec::{Diagnostics, Disconnect, ReasonCode, Version};
 use raftmq_proto::v1;
 use raftmq_store::table::{Outcome, Refusal};
-use std::{rc::Rc, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// Why a connection ends.
@@ -195,7 +195,7 @@ impl Disconnector<'_> {
         let life = engine.life();
         let under_way = self.releases.begin(client_id);
         let (me, client_id, epoch) = (self.me.clone(), client_id.clone(), release.epoch);
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             let _under_way = under_way;
             let op = v1::Op {
                 kind: Some(v1::op::Kind::ReleaseSession(release)),
@@ -246,8 +246,8 @@ impl Disconnector<'_> {
         let _ = connection.write(self.deliverer.records.applied());
         // The connection's task exits when it finds that the session entry no longer has this connection.
         connection.wake();
-        let stream: Rc<Transport> = connection.stream;
-        tokio::task::spawn_local(async move { linger(&stream).await });
+        let stream: Arc<Transport> = connection.stream;
+        tokio::spawn(async move { linger(&stream).await });
     }
 
     /// Removes the session's entry, and drops the messages in this shard's memory.

@@ -47,7 +47,7 @@ impl Disconnector<'_> {
             until_ms: Some(at_ms.saturating_add(time_ms)),
         };
         let engine = self.engine.clone();
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             match engine.propose(ban.order()).await {
                 Ok(Outcome::BanSet) => {
                     let extensions = engine.extensions.current();

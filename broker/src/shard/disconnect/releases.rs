@@ -1,13 +1,14 @@
 //! Releases of sessions that are proposed and not yet decided. The client's next CONNECT waits for them.
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc};
+use parking_lot::Mutex;
+use std::{collections::HashMap, sync::Arc};
 use tokio::sync::Notify;
 
 /// The number of releases in flight for each client. Clones share the counts.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct Releases {
-    in_flight: Rc<RefCell<HashMap<Arc<str>, u32>>>,
-    decided: Rc<Notify>,
+    in_flight: Arc<Mutex<HashMap<Arc<str>, u32>>>,
+    decided: Arc<Notify>,
 }
 
 /// Counts a release as in flight until it is dropped.
@@ -19,7 +20,7 @@ pub(super) struct ReleaseGuard {
 
 impl Releases {
     pub(super) fn begin(&self, client_id: &Arc<str>) -> ReleaseGuard {
-        let mut in_flight = self.in_flight.borrow_mut();
+        let mut in_flight = self.in_flight.lock();
         *in_flight.entry(client_id.clone()).or_default() += 1;
         ReleaseGuard {
             releases: self.clone(),
@@ -28,15 +29,15 @@ impl Releases {
     }
 
     /// Returns a notifier if this client has a release in flight. The releases of other clients trigger it, too.
-    pub fn awaited(&self, client_id: &str) -> Option<Rc<Notify>> {
-        let is_awaited = self.in_flight.borrow().contains_key(client_id);
+    pub fn awaited(&self, client_id: &str) -> Option<Arc<Notify>> {
+        let is_awaited = self.in_flight.lock().contains_key(client_id);
         is_awaited.then(|| self.decided.clone())
     }
 }
 
 impl Drop for ReleaseGuard {
     fn drop(&mut self) {
-        let mut in_flight = self.releases.in_flight.borrow_mut();
+        let mut in_flight = self.releases.in_flight.lock();
         match in_flight.get_mut(&self.client_id) {
             Some(count @ 2..) => *count -= 1,
             _ => {

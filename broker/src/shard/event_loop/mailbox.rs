@@ -5,7 +5,10 @@
 //! Control mail (connections, table events, queries) has no limit here, because each source has its own (accepted
 //! sockets, proposals in flight, API requests).
 
-use super::table_events::SessionEvent;
+use super::{
+    table_events::SessionEvent,
+    visit::{Budget, Door},
+};
 use crate::{
     link::BatchGate,
     shard::{
@@ -74,12 +77,16 @@ impl Mail {
 pub struct Mailbox {
     mail: Mutex<Vec<Mail>>,
     waiting_bytes: AtomicUsize,
+    /// The mail that is not handled yet, including the batch that the shard has taken out.
+    unopened: AtomicUsize,
     waker: AtomicWaker,
+    pub(super) door: Door,
 }
 
 impl Mailbox {
     /// Appends mail, and wakes the shard if the mailbox was empty.
     pub(crate) fn put(&self, mail: Mail) {
+        self.unopened.fetch_add(1, Ordering::Relaxed);
         self.waiting_bytes
             .fetch_add(mail.message_bytes(), Ordering::Relaxed);
         let was_empty = {
@@ -96,6 +103,11 @@ impl Mailbox {
     #[cfg(test)]
     pub(crate) fn take(&self) -> Vec<Mail> {
         std::mem::take(&mut *self.mail.lock())
+    }
+
+    /// Whether the shard has handled all mail that was put in before this call. Call it with the shard locked.
+    pub(super) fn is_all_opened(&self) -> bool {
+        self.unopened.load(Ordering::Relaxed) == 0
     }
 
     /// Whether no more publications should be put in for now.
@@ -132,12 +144,14 @@ pub(in crate::shard) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox
         .await;
         // The whole batch shares one turn.
         drop(Shard::enter(&shard));
+        let count = batch.len();
         for mail in batch.drain(..) {
             mailbox
                 .waiting_bytes
                 .fetch_sub(mail.message_bytes(), Ordering::Relaxed);
             open(&shard, mail);
         }
+        mailbox.unopened.fetch_sub(count, Ordering::Relaxed);
         // Let the connections of this shard run between two batches. Yielding costs a system call.
         if !mailbox.mail.lock().is_empty() {
             tokio::task::yield_now().await;
@@ -153,25 +167,25 @@ fn open(shard: &ShardRef, mail: Mail) {
             gate,
         } => {
             shard
-                .borrow_mut()
+                .lock()
                 .forwarded()
-                .deliver_frames(&frames, routed_at);
+                .deliver_frames(&frames, routed_at, &mut Budget::unlimited());
             if let Some(gate) = gate {
                 gate.taken();
             }
         }
         Mail::Arrived(arrive) => match arrive() {
             Ok(arrival) => {
-                tokio::task::spawn_local(handshake::handshake(shard.clone(), arrival));
+                tokio::spawn(handshake::handshake(shard.clone(), arrival));
             }
             Err(error) => tracing::debug!(%error, "connection lost on its way to a shard"),
         },
-        Mail::Queues(news) => shard.borrow_mut().queues_changed(&news),
+        Mail::Queues(news) => shard.lock().queues_changed(&news),
         Mail::Adopt(handed_over) => crate::shard::connect::establish::adopt(shard, *handed_over),
-        Mail::Session(event) => shard.borrow_mut().session_event(event),
-        Mail::LostLife => shard.borrow_mut().lost_life(),
-        Mail::LinksAcknowledged => shard.borrow_mut().publishing().links_acknowledged(),
-        Mail::Stop => shard.borrow_mut().stop(),
+        Mail::Session(event) => shard.lock().session_event(event),
+        Mail::LostLife => shard.lock().lost_life(),
+        Mail::LinksAcknowledged => shard.lock().publishing().links_acknowledged(),
+        Mail::Stop => shard.lock().stop(),
         Mail::Run(run) => run(shard),
     }
 }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `threads` | starts and stops the threads |
 //! | `mailbox` | requests and messages from other threads |
+//! | `visit` | other threads deliver messages while the shard sleeps |
 //! | `timers` | keep alive, leases, paused input and other periodic work |
 //! | `table_events` | the table reports that a session was taken over, expired or was disconnected |
 //! | `queue_events` | records of the replicated queues were applied or lost |
@@ -19,3 +20,4 @@ mod shutdown;
 pub(crate) mod table_events;
 pub(super) mod threads;
 pub(super) mod timers;
+pub(crate) mod visit;

@@ -20,8 +20,7 @@ use raftmq_store::queues::{Claim, Loss};
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {
     loop {
-        let outcome =
-            std::future::poll_fn(|cx| shard.borrow_mut().record_sender.poll_outcome(cx)).await;
+        let outcome = std::future::poll_fn(|cx| shard.lock().record_sender.poll_outcome(cx)).await;
         if !outcome.as_ref().is_ok_and(Vec::is_empty) {
             // The table's event goes first if it is in the mailbox, because it has the exact reason for the client.
             tokio::task::yield_now().await;

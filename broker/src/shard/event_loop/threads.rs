@@ -7,8 +7,11 @@ use crate::{
     listener::open::ListenSocket,
     shard::{Shard, ShardRef, connect::accept, handle::Handle},
 };
-use std::{cell::RefCell, rc::Rc, sync::Arc, thread::JoinHandle};
-use tokio::task::LocalSet;
+use parking_lot::Mutex;
+use std::{sync::Arc, thread::JoinHandle};
+
+/// A busy shard polls its sockets after this many tasks. That costs a system call, so the tasks of a turn should fit.
+const TASKS_BETWEEN_POLLS: u32 = 256;
 
 /// The running shards of a node.
 pub struct ShardThreads {
@@ -54,25 +57,29 @@ pub fn start(
 }
 
 fn run(id: ShardId, engine: Arc<Engine>, listen_sockets: ListenSockets) -> std::io::Result<()> {
+    let mailbox = engine.mailboxes[id.index()].clone();
+    let (parking, waking) = (mailbox.clone(), mailbox.clone());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
+        .event_interval(TASKS_BETWEEN_POLLS)
+        .on_thread_park(move || parking.door.open())
+        .on_thread_unpark(move || waking.door.close())
         .build()?;
-    let tasks = LocalSet::new();
-    runtime.block_on(tasks.run_until(async move {
-        let mailbox = engine.mailboxes[id.index()].clone();
+    runtime.block_on(async move {
         let mut ended = engine.ended.clone();
         let listeners = engine.listeners.clone();
         let shard: ShardRef =
-            Rc::new_cyclic(|me| RefCell::new(Shard::new(id, engine, Handle::new(me.clone()))));
+            Arc::new_cyclic(|me| Mutex::new(Shard::new(id, engine, Handle::new(me.clone()))));
+        mailbox.door.lead_to(&shard);
         for (place, listen_socket) in listen_sockets {
             accept::start(&shard, listen_socket, listeners[place].clone())?;
         }
-        tokio::task::spawn_local(mailbox::receive_mail(shard.clone(), mailbox));
-        tokio::task::spawn_local(flusher::flusher(shard.clone()));
-        tokio::task::spawn_local(queue_events::await_outcomes(shard.clone()));
-        tokio::task::spawn_local(timers::sweeper(shard.clone()));
-        tokio::task::spawn_local(timers::resumer(shard));
+        tokio::spawn(mailbox::receive_mail(shard.clone(), mailbox));
+        tokio::spawn(flusher::flusher(shard.clone()));
+        tokio::spawn(queue_events::await_outcomes(shard.clone()));
+        tokio::spawn(timers::sweeper(shard.clone()));
+        tokio::spawn(timers::resumer(shard));
         let _ = ended.wait_for(|end| *end).await;
         Ok(())
-    }))
+    })
 }

@@ -22,16 +22,16 @@ pub(super) async fn sweeper(shard: ShardRef) {
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
-        shard.borrow_mut().timer_tick();
+        shard.lock().timer_tick();
     }
 }
 
 /// The task that resumes paused connections. It never returns.
 pub(super) async fn resumer(shard: ShardRef) {
     loop {
-        std::future::poll_fn(|cx| shard.borrow_mut().paused.poll_any(cx)).await;
+        std::future::poll_fn(|cx| shard.lock().paused.poll_any(cx)).await;
         tokio::time::sleep(PAUSE_POLL).await;
-        shard.borrow_mut().resume_paused();
+        shard.lock().resume_paused();
     }
 }
 

@@ -6,6 +6,7 @@ use crate::{
     shard::{
         Shard,
         deliver::{Deliverer, borrow_deliverer, retained::publication_of},
+        event_loop::visit::Budget,
     },
 };
 use raftmq_mqtt::publication::{Origin, Publication};
@@ -19,32 +20,62 @@ pub(crate) struct Forwarded<'s> {
 }
 
 impl Forwarded<'_> {
-    /// Delivers a batch of frames from another shard or node. The sender routed them with its table at log index
-    /// `routed_at`.
-    pub(in crate::shard) fn deliver_frames(&mut self, mut frames: &[u8], routed_at: u64) {
-        while !frames.is_empty() {
-            let (publication, rest) = match Publication::parse(frames) {
+    /// Delivers a batch of frames from another shard or node, as far as `budget` allows, and returns the number of bytes
+    /// consumed. The sender routed the frames with its table at log index `routed_at`.
+    pub(in crate::shard) fn deliver_frames(
+        &mut self,
+        frames: &[u8],
+        routed_at: u64,
+        budget: &mut Budget,
+    ) -> usize {
+        let mut left = frames;
+        while !left.is_empty() {
+            let (publication, rest) = match Publication::parse(left) {
                 Ok(parsed) => parsed,
                 Err(error) => {
                     // Frames are checked where they enter the node.
                     tracing::error!(%error, "a batch of messages is damaged, and the rest of it is lost: a bug in raftmq");
-                    return;
+                    return frames.len();
                 }
             };
-            frames = rest;
-            if publication.target.is_some() {
-                self.deliverer.deliver_directed(&publication);
-                continue;
+            if !self.deliver_paid(&publication, routed_at, budget) {
+                break;
             }
-            let route = self.routes.get(publication.topic, &mut self.deliverer);
-            let from = route.publisher_session(&publication, self.deliverer.sessions);
-            self.deliverer.deliver_upto(
-                &publication,
-                &route.own,
-                from,
-                Epoch::last_of(routed_at).into(),
-            );
+            left = rest;
         }
+        frames.len() - left.len()
+    }
+
+    /// Delivers one publication of another shard or node. Returns `false` if `budget` does not allow that.
+    #[inline(always)]
+    pub(in crate::shard) fn deliver_paid(
+        &mut self,
+        publication: &Publication<'_>,
+        routed_at: u64,
+        budget: &mut Budget,
+    ) -> bool {
+        let bytes = publication.payload.len() + publication.properties.len();
+        let dirty = self.deliverer.output.dirty_count();
+        if publication.target.is_some() {
+            if !budget.pays(1, bytes, dirty) {
+                return false;
+            }
+            self.deliverer.deliver_directed(publication);
+            return true;
+        }
+        let route = match self.routes.cached(publication.topic) {
+            Some(route) => route,
+            None if !budget.is_unlimited() => return false,
+            None => self.routes.get(publication.topic, &mut self.deliverer),
+        };
+        if !budget.pays(route.own.len(), bytes, dirty) {
+            return false;
+        }
+        let from = route.publisher_session(publication, self.deliverer.sessions);
+        let epoch_max = Epoch::last_of(routed_at).into();
+        self.deliverer
+            .deliver_upto(publication, &route.own, from, epoch_max);
+        true
     }
 
     /// Counts a will of this node's client, and notifies plugins. The will itself arrives like a forwarded message: when

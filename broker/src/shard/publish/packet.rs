@@ -10,7 +10,7 @@ use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode},
     publication::{Expiry, Origin, Publication},
 };
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// Why a PUBLISH was not handled.
 pub(in crate::shard) enum NotPublished {
@@ -112,7 +112,7 @@ impl Publishing<'_> {
         &mut self,
         key: SessionKey,
         publish: &Publish<'_>,
-    ) -> Result<Option<Rc<str>>, ReasonCode> {
+    ) -> Result<Option<Arc<str>>, ReasonCode> {
         let Some(alias) = publish.properties.topic_alias() else {
             return Ok(None);
         };

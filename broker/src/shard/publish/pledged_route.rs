@@ -10,12 +10,12 @@ use raftmq_mqtt::{
     topic,
 };
 use raftmq_store::Pledge;
-use std::{rc::Rc, sync::Arc};
+use std::sync::Arc;
 
 /// The route of one message, with an older pledge if RETAIN is set. [`Publishing::publish`] accepts no other route.
 pub(in crate::shard) struct PledgedRoute {
     route: Arc<Route>,
-    pledge: Option<Rc<Pledge>>,
+    pledge: Option<Arc<Pledge>>,
 }
 
 impl PledgedRoute {
@@ -24,7 +24,7 @@ impl PledgedRoute {
     }
 
     #[inline(always)]
-    pub fn into_parts(self) -> (Arc<Route>, Option<Rc<Pledge>>) {
+    pub fn into_parts(self) -> (Arc<Route>, Option<Arc<Pledge>>) {
         (self.route, self.pledge)
     }
 }

@@ -19,7 +19,7 @@ use raftmq_store::{
     Pledge,
     queues::{Claim, Source},
 };
-use std::rc::Rc;
+use std::sync::Arc;
 
 static REFUSED: LogLimit = LogLimit::new(1);
 
@@ -86,7 +86,7 @@ impl Publishing<'_> {
         route: &Route,
         from: Option<SessionKey>,
         reply_to: ReplyTo,
-        pledge: Option<Rc<Pledge>>,
+        pledge: Option<Arc<Pledge>>,
         reason: ReasonCode,
     ) {
         let queued = route.queued(self.engine, self.extensions, publication.topic);

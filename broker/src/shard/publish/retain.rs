@@ -14,7 +14,7 @@ use raftmq_mqtt::{
 };
 use raftmq_proto::v1;
 use raftmq_store::{Pledge, ProposeError};
-use std::{rc::Rc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 /// Rate-limited, because every message fails while the cluster has no majority.
 static NOT_STORED: LogLimit = LogLimit::new(1);
@@ -56,7 +56,7 @@ impl Publishing<'_> {
         &mut self,
         publication: &Publication<'_>,
         ack: Option<AckId>,
-        pledge: Option<Rc<Pledge>>,
+        pledge: Option<Arc<Pledge>>,
     ) {
         if let Some(ack) = ack {
             self.pending_acks.add_condition(ack);

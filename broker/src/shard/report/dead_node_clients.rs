@@ -114,15 +114,15 @@ impl Reporter<'_> {
 /// Queues these clients, and starts to report them.
 pub(crate) fn report_lost_clients(shard: &ShardRef, lost: Vec<LostClient>) {
     if Shard::enter(shard).reporter().queue_lost(lost) {
-        tokio::task::spawn_local(report_all(shard.clone()));
+        tokio::spawn(report_all(shard.clone()));
     }
 }
 
 async fn report_all(shard: ShardRef) {
-    let engine = shard.borrow().engine.clone();
+    let engine = shard.lock().engine.clone();
     let mut patience = Instant::now() + SPACE_WAIT_MAX;
     loop {
-        let have_room = shard.borrow().extensions.get().listeners.have_room();
+        let have_room = shard.lock().extensions.get().listeners.have_room();
         let now = Instant::now();
         if have_room {
             patience = now + SPACE_WAIT_MAX;

@@ -23,7 +23,7 @@ impl Subscriptions<'_> {
             return;
         };
         let (engine, me) = (self.engine.clone(), self.me.clone());
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             if let Some(each) = request.propose(&engine, op).await {
                 me.enter(|shard| _ = shard.subscriptions().finish_subscribe(request, &each));
             }

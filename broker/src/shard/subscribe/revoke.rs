@@ -38,7 +38,7 @@ impl Subscriptions<'_> {
             return;
         };
         let (engine, me) = (self.engine.clone(), self.me.clone());
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             let outcome = engine.propose(op).await;
             let Ok(Outcome::Unsubscribed { existed }) = outcome else {
                 return;

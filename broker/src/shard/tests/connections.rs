@@ -14,7 +14,7 @@ use crate::shard::{
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::{queues::Record, table::EndReason};
 use std::{
-    rc::Weak,
+    sync::Weak,
     task::Context,
     time::{Duration, Instant},
 };
@@ -79,7 +79,7 @@ fn the_sender_of_a_record_learns_that_its_connection_was_taken_over() {
     let new = rig.persistent_client("a");
     assert_eq!(old.receive(DISCONNECT)[0], 0x8E, "Session taken over");
     let stale = new.task(move |shard| async move {
-        let mut sender = RecordSender::new(&shard.borrow().engine);
+        let mut sender = RecordSender::new(&shard.lock().engine);
         let (mut records, (wakes, waker)) = (RecordBuffer::default(), Wakes::with_waker());
         assert!(
             sender
@@ -104,14 +104,14 @@ fn a_task_that_comes_back_sees_the_present_time_and_schedules_the_flusher() {
     let rig = Rig::start();
     let client = rig.client("a");
     client.task(|shard| async move {
-        let (me, before) = (shard.borrow().me.clone(), Instant::now());
+        let (me, before) = (shard.lock().me.clone(), Instant::now());
         let (wakes, waker) = Wakes::with_waker();
         // The real flusher registers itself again when it runs.
-        shard.borrow_mut().output.wake();
-        shard.borrow_mut().output.set_flusher(&waker);
+        shard.lock().output.wake();
+        shard.lock().output.set_flusher(&waker);
         // This is the one test of a running clock.
-        shard.borrow_mut().clock = CoarseClock::new();
-        shard.borrow_mut().clock.now -= Duration::from_secs(1);
+        shard.lock().clock = CoarseClock::new();
+        shard.lock().clock.now -= Duration::from_secs(1);
         me.enter(|shard| assert!(shard.clock.now >= before));
         assert_eq!(wakes.count(), 1);
     });

@@ -8,7 +8,7 @@ use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,
 };
-use std::rc::Rc;
+use std::sync::Arc;
 
 #[test]
 fn members_of_a_share_group_take_turns_although_no_topic_is_used_twice() {
@@ -41,7 +41,7 @@ fn only_retained_messages_get_a_pledge_and_those_of_a_turn_share_it() {
             shard.publishing().pledged_route(&message).into_parts().1
         });
         assert!(plain.is_none());
-        assert!(Rc::ptr_eq(
+        assert!(Arc::ptr_eq(
             &first.expect("a pledge"),
             &second.expect("a pledge")
         ));

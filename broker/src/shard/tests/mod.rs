@@ -10,3 +10,4 @@ mod rig;
 mod subscriptions;
 mod three_shards;
 mod time;
+mod visits;

@@ -54,8 +54,8 @@ fn a_gauge_has_a_delivery_in_flight_before_its_client_can_acknowledge() {
 fn a_task_that_comes_back_sees_the_plugins_that_were_loaded_meanwhile() {
     let rig = Rig::start();
     rig.client("a").task(|shard| async move {
-        let me = shard.borrow().me.clone();
-        shard.borrow().engine.extensions.replace(rewriting());
+        let me = shard.lock().me.clone();
+        shard.lock().engine.extensions.replace(rewriting());
         me.enter(|shard| assert!(shard.extensions.get().rewrite.is_some()));
     });
 }

@@ -28,7 +28,7 @@ use std::{
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
-const DEADLINE: Duration = Duration::from_secs(60);
+pub(super) const DEADLINE: Duration = Duration::from_secs(60);
 
 // The first bytes of packets.
 const CONNECT: u8 = 0x10;
@@ -93,12 +93,12 @@ pub(super) fn feed(shard: &mut Turn<'_>, key: SessionKey, bytes: &[u8]) -> (usiz
 
 fn run_on<F>(mailbox: &Mailbox, task: impl FnOnce(ShardRef) -> F + Send + 'static) -> F::Output
 where
-    F: Future<Output: Send + 'static> + 'static,
+    F: Future<Output: Send + 'static> + Send + 'static,
 {
     let (answer, answered) = mpsc::channel();
     mailbox.put(Mail::Run(Box::new(move |shard| {
         let task = task(shard.clone());
-        tokio::task::spawn_local(async move { answer.send(task.await).ok() });
+        tokio::spawn(async move { answer.send(task.await).ok() });
     })));
     answered.recv_timeout(DEADLINE).expect("the task succeeds")
 }
@@ -109,7 +109,7 @@ fn turn_on<T: Send + 'static>(
     work: impl FnOnce(&mut Turn<'_>) -> T + Send + 'static,
 ) -> T {
     run_on(mailbox, |shard| async move {
-        until(|| shard.borrow().engine.lease.is_held()).await;
+        until(|| shard.lock().engine.lease.is_held()).await;
         work(&mut Shard::enter(&shard))
     })
 }
@@ -171,10 +171,7 @@ impl Rig {
             std::thread::sleep(Duration::from_millis(5));
         }
         for mailbox in &node.engine().mailboxes {
-            run_on(
-                mailbox,
-                |shard| async move { shard.borrow_mut().clock.stop() },
-            );
+            run_on(mailbox, |shard| async move { shard.lock().clock.stop() });
         }
         Rig {
             node: Some(node),
@@ -278,11 +275,15 @@ impl Client {
             (&self.socket).read_exact(&mut bytes).expect("a packet");
             bytes
         };
-        let header = read(2);
-        assert_eq!(header[0], first_byte);
-        match usize::from(header[1]) {
-            short @ ..128 => read(short),
-            low => read(low - 128 + 128 * usize::from(read(1)[0])),
+        assert_eq!(read(1)[0], first_byte);
+        let (mut length, mut shift) = (0, 0);
+        loop {
+            let byte = usize::from(read(1)[0]);
+            length |= (byte & 127) << shift;
+            if byte < 128 {
+                return read(length);
+            }
+            shift += 7;
         }
     }
 
@@ -324,7 +325,7 @@ impl Client {
     /// Runs a task on the client's shard.
     pub(super) fn task<F>(&self, task: impl FnOnce(ShardRef) -> F + Send + 'static) -> F::Output
     where
-        F: Future<Output: Send + 'static> + 'static,
+        F: Future<Output: Send + 'static> + Send + 'static,
     {
         run_on(self.engine.mailbox_of(&self.id), task)
     }

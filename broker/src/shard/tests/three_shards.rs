@@ -22,6 +22,32 @@ fn a_message_reaches_the_subscribers_of_three_shards_once_and_in_order() {
 }
 
 #[test]
+fn a_large_message_for_another_shard_neither_overtakes_nor_repeats() {
+    let (_rig, [publisher, subscriber, _]) = Rig::with_three_shards();
+    subscriber.subscribe("t");
+    let sizes = [70_000, 1, 70_001, 2];
+    // The first round also puts the route into the cache of the subscriber's shard.
+    for _ in 0..5 {
+        publisher.turn(move |shard, _| {
+            for size in sizes {
+                let payload = vec![0; size];
+                let message = Publication {
+                    payload: &payload,
+                    ..publication(QoS::AtMostOnce)
+                };
+                let mut publishing = shard.publishing();
+                let route = publishing.pledged_route(&message);
+                publishing.publish(&message, route, None, ReplyTo::Admin(oneshot::channel().0));
+            }
+        });
+        for size in sizes {
+            let header = [&string("t"), NO_PROPERTIES].concat();
+            assert_eq!(subscriber.receive(PUBLISH).len(), header.len() + size);
+        }
+    }
+}
+
+#[test]
 fn a_publish_without_subscribers_waits_until_the_other_shards_have_read() {
     let (_rig, [publisher, subscriber, _]) = Rig::with_three_shards();
     let (used, next) = publisher.turn(|shard, key| feed(shard, key, &publish("t")));
@@ -59,8 +85,8 @@ fn a_new_subscriber_gets_a_retained_message_that_another_shard_routed_without_it
         let route = Shard::enter(&shard).publishing().pledged_route(&message);
         assert!(route.get().is_empty());
         // The table gets the subscription first, and the message after it.
-        tokio::task::spawn_local(async move {
-            let table = shard.borrow().engine.store.table().clone();
+        tokio::spawn(async move {
+            let table = shard.lock().engine.store.table().clone();
             until(|| table.read().subscriptions_of(&id).next().is_some()).await;
             let reply_to = ReplyTo::Admin(oneshot::channel().0);
             Shard::enter(&shard)

@@ -1,0 +1,232 @@
+//! Visits: a thread delivers messages for a sleeping shard itself, instead of waking it.
+//!
+//! A wake-up costs more time and more CPU than a few deliveries. So a thread with messages for another shard locks that
+//! shard and runs one turn of it. It sends mail instead, unless all of these conditions hold:
+//!
+//! | condition | reason |
+//! | --- | --- |
+//! | The shard's thread sleeps | A task may lock the shard several times, and expects no change in between. A shard that is awake also merges the messages of many senders into one write |
+//! | The shard has opened all its mail | Messages keep their order |
+//! | The shard has the current plugins, and the route in its cache | Renewing either can take as long as the shard has sessions |
+//! | The work fits into the visitor's [`Budget`] | The visitor has its own clients, or Raft's heartbeats. An overloaded thread has large batches, so it spreads the work over the cores again |
+
+use super::mailbox::{Mail, Mailbox};
+use crate::{
+    link::BatchGate,
+    queues::News,
+    shard::{Shard, ShardRef, Turn},
+};
+use parking_lot::Mutex;
+use raftmq_mqtt::publication::Publication;
+use std::sync::{
+    Arc, OnceLock, Weak,
+    atomic::{AtomicBool, Ordering},
+};
+use tokio::runtime::Handle;
+
+/// The writes to sockets of one budget.
+const WRITES_MAX: usize = 32;
+/// The deliveries of one budget. Together with the writes they take less than a millisecond.
+const DELIVERIES_MAX: usize = 4096;
+/// Copying this many bytes costs as much as a delivery.
+const BYTES_OF_DELIVERY: usize = 256;
+/// A sender reuses a buffer of frames up to this capacity.
+const KEPT_BYTES_MAX: usize = 64 << 10;
+
+/// The work that a thread may still do for other shards. One budget covers all visits that pass on one batch.
+pub(crate) struct Budget {
+    writes: usize,
+    deliveries: usize,
+}
+
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget {
+            writes: WRITES_MAX,
+            deliveries: DELIVERIES_MAX,
+        }
+    }
+}
+
+impl Budget {
+    /// For a shard's own thread.
+    pub(in crate::shard) fn unlimited() -> Budget {
+        Budget {
+            writes: usize::MAX,
+            deliveries: usize::MAX,
+        }
+    }
+
+    /// Whether work of an unknown size is allowed.
+    pub(in crate::shard) fn is_unlimited(&self) -> bool {
+        self.writes == usize::MAX
+    }
+
+    /// Pays for one message of `bytes` to `subscribers`, if `dirty` connections and these can all be written, too.
+    #[inline]
+    pub(in crate::shard) fn pays(
+        &mut self,
+        subscribers: usize,
+        bytes: usize,
+        dirty: usize,
+    ) -> bool {
+        let cost = 1 + subscribers * (1 + bytes / BYTES_OF_DELIVERY);
+        dirty + subscribers <= self.writes && take(&mut self.deliveries, cost)
+    }
+}
+
+fn take(left: &mut usize, amount: usize) -> bool {
+    left.checked_sub(amount).map(|rest| *left = rest).is_some()
+}
+
+/// The way into a shard for visitors.
+#[derive(Default)]
+pub(super) struct Door {
+    shard: OnceLock<(Weak<Mutex<Shard>>, Handle)>,
+    /// The shard's thread closes the door before it runs a task. So the lock orders this flag, too.
+    is_open: AtomicBool,
+}
+
+impl Door {
+    /// Call it on the shard's thread.
+    pub fn lead_to(&self, shard: &ShardRef) {
+        let _ = self.shard.set((Arc::downgrade(shard), Handle::current()));
+    }
+
+    /// The shard's thread is about to sleep.
+    pub fn open(&self) {
+        self.is_open.store(true, Ordering::Release);
+    }
+
+    /// The shard's thread has woken.
+    pub fn close(&self) {
+        self.is_open.store(false, Ordering::Release);
+    }
+
+    fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Acquire)
+    }
+}
+
+impl Mailbox {
+    /// Brings publications to the shard's subscribers, by a visit or by mail. Leaves `frames` empty.
+    pub(crate) fn deliver(
+        &self,
+        frames: &mut Vec<u8>,
+        routed_at: u64,
+        gate: Option<&Arc<BatchGate>>,
+        budget: &mut Budget,
+    ) {
+        let visited = self.visit(budget, |shard, budget| {
+            shard.forwarded().deliver_frames(frames, routed_at, budget)
+        });
+        frames.drain(..visited.unwrap_or(0));
+        if !frames.is_empty() {
+            return self.put(Mail::Publications {
+                frames: std::mem::take(frames),
+                routed_at,
+                gate: gate.cloned(),
+            });
+        }
+        if frames.capacity() > KEPT_BYTES_MAX {
+            *frames = Vec::new();
+        }
+        if let Some(gate) = gate {
+            gate.taken();
+        }
+    }
+
+    /// Brings one publication to the shard's subscribers by a visit, without a frame. Returns whether that was possible.
+    pub(in crate::shard) fn hand(
+        &self,
+        publication: &Publication<'_>,
+        routed_at: u64,
+        budget: &mut Budget,
+    ) -> bool {
+        let delivered = self.visit(budget, |shard, budget| {
+            shard
+                .forwarded()
+                .deliver_paid(publication, routed_at, budget)
+        });
+        delivered == Some(true)
+    }
+
+    /// Answers the shard's publishers after a link has confirmed `count` of their messages, by a visit or by mail.
+    pub(crate) fn confirm(&self, count: usize, budget: &mut Budget) {
+        let is_visited = take(&mut budget.deliveries, count)
+            && self
+                .visit(budget, |shard, _| shard.publishing().links_acknowledged())
+                .is_some();
+        if !is_visited {
+            self.put(Mail::LinksAcknowledged);
+        }
+    }
+
+    /// Passes on the effects of a log entry, by a visit or by mail. The queues must be unlocked.
+    pub(crate) fn tell(&self, news: Box<News>, budget: &mut Budget) {
+        let (count, bytes) = news.queued;
+        let has_only_deliveries =
+            news.passed.is_empty() && news.lost.is_empty() && news.offline.is_empty();
+        let is_visited = has_only_deliveries
+            && news.sendable.len() <= budget.writes
+            && take(&mut budget.deliveries, count + bytes / BYTES_OF_DELIVERY)
+            && self
+                .visit(budget, |shard, _| shard.queues_changed(&news))
+                .is_some();
+        if !is_visited {
+            self.put(Mail::Queues(news));
+        }
+    }
+
+    /// Runs `work` in a turn of the shard, on this thread. Returns `None` if the shard cannot be visited now.
+    pub(in crate::shard) fn visit<T>(
+        &self,
+        budget: &mut Budget,
+        work: impl FnOnce(&mut Turn<'_>, &mut Budget) -> T,
+    ) -> Option<T> {
+        let (shard, runtime) = self.door.shard.get().filter(|_| self.door.is_open())?;
+        let shard = shard.upgrade()?;
+        let mut locked = shard.try_lock()?;
+        if !self.door.is_open() || !self.is_all_opened() || locked.extensions.is_stale() {
+            return None;
+        }
+        // Without its waker, the flusher sleeps through this turn.
+        let flusher = locked.output.take_flusher()?;
+        // New tasks, such as the release of a broken connection, belong to the shard's thread.
+        let _runtime = runtime.enter();
+        let mut turn = Shard::begin_turn(locked);
+        let result = work(&mut turn, budget);
+        match take(&mut budget.writes, turn.output.dirty_count()) {
+            true => turn.end_turn(&flusher),
+            false => flusher.wake(),
+        }
+        Some(result)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_pays_for_no_message_whose_subscribers_it_cannot_write() {
+        let mut budget = Budget::default();
+        assert!(!budget.pays(WRITES_MAX + 1, 10, 0));
+        assert!(!budget.pays(2, 10, WRITES_MAX - 1));
+        assert!(budget.pays(1, 10, WRITES_MAX - 1));
+    }
+
+    #[test]
+    fn a_budget_pays_for_many_small_messages_or_a_few_large_ones() {
+        let paid = |subscribers, bytes| {
+            let mut budget = Budget::default();
+            (0..10_000)
+                .take_while(|_| budget.pays(subscribers, bytes, 0))
+                .count()
+        };
+        assert_eq!(paid(0, 100), 4096);
+        assert_eq!(paid(1, 100), 2048);
+        assert_eq!(paid(1, 256 << 10), 3);
+        assert_eq!(paid(4, 256 << 10), 0);
+    }
+}
