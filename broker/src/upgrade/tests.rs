@@ -345,7 +345,7 @@ fn unknown_records_and_missing_beginnings_are_damage() {
         let mut log =
             SegmentLog::open(dir.path(), FORMAT, owner.clone(), Default::default()).unwrap();
         log.staged().extend(records);
-        log.commit().unwrap();
+        log.commit(segments::Growth::Exact).unwrap();
         let result = journal::read(dir.path(), &owner);
         assert!(matches!(result, Err(JournalError::Damaged { what, .. }) if what.contains(reason)));
     }

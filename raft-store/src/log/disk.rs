@@ -14,8 +14,8 @@ use super::acked::{Acked, AckedFile};
 use super::memory::{Memory, Written};
 use super::record::{self, Record};
 use super::state::{PURGED, State, VOTE};
-use crate::raft_types::{LogEntry, LogId, Vote};
-use crate::segments::{Format, Found, Owner, SegmentError, SegmentLog, recover};
+use crate::raft_types::{LogEntry, LogId, TABLE_GROUP, Vote};
+use crate::segments::{Format, Found, Growth, Owner, SegmentError, SegmentLog, recover};
 use crate::wire::{ToRaft, ToWire};
 
 /// Relative to the data directory.
@@ -24,6 +24,12 @@ const FORMAT: Format = Format {
     magic: *b"RMQL",
     version: 1,
 };
+
+/// Zeros ahead of the log double the bytes that the disk writes, which pays only for batches up to this size.
+const SMALL_BATCH_BYTES: usize = 64 << 10;
+/// A larger entry of the table is usually a part of a large command. Those follow each other without a pause, and
+/// small commands wait for each: so their writes should take equally long.
+const SMALL_COMMANDS_BYTES: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(super) struct LogDisk {
@@ -88,7 +94,7 @@ impl LogDisk {
             source,
         })?;
         let disk = Self {
-            segments: segments.preallocating(),
+            segments,
             state,
             spans,
             groups: opened,
@@ -156,7 +162,8 @@ impl LogDisk {
         if !self.segments.has_staged() {
             return Ok(Vec::new());
         }
-        let place = self.segments.commit()?;
+        let growth = self.growth();
+        let place = self.segments.commit(growth)?;
         let mut touched = BTreeSet::new();
         let mut written = Vec::with_capacity(self.staged.len());
         for staged in self.staged.drain(..) {
@@ -180,6 +187,15 @@ impl LogDisk {
         Ok(written)
     }
 
+    fn growth(&mut self) -> Growth {
+        let is_part =
+            |entry: &Staged| entry.group == TABLE_GROUP && entry.length > SMALL_COMMANDS_BYTES;
+        match self.staged_bytes() > SMALL_BATCH_BYTES || self.staged.iter().any(is_part) {
+            true => Growth::Exact,
+            false => Growth::Ahead,
+        }
+    }
+
     /// Starts a new segment if the last one is full, and removes obsolete segments.
     pub(super) fn tidy(&mut self) -> io::Result<()> {
         self.segments.begin_segment_when_full()?;
@@ -195,6 +211,11 @@ impl LogDisk {
     /// Bytes in all segments.
     pub(super) fn bytes(&self) -> u64 {
         self.segments.bytes()
+    }
+
+    /// The number of the segment that is being written.
+    pub(super) fn last_segment(&self) -> u64 {
+        self.segments.last_segment()
     }
 
     /// The number of the oldest remaining segment.

@@ -112,6 +112,14 @@ impl Memory {
         known.map(|known| known.leader.term)
     }
 
+    /// Whether the log has this entry in memory only.
+    pub(super) fn awaits_disk(&self, index: u64) -> bool {
+        let known = index
+            .checked_sub(self.first)
+            .and_then(|at| self.known.get(at as usize));
+        known.is_some_and(|known| known.written.segment().is_none())
+    }
+
     /// Appends an entry, after removing any entries at or after its index.
     pub(super) fn insert(&mut self, entry: LogEntry) {
         let index = entry.log_id.index;

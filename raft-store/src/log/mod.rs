@@ -175,7 +175,7 @@ pub(crate) fn open(
         };
         Some((*group, group_of))
     };
-    let reader = Arc::new(Reader::new(path.clone()));
+    let reader = Arc::new(Reader::new(path.clone(), disk.last_segment()));
     let flush_times = Arc::new(Mutex::new(FlushTimes::new(Instant::now())));
     let disk_bytes = Arc::new(AtomicU64::new(disk.bytes()));
     let writer = Writer {
@@ -394,9 +394,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     /// The index is written to disk with the next batch.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        if committed.is_some() {
-            self.memory.write().committed = committed;
+        let mut memory = self.memory.write();
+        // A follower can be told of a commit that counts its own copy: see `network/commit_notice`.
+        if let Some(early) = committed.filter(|id| memory.awaits_disk(id.index)) {
+            let error = AnyError::error(format!("entry {early} is committed before it is on disk"));
+            return Err(StorageIOError::write_logs(error).into());
         }
+        memory.committed = committed.or(memory.committed);
         Ok(())
     }
 

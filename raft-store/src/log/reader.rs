@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use parking_lot::Mutex;
 use super::memory::Written;
 use super::record::{self, Record};
 use crate::raft_types::LogEntry;
-use crate::segments::path_of;
+use crate::segments::{open_uncached, path_of, read_blocks};
 
 /// Entries are read separately when more bytes of other groups lie between them.
 const GAP_BYTES_MAX: u32 = 16 << 10;
@@ -21,13 +20,16 @@ const GAP_BYTES_MAX: u32 = 16 << 10;
 #[derive(Debug)]
 pub(super) struct Reader {
     dir: PathBuf,
+    /// The first segment that this process writes. Writes bypass the page cache, so reads must, too.
+    first_written: u64,
     files: Mutex<BTreeMap<u32, Arc<File>>>,
 }
 
 impl Reader {
-    pub(super) fn new(dir: PathBuf) -> Self {
+    pub(super) fn new(dir: PathBuf, first_written: u64) -> Self {
         Self {
             dir,
+            first_written,
             files: Mutex::default(),
         }
     }
@@ -43,7 +45,11 @@ impl Reader {
         if let Some(file) = files.get(&segment) {
             return Ok(Arc::clone(file));
         }
-        let file = Arc::new(File::open(path_of(&self.dir, segment.into()))?);
+        let path = path_of(&self.dir, segment.into());
+        let file = Arc::new(match u64::from(segment) < self.first_written {
+            true => File::open(path)?,
+            false => open_uncached(File::options().read(true), &path)?,
+        });
         files.insert(segment, Arc::clone(&file));
         Ok(file)
     }
@@ -60,16 +66,22 @@ impl Reader {
                 continue;
             };
             // The range also contains batch headers and records of other groups.
-            let mut bytes = vec![0; (last.offset - first.offset + last.length) as usize];
+            let length = (last.offset - first.offset + last.length) as usize;
             let file = self.file(first.segment)?;
-            file.read_exact_at(&mut bytes, first.offset.into())?;
-            for place in places {
-                let record = record::read(&bytes[(place.offset - first.offset) as usize..]);
-                match record.map_err(io::Error::other)? {
-                    (_, Record::Entry(entry), _) => entries.push(entry),
-                    _ => return Err(io::Error::other("the Raft log has no entry where one was")),
+            read_blocks(&file, first.offset.into(), length, |bytes| {
+                for place in places {
+                    let record = record::read(&bytes[(place.offset - first.offset) as usize..]);
+                    match record.map_err(io::Error::other)? {
+                        (_, Record::Entry(entry), _) => entries.push(entry),
+                        _ => {
+                            return Err(io::Error::other(
+                                "the Raft log has no entry where one was",
+                            ));
+                        }
+                    }
                 }
-            }
+                Ok(())
+            })?;
         }
         Ok(entries)
     }

@@ -3,20 +3,53 @@
 use std::{
     fs::{File, OpenOptions},
     io,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, OpenOptionsExt},
     path::Path,
 };
 
+use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
+
+use super::blocks::BLOCK_BYTES;
 #[cfg(test)]
 use super::power_cut::{Change, record};
 
-/// Creates a file for writing. It must not exist yet.
+/// Creates an [uncached](open_uncached) file for [`write_through`]. It must not exist yet.
 pub(super) fn create(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    let file = options.write(true).create_new(true).open(path)?;
+    let mut options = File::options();
+    options
+        .write(true)
+        .create_new(true)
+        .custom_flags(OFlags::DSYNC.bits() as i32);
+    let file = open_uncached(&options, path)?;
     #[cfg(test)]
     record(|| Change::Create(path.to_owned()));
     Ok(file)
+}
+
+/// Opens a file so that it bypasses the page cache, if its file system can do that in units of `BLOCK_BYTES`.
+pub(crate) fn open_uncached(options: &OpenOptions, path: &Path) -> io::Result<File> {
+    let file = options.open(path)?;
+    let flags = fcntl_getfl(&file)?;
+    if fcntl_setfl(&file, flags | OFlags::DIRECT).is_ok() && !takes_blocks(&file) {
+        fcntl_setfl(&file, flags)?;
+    }
+    Ok(file)
+}
+
+/// Older kernels do not report the alignment. Their disks have no larger sectors than a block.
+fn takes_blocks(file: &File) -> bool {
+    let Ok(facts) = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) else {
+        return true;
+    };
+    facts.stx_dio_offset_align.max(facts.stx_dio_mem_align) as usize <= BLOCK_BYTES
+}
+
+pub(super) fn truncate(file: &File, path: &Path, length: u64) -> io::Result<()> {
+    let _ = path;
+    file.set_len(length)?;
+    #[cfg(test)]
+    record(|| Change::Truncate(path.to_owned(), length));
+    Ok(())
 }
 
 pub(crate) fn write_at(file: &File, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
@@ -24,6 +57,20 @@ pub(crate) fn write_at(file: &File, path: &Path, at: u64, bytes: &[u8]) -> io::R
     file.write_all_at(bytes, at)?;
     #[cfg(test)]
     record(|| Change::Write(path.to_owned(), at, bytes.to_vec()));
+    Ok(())
+}
+
+/// Writes durably to a file from [`create`]. Many disks do that in one operation, without flushing their whole cache.
+pub(super) fn write_through(file: &File, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
+    write_at(file, path, at, bytes)?;
+    #[cfg(test)]
+    {
+        super::fail_point::check_sync(path)?;
+        // The simulation believes only what the file itself says.
+        if fcntl_getfl(file)?.contains(OFlags::DSYNC) {
+            record(|| Change::Sync(path.to_owned()));
+        }
+    }
     Ok(())
 }
 

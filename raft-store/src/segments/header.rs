@@ -1,12 +1,11 @@
 //! Segments are the numbered files of a log, `NNNNNNNNNN.seg`. Each begins with a header that names its owner.
 
 use std::{
-    fs::File,
     io,
     path::{Path, PathBuf},
 };
 
-use super::files;
+use super::active::ActiveSegment;
 
 const EXTENSION: &str = "seg";
 /// Magic, version, segment number, node id, CRC-32. The data directory's id follows.
@@ -63,20 +62,14 @@ pub fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// Durably creates a segment with its header. Returns the file and its length.
+/// Durably creates a segment with its header.
 pub(super) fn create(
     dir: &Path,
     number: u64,
     format: Format,
     owner: &Owner,
-) -> io::Result<(File, u64)> {
-    let path = path_of(dir, number);
-    let file = files::create(&path)?;
-    let header = header(number, format, owner);
-    files::write_at(&file, &path, 0, &header)?;
-    files::sync(&file, &path)?;
-    files::sync_dir(dir)?;
-    Ok((file, header.len() as u64))
+) -> io::Result<ActiveSegment> {
+    ActiveSegment::create(dir, path_of(dir, number), &header(number, format, owner))
 }
 
 fn header(number: u64, format: Format, owner: &Owner) -> Vec<u8> {

@@ -8,7 +8,9 @@
 //! The log's owner removes files that it no longer needs, oldest first. The contents of a batch are opaque to this
 //! module.
 
+mod active;
 mod batch;
+mod blocks;
 #[cfg(test)]
 pub(crate) mod fail_point;
 mod files;
@@ -20,7 +22,9 @@ mod recovery;
 mod tests;
 mod writing;
 
-pub(crate) use files::{open_synced, sync, sync_dir, write_at};
+pub use active::Growth;
+pub(crate) use blocks::read_blocks;
+pub(crate) use files::{open_synced, open_uncached, sync, sync_dir, write_at};
 pub use header::{Format, Owner, numbers, path_of};
 pub use recovery::{Found, Recovered, SegmentError, recover};
 pub use writing::{Place, SEGMENT_BYTES, SegmentLog};

@@ -19,6 +19,7 @@ const SECTOR_BYTES: usize = 512;
 pub(crate) enum Change {
     Create(PathBuf),
     Write(PathBuf, u64, Vec<u8>),
+    Truncate(PathBuf, u64),
     Sync(PathBuf),
     Remove(PathBuf),
     SyncDir(PathBuf),
@@ -60,6 +61,8 @@ struct Content {
     durable: Vec<u8>,
     /// Written since the last flush.
     pending: Vec<(u64, Vec<u8>)>,
+    /// Set since the last flush.
+    new_length: Option<usize>,
     is_durably_named: bool,
     is_removed: bool,
 }
@@ -86,11 +89,16 @@ pub(crate) fn leave(
                 });
                 known.pending.push((*at, bytes.clone()));
             }
+            Change::Truncate(path, length) => {
+                files.entry(path.clone()).or_default().new_length = Some(*length as usize);
+            }
             Change::Sync(path) => {
                 let file = files.entry(path.clone()).or_default();
                 for (at, bytes) in std::mem::take(&mut file.pending) {
                     put(&mut file.durable, at, &bytes);
                 }
+                file.durable
+                    .truncate(file.new_length.take().unwrap_or(usize::MAX));
             }
             Change::Remove(path) => files.entry(path.clone()).or_default().is_removed = true,
             Change::SyncDir(dir) => {
@@ -132,6 +140,9 @@ impl Content {
                 }
                 at += sector.len() as u64;
             }
+        }
+        if let Some(length) = self.new_length.filter(|_| dice.random_bool(0.5)) {
+            content.truncate(length);
         }
         content
     }

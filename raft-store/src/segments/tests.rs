@@ -4,8 +4,8 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 
 use super::{
-    Format, Owner, Recovered, SegmentError, SegmentLog, fail_point, numbers, path_of, power_cut,
-    recover,
+    Format, Growth, Owner, Recovered, SegmentError, SegmentLog, fail_point, numbers, path_of,
+    power_cut, recover,
 };
 
 const FORMAT: Format = Format {
@@ -40,7 +40,7 @@ fn open(dir: &Path) -> SegmentLog {
 
 fn write(log: &mut SegmentLog, records: &str) {
     log.staged().extend_from_slice(records.as_bytes());
-    log.commit().expect("room");
+    log.commit(Growth::Ahead).expect("room");
 }
 
 fn damage(dir: &Path) -> String {
@@ -58,7 +58,7 @@ fn batches_read_back_in_order_and_at_their_offsets() {
     log.staged().extend_from_slice(b"first");
     let at = log.staged().len() as u64;
     log.staged().extend_from_slice(b"second");
-    let place = log.commit().expect("room");
+    let place = log.commit(Growth::Ahead).expect("room");
     log.begin_segment().expect("room");
     write(&mut log, "third");
     assert_eq!(read(dir.path()).expect("whole").0, ["firstsecond", "third"]);
@@ -73,6 +73,7 @@ fn a_log_continues_after_a_write_that_is_torn_at_any_byte() {
     write(&mut log, "first");
     let before = log.bytes() as usize;
     write(&mut log, "second");
+    drop(log);
     let path = path_of(dir.path(), 1);
     let whole = std::fs::read(&path).expect("a segment");
     for end in before..whole.len() {
@@ -93,6 +94,7 @@ fn damage_anywhere_but_at_the_end_is_refused() {
     write(&mut log, "first");
     let end = log.bytes() as usize;
     write(&mut log, "second");
+    drop(log);
     let path = path_of(dir.path(), 1);
     let whole = std::fs::read(&path).expect("a segment");
     for at in 0..end {
@@ -180,14 +182,16 @@ fn preallocated_zeros_are_removed_after_a_crash_a_new_segment_and_a_stop() {
             .expect("a segment")
             .len()
     };
-    let mut log = open(dir.path()).preallocating();
-    write(&mut log, "first");
-    let before = length(1);
-    write(&mut log, "second");
+    let mut log = open(dir.path());
+    // It does not fit into the block of the header, and so extends the file.
+    let first = "1".repeat(5_000);
+    write(&mut log, &first);
+    let (before, second) = (length(1), "2".repeat(10_000));
+    write(&mut log, &second);
     assert_eq!(length(1), before, "the second batch replaces zeros");
     // A crash runs no destructor.
     std::mem::forget(log);
-    let mut log = open(dir.path()).preallocating();
+    let mut log = open(dir.path());
     write(&mut log, "third");
     log.begin_segment().expect("room");
     write(&mut log, "fourth");
@@ -195,7 +199,7 @@ fn preallocated_zeros_are_removed_after_a_crash_a_new_segment_and_a_stop() {
     drop(log);
     assert_eq!((1..=3).map(length).sum::<u64>(), bytes);
     let (found, _) = read(dir.path()).expect("whole");
-    assert_eq!(found, ["first", "second", "third", "fourth"]);
+    assert_eq!(found, [&first, &second, "third", "fourth"]);
 }
 
 #[test]
@@ -206,12 +210,9 @@ fn a_batch_whose_flush_failed_is_not_recovered_from_the_page_cache() {
     let segment = path_of(dir.path(), 1);
     fail_point::fail_next_sync(segment.clone()).expect("a segment");
     log.staged().extend_from_slice(b"cached");
-    assert!(log.commit().is_err());
-    drop(log);
-    assert!(
-        std::fs::read(segment)
-            .expect("a segment")
-            .ends_with(b"cached")
-    );
+    assert!(log.commit(Growth::Ahead).is_err());
+    std::mem::forget(log);
+    let cached = std::fs::read(segment).expect("a segment");
+    assert!(cached.windows(6).any(|bytes| bytes == b"cached"));
     assert_eq!(read(dir.path()).expect("a log").0, ["durable"]);
 }
