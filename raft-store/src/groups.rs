@@ -216,6 +216,7 @@ mod tests {
             local,
             pool: Arc::new(PeerPool::new(&[])),
             addresses: None,
+            early_commits: Arc::default(),
             contact: Arc::default(),
             process_exits: Default::default(),
             leader_seen: crate::leader::LeaderSeen::default(),

@@ -45,7 +45,7 @@ impl ReadIndex {
         Self { questions }
     }
 
-    /// The committed index at some time after this call began.
+    /// The leader's committed index at some time after this call began. A follower of the queues can be ahead of it.
     pub(crate) async fn ask(&self, scope: Scope) -> Result<u64, NoIndex> {
         let (reply, index) = oneshot::channel();
         self.questions

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::fmt;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::error::{
@@ -21,7 +21,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::append_size::AppendSize;
-use super::commit_notice::Confirmed;
+use super::commit_notice::{Confirmed, commits_with};
 use super::exchanges::Exchanges;
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
@@ -31,7 +31,7 @@ use crate::config::Timing;
 use crate::leader::LeaderSeen;
 use crate::lease::quorum::QuorumContact;
 use crate::local::LocalNode;
-use crate::raft_types::{Member, ServerMetrics, Snapshot, TypeConfig, Vote};
+use crate::raft_types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
 use crate::wire::{ToRaft, ToWire};
 
 /// Pause after a failed request. Short: while it lasts the peer gets no heartbeats.
@@ -49,6 +49,9 @@ pub(crate) struct Network {
     /// The table's members, whose addresses override those of this group. A group cannot record a new address while
     /// it needs that member to elect a leader.
     pub(crate) addresses: Option<watch::Receiver<ServerMetrics>>,
+    /// The group's own metrics, if its followers may apply an entry before the leader knows of the commit. The table's
+    /// may not, because a read through the leader could then miss what a follower has shown.
+    pub(crate) early_commits: Arc<OnceLock<watch::Receiver<RaftMetrics>>>,
     pub(crate) contact: Arc<QuorumContact>,
     pub(crate) process_exits: ProcessExits,
     pub(crate) leader_seen: LeaderSeen,
@@ -143,12 +146,16 @@ impl PeerClient {
         Ok(reply)
     }
 
-    /// Sends the request without waiting for a reply, if it only announces a commit. Returns whether it did.
+    /// Handles a request that only announces a commit, without waiting for a reply. Returns whether it did.
     fn announce(&mut self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
         let (previous, commit) = (rpc.prev_log_id, rpc.leader_commit);
         let is_notice = |known: Confirmed| known.is_notice(previous, commit, Moment::now());
         if !rpc.entries.is_empty() || !self.confirmed.is_some_and(is_notice) {
             return false;
+        }
+        if let Some(confirmed) = self.confirmed.as_mut().filter(|known| known.told >= commit) {
+            confirmed.commit = commit;
+            return true;
         }
         let notice = proto::AppendRequest {
             is_notice: true,
@@ -157,8 +164,14 @@ impl PeerClient {
         let (Way::Stream(stream), Some(confirmed)) = (&mut self.way, &mut self.confirmed) else {
             return false;
         };
-        confirmed.commit = commit;
+        (confirmed.commit, confirmed.told) = (commit, commit);
         stream.tell(notice).is_ok()
+    }
+
+    /// `entry`, if it is committed as soon as the peer has it.
+    fn early_commit(&self, vote: Vote, entry: Option<LogId>) -> Option<LogId> {
+        let leader = self.network.early_commits.get()?.borrow();
+        entry.filter(|entry| commits_with(&leader, vote, self.raft_id, *entry))
     }
 
     fn request(&self, rpc: AppendEntriesRequest<TypeConfig>) -> proto::AppendRequest {
@@ -197,6 +210,8 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let count = rpc.entries.len();
         let last = rpc.entries.last().map(|entry| entry.log_id);
         let (matching, commit) = (last.or(rpc.prev_log_id), rpc.leader_commit);
+        let told = commit.max(self.early_commit(rpc.vote, matching));
+        rpc.leader_commit = told;
         let request = self.request(rpc);
         // No gRPC timeout: it could fire first and look like any other error. Dropping the call cancels it at the peer.
         let limit = self.network.timing.answer();
@@ -222,6 +237,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             self.confirmed = Some(Confirmed {
                 matching,
                 commit,
+                told,
                 sent,
             });
         }

@@ -145,7 +145,7 @@ impl QueueLog {
         self.replica.checkpoints.at(index).await
     }
 
-    /// Waits until this node has applied all entries that were committed before the call. `false`: try again.
+    /// Waits until this node has applied all entries that the leader knew to be committed. `false`: try again.
     pub(crate) async fn catch_up(self, table: LeaderLink) -> bool {
         // The group's heartbeats are rare, so a node that has just started asks for one.
         if let Some(Leader::Other(id, member)) = table.current() {

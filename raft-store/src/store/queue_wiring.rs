@@ -27,6 +27,7 @@ pub(super) async fn start(
         local: Arc::clone(&table.leader.local),
         pool: Arc::clone(&table.leader.pool),
         addresses: Some(table.leader.raft.server_metrics()),
+        early_commits: Arc::default(),
         contact: Arc::default(),
         process_exits: ProcessExits::default(),
         leader_seen: LeaderSeen::default(),
@@ -37,6 +38,7 @@ pub(super) async fn start(
         ..Limits::default()
     };
     let replica = Arc::clone(&storage.state);
+    let early_commits = Arc::clone(&network.early_commits);
     let group = Group::start(
         raft_config_of_queues(&config.timing)?,
         &limits,
@@ -44,6 +46,7 @@ pub(super) async fn start(
         storage,
     )
     .await?;
+    let _ = early_commits.set(group.leader.raft.metrics());
     let health = Health::new(
         group.leader.raft.clone(),
         Arc::clone(&replica),
