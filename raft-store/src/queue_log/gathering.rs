@@ -4,11 +4,12 @@
 //! miss the next batch, and the node pays for two half-filled commits. For publishers with a steady rate the wait only
 //! adds latency. Their messages take longer than a commit to arrive, so the sender then tries less and less often.
 
-use std::ops::Range;
 use std::time::Duration;
 
-/// A smaller batch shows a node that is not busy. A larger one already spreads the cost of its commit.
-const BATCH_BYTES: Range<u64> = 2 << 10..128 << 10;
+/// A batch with fewer records shows a node that is not busy.
+const BATCH_RECORDS_MIN: u64 = 16;
+/// A larger batch already spreads the cost of its commit.
+const BATCH_BYTES_MAX: u64 = 128 << 10;
 
 const WAIT_MAX: Duration = Duration::from_millis(5);
 
@@ -22,13 +23,20 @@ pub(super) struct Gathering {
 }
 
 impl Gathering {
-    /// After a batch of `bytes` whose commit took `commit`: the bytes to wait for, and the longest wait.
-    pub(super) fn plan(&mut self, bytes: u64, commit: Duration) -> Option<(u64, Duration)> {
+    /// After a batch of `records` and `bytes` whose commit took `commit`: the records to wait for, and the longest wait.
+    pub(super) fn plan(
+        &mut self,
+        records: u64,
+        bytes: u64,
+        commit: Duration,
+    ) -> Option<(u64, Duration)> {
         let is_due = self.skips_left == 0;
         self.skips_left = self.skips_left.saturating_sub(1);
         // At a steady rate, the second wait in a row needs more than 1.6 commits, and so fails.
         let limit = (commit * 3 / 2).min(WAIT_MAX);
-        (is_due && BATCH_BYTES.contains(&bytes)).then_some((bytes - bytes / 8, limit))
+        let is_worth_it = records >= BATCH_RECORDS_MIN && bytes < BATCH_BYTES_MAX;
+        // A few clients may have nothing more to send.
+        (is_due && is_worth_it).then_some((records - records / 32, limit))
     }
 
     /// Reports how long a planned wait took.
@@ -50,7 +58,7 @@ mod tests {
     fn waits(bytes: u64, arrival_ms: u64) -> usize {
         let mut gathering = Gathering::default();
         let waited = (0..1_000).filter_map(|_| {
-            let (_, limit) = gathering.plan(bytes, Duration::from_millis(2))?;
+            let (_, limit) = gathering.plan(bytes / 100, bytes, Duration::from_millis(2))?;
             gathering.waited(Duration::from_millis(arrival_ms), limit);
             Some(())
         });

@@ -72,7 +72,7 @@ impl Proposer {
 
     /// Proposes records of any size. Never blocks, and may be called on any thread.
     pub fn propose(&self, records: Records, urgency: Urgency) -> RecordsProposal {
-        RecordsProposal(self.add(Some(records.into_bytes().into()), urgency))
+        RecordsProposal(self.add(Some(records), urgency))
     }
 
     pub(super) async fn checkpoint(self) -> Result<u64, RecordsLost> {
@@ -82,7 +82,9 @@ impl Proposer {
             .map_err(|_| RecordsLost)
     }
 
-    fn add(&self, records: Option<Bytes>, urgency: Urgency) -> oneshot::Receiver<Outcome> {
+    fn add(&self, records: Option<Records>, urgency: Urgency) -> oneshot::Receiver<Outcome> {
+        let awaited = records.as_ref().map_or(0, Records::awaited);
+        let records = records.map(|records| Bytes::from(records.into_bytes()));
         let (reply, outcome) = oneshot::channel();
         let proposals = &self.proposals;
         let mut guard = proposals.life.lock();
@@ -94,9 +96,9 @@ impl Proposer {
             return outcome;
         };
         let bytes = records.as_ref().map_or(0, Bytes::len) as u64;
-        let had = proposals.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let is_enough =
-            (had + 1..=had + bytes).contains(&proposals.wanted_bytes.load(Ordering::Relaxed));
+        proposals.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let had = proposals.awaited.fetch_add(awaited, Ordering::Relaxed);
+        let wanted = proposals.wanted.load(Ordering::Relaxed);
         proposals
             .allowance_bytes
             .fetch_sub(bytes as i64, Ordering::Relaxed);
@@ -108,10 +110,14 @@ impl Proposer {
                 reply,
                 has_lost,
                 bytes,
+                awaited,
             },
         ));
         life.is_awaited |= urgency == Urgency::Awaited;
-        let is_news = is_enough || life.urgency() != before;
+        let is_news = match had < wanted {
+            true => had + awaited >= wanted,
+            false => life.urgency() != before,
+        };
         drop(guard);
         if is_news {
             proposals.more_urgent.notify_one();
@@ -132,13 +138,23 @@ struct Answer {
     reply: oneshot::Sender<Outcome>,
     has_lost: Arc<AtomicBool>,
     bytes: u64,
+    /// See [`Records::awaited`].
+    awaited: u64,
+}
+
+/// The [awaited](Records::awaited) records of a batch that was applied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Answered {
+    pub(super) records: u64,
+    /// All that were proposed before any client could know of the batch.
+    pub(super) proposed: u64,
 }
 
 #[derive(Debug)]
 struct InFlight {
     answers: Vec<Answer>,
-    /// Dropping it wakes the sender.
-    _over: oneshot::Sender<()>,
+    /// Dropping it wakes the sender, too.
+    over: oneshot::Sender<Answered>,
 }
 
 /// The proposals of one life of the node.
@@ -195,8 +211,10 @@ pub(crate) struct Proposals {
     /// The bytes that may be proposed before the disks are measured again.
     allowance_bytes: AtomicI64,
     more_urgent: Notify,
-    /// The value of `waiting_bytes` that the sender waits for.
-    wanted_bytes: AtomicU64,
+    /// The [awaited](Records::awaited) records that were ever proposed.
+    awaited: AtomicU64,
+    /// The value of `awaited` that the sender waits for, or 0.
+    wanted: AtomicU64,
 }
 
 impl Proposals {
@@ -256,7 +274,11 @@ impl Proposals {
     /// Waits until a proposal has at least this urgency. Only one task may call it.
     pub(super) async fn wait_for(&self, least: Urgency) {
         loop {
-            let urgency = self.life.lock().as_ref().and_then(Life::urgency);
+            let urgency = {
+                let life = self.life.lock();
+                self.wanted.store(0, Ordering::Relaxed);
+                life.as_ref().and_then(Life::urgency)
+            };
             if urgency == Some(Urgency::Awaited) || urgency == Some(least) {
                 return;
             }
@@ -264,30 +286,28 @@ impl Proposals {
         }
     }
 
-    /// Waits until `bytes` more have been proposed. Only the task that calls `wait_for` may call it.
-    pub(super) async fn wait_for_more(&self, bytes: u64) {
-        let wanted = {
+    /// Waits until [`Answered::proposed`] would reach `wanted`. Only the task that calls `wait_for` may call it.
+    pub(super) async fn wait_for_records(&self, wanted: u64) {
+        {
             let _no_proposal = self.life.lock();
-            let wanted = self.waiting_bytes() + bytes;
-            self.wanted_bytes.store(wanted, Ordering::Relaxed);
-            wanted
-        };
-        while self.waiting_bytes() < wanted {
+            self.wanted.store(wanted, Ordering::Relaxed);
+        }
+        while self.awaited.load(Ordering::Relaxed) < wanted {
             self.more_urgent.notified().await;
         }
     }
 
     /// Puts the next batch in flight. The receiver resolves when that batch is applied or lost.
-    pub(super) fn next_batch(&self) -> Option<(QueueBatch, oneshot::Receiver<()>)> {
+    pub(super) fn next_batch(&self) -> Option<(QueueBatch, oneshot::Receiver<Answered>)> {
         let mut guard = self.life.lock();
         let life = guard.as_mut().filter(|life| !life.waiting.is_empty())?;
         debug_assert!(life.in_flight.is_none());
         life.last_batch.number += 1;
         let mut batch = super::state::empty_batch(life.last_batch);
         let answers = life.fill(&mut batch);
-        let (_over, over) = oneshot::channel();
-        life.in_flight = Some(InFlight { answers, _over });
-        Some((batch, over))
+        let (over, answered) = oneshot::channel();
+        life.in_flight = Some(InFlight { answers, over });
+        Some((batch, answered))
     }
 
     /// Answers the proposals of an applied batch, if it is the one in flight.
@@ -299,7 +319,12 @@ impl Proposals {
         };
         let bytes = batch.answers.iter().map(|answer| answer.bytes).sum();
         self.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let answered = Answered {
+            records: batch.answers.iter().map(|answer| answer.awaited).sum(),
+            proposed: self.awaited.load(Ordering::Relaxed),
+        };
         drop(guard);
+        let _ = batch.over.send(answered);
         for (answer, stale) in batch.answers.into_iter().zip(stale) {
             // The proposer may have dropped its future.
             let _ = answer.reply.send(Outcome { index, stale });
@@ -366,6 +391,16 @@ mod tests {
     }
 
     #[test]
+    fn one_proposal_wakes_a_sender_that_has_given_up_waiting_for_many() {
+        let (proposals, proposer) = up();
+        assert!(proposals.wait_for_records(100).now_or_never().is_none());
+        let mut awaited = Box::pin(proposals.wait_for(Urgency::Awaited));
+        assert!(awaited.as_mut().now_or_never().is_none());
+        drop(propose(&proposer, Urgency::Awaited));
+        assert!(awaited.now_or_never().is_some());
+    }
+
+    #[test]
     fn a_burst_exceeds_the_allowance_before_it_reaches_the_disk() {
         let (proposals, proposer) = up();
         proposals.allow(10);
@@ -375,5 +410,39 @@ mod tests {
         }
         proposals.allow(10);
         assert!(proposals.exceeds_allowance());
+    }
+
+    #[test]
+    fn the_sender_waits_for_records_that_follow_the_answer_whatever_their_size() {
+        let (proposals, proposer) = up();
+        let propose = |record: Record<'_>| {
+            let mut records = Records::default();
+            records.push(&record);
+            drop(proposer.propose(records, Urgency::Awaited));
+        };
+        let (awaited, claim) = (
+            Record::Ended(SessionId(1)),
+            Claim {
+                session: SessionId(1),
+                epoch: 1,
+            },
+        );
+        let lazy = Record::Done {
+            claim,
+            first: 1,
+            last: 1,
+        };
+        [awaited, lazy, awaited].into_iter().for_each(propose);
+        let (batch, mut over) = proposals.next_batch().expect("a batch");
+        propose(awaited);
+        proposals.applied(super::super::state::id_of(&batch), 1, vec![Vec::new(); 3]);
+        let answered = over.try_recv().expect("an answer");
+        assert_eq!((answered.records, answered.proposed), (2, 3));
+        let mut gathered = std::pin::pin!(proposals.wait_for_records(5));
+        let is_gathered = [awaited, lazy, awaited].map(|record| {
+            propose(record);
+            gathered.as_mut().now_or_never().is_some()
+        });
+        assert_eq!(is_gathered, [false, false, true]);
     }
 }

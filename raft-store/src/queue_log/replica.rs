@@ -23,9 +23,9 @@ use crate::replicated::Replicated;
 const QUEUE_BYTES: u64 = 128;
 
 /// Receives the effects of the records, in log order, on a thread of the store. The queues are locked during the calls
-/// of [`Effects`]. No call may block.
+/// of [`Effects`]. No call may wait, or work for long.
 pub trait QueueObserver: Effects + Send + 'static {
-    /// An entry was applied. The queues are unlocked, and the entry's proposals are not answered yet.
+    /// An entry was applied, and its proposals are not answered yet. The observer may read the queues, and propose.
     fn applied(&mut self);
 }
 

@@ -39,13 +39,16 @@ impl Sender {
             }
             .encode_to_vec()
             .into();
-            tokio::select! {
-                _ = &mut over => {}
-                () = self.commit(EncodedBatch { entry, ops: 1, urgency }) => drop(over.await),
-            }
-            if let Some((more, limit)) = gathering.plan(bytes, sent.elapsed()) {
+            let answered = tokio::select! {
+                answered = &mut over => answered,
+                () = self.commit(EncodedBatch { entry, ops: 1, urgency }) => over.await,
+            };
+            if let Ok(answered) = answered
+                && let Some((more, limit)) = gathering.plan(answered.records, bytes, sent.elapsed())
+            {
                 let begun = Instant::now();
-                let _ = tokio::time::timeout(limit, self.proposals.wait_for_more(more)).await;
+                let gathered = self.proposals.wait_for_records(answered.proposed + more);
+                let _ = tokio::time::timeout(limit, gathered).await;
                 gathering.waited(begun.elapsed(), limit);
             }
         }

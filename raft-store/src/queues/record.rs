@@ -106,6 +106,8 @@ pub struct Records {
     bytes: Vec<u8>,
     /// The claim and the `last` of the final record, if that is a `Done`.
     open_done: Option<(Claim, u64)>,
+    /// See [`Records::awaited`].
+    awaited: u64,
 }
 
 impl Records {
@@ -113,7 +115,7 @@ impl Records {
     pub fn with_capacity(bytes: usize) -> Records {
         Records {
             bytes: Vec::with_capacity(bytes),
-            open_done: None,
+            ..Records::default()
         }
     }
 
@@ -128,6 +130,8 @@ impl Records {
                 *end = last.to_le_bytes();
                 return;
             }
+        } else {
+            self.awaited += 1;
         }
         record.append_to(&mut self.bytes);
     }
@@ -135,6 +139,7 @@ impl Records {
     /// Appends other records.
     pub fn append(&mut self, other: &Records) {
         self.open_done = None;
+        self.awaited += other.awaited;
         self.bytes.extend_from_slice(&other.bytes);
     }
 
@@ -146,6 +151,11 @@ impl Records {
     /// See [`Records::as_bytes`].
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
+    }
+
+    /// The number of records other than `Done`. For most of them a client waits.
+    pub fn awaited(&self) -> u64 {
+        self.awaited
     }
 
     /// Whether there is no record.
