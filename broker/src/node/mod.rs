@@ -16,6 +16,7 @@ mod listing;
 mod local;
 mod longest_queues;
 mod member_status;
+mod memory;
 mod preparation;
 mod query_threads;
 mod queue_view;

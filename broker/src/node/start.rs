@@ -371,6 +371,7 @@ fn servers(
         listeners, ended,
     )));
     servers.push(tokio::spawn(sampler.run()));
+    servers.push(tokio::spawn(super::memory::give_back(engine.ended.clone())));
     servers.push(tokio::spawn(watch_disk(config, engine)));
     servers.push(tokio::spawn(drain::run(engine.clone())));
     servers.push(tokio::spawn(delayed::run(engine.clone())));
