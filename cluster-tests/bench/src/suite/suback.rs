@@ -1,6 +1,5 @@
 //! The time to SUBACK on an idle broker, and while another client publishes large retained messages.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -30,15 +29,14 @@ pub(super) async fn measure(bench: &mut Bench<'_>, broker: &Broker) -> Result<()
         let node = nodes[round % nodes.len()];
         let idle = subscribe(node, duration).await?;
         bench.report.add((Part::Failover, IDLE, &name), idle);
-        let mut published = 0;
-        let loaded = tokio::select! {
-            loaded = subscribe(node, duration) => loaded?,
-            Err(failure) = publish(node, &mut published) => return Err(failure),
-        };
-        let rate = (
-            "published_per_s",
-            f64::from(published) / duration.as_secs_f64(),
-        );
+        // On the subscriber's thread, writing a large message would count as time to SUBACK.
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let publishing =
+            tokio::task::spawn_blocking(move || runtime.block_on(publish(node, duration)));
+        let loaded = subscribe(node, duration).await;
+        let (loaded, rate) = (loaded?, ("published_per_s", publishing.await??));
         bench.report.add(
             (Part::Failover, LARGE, &name),
             loaded.into_iter().chain([rate]),
@@ -63,15 +61,19 @@ pub(super) async fn subscribe(
     Ok([("suback_p50_ms", ms(0.5)), ("suback_p99_ms", ms(0.99))])
 }
 
-/// Waits for each PUBACK, so a broker that takes longer than the interval gets the messages back to back.
-async fn publish(node: SocketAddr, published: &mut u32) -> Result<Infallible, Failure> {
+/// Returns the messages per second. Waits for each PUBACK, so a broker that takes longer than the interval gets the
+/// messages back to back.
+async fn publish(node: SocketAddr, duration: Duration) -> Result<f64, Failure> {
     let mut client = Client::open(node).await?;
     client.connect("camera").await?;
     let packet = Client::retained("picture", &vec![b'x'; PAYLOAD_BYTES]);
-    let mut ticks = tokio::time::interval(PUBLISH_INTERVAL);
-    loop {
-        ticks.tick().await;
+    let (mut ticks, begun) = (tokio::time::interval(PUBLISH_INTERVAL), Instant::now());
+    let mut published = 0;
+    ticks.tick().await;
+    while begun.elapsed() < duration {
         client.publish(&packet).await?;
-        *published += 1;
+        published += 1;
+        ticks.tick().await;
     }
+    Ok(f64::from(published) / begun.elapsed().as_secs_f64())
 }
