@@ -173,6 +173,7 @@ impl LeaderDuties {
             let grantor = slot.insert(known.unwrap_or_else(|| {
                 let (earlier, index) = (self.earlier_contact(now), leadership.last_log_index);
                 Grantor::new(leadership.term, now, earlier, index)
+                    .succeeding(self.leader_seen.at(), &self.timing)
             }));
             if grantor.note_quorum(quorum, now, &self.timing) {
                 tracing::debug!(term = leadership.term, "this node is the leader");

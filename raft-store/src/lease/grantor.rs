@@ -7,7 +7,7 @@
 //!
 //! It is safe to declare a node down only after its lease has expired. The leader usually waits longer, for
 //! [`Timing::down_after`], because a paused or partitioned node may return. It skips the extra wait if the node's
-//! process has ended.
+//! process has ended. After a failover, the wait includes the election timeout.
 //!
 //! A leader without a recent quorum contact is partitioned, or was paused itself, so it declares no node down. When
 //! contact resumes, the other nodes get as much time to request a lease as after an election.
@@ -31,6 +31,8 @@ pub(crate) struct Grantor {
     /// An upper bound on the quorum contacts that earlier leaders based leases on. Moves forward after a gap in this
     /// leader's own contact, during which no node could renew its lease.
     earlier: Moment,
+    /// The first value of `earlier`, and the silence that nodes without a later contact already had then.
+    inherited: (Moment, Duration),
     /// When a quorum was last reached; until the first time, when the term was noticed.
     in_touch_at: Moment,
     /// Whether a quorum has acknowledged this node as the leader in this term.
@@ -61,6 +63,7 @@ impl Grantor {
         Self {
             term,
             earlier,
+            inherited: (earlier, Duration::ZERO),
             in_touch_at: noticed,
             is_confirmed: false,
             barrier: last_log_index,
@@ -68,6 +71,16 @@ impl Grantor {
             condemned: BTreeMap::new(),
             applied: VecDeque::new(),
         }
+    }
+
+    /// Counts up to one election timeout since the previous leader was `heard` as silence. After a longer time without a
+    /// leader, nodes may have to connect anew, so they keep their whole grace period.
+    pub(crate) fn succeeding(mut self, heard: Option<Moment>, timing: &Timing) -> Self {
+        let noticed = self.in_touch_at;
+        if let Some(heard) = heard.filter(|heard| noticed.since(*heard) < timing.answer()) {
+            self.inherited.1 = self.earlier.since(heard.max(noticed - timing.election_max));
+        }
+        self
     }
 
     /// Records the latest quorum contact. Returns `true` for the first contact of this term. Until then another node
@@ -154,9 +167,13 @@ impl Grantor {
             let first = now - timing.refusal();
             let contact = self.earlier.max(*self.lent.entry(life).or_insert(first));
             let safe = contact + timing.lease + timing.lease_margin();
+            let silent_since = match self.inherited {
+                (earlier, silence) if contact <= earlier => contact - silence,
+                _ => contact,
+            };
             let due = match has_ended(life) {
                 true => safe,
-                false => contact + timing.patience() + timing.lease_margin(),
+                false => safe.max(silent_since + timing.patience() + timing.lease_margin()),
             };
             if now >= due {
                 silence.over.push(life);

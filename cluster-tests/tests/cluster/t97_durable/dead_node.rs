@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_cluster_tests::{
-    Client, Cluster, FAILOVER, NumberedStream, RawClient, SOON, Setup, eventually, packet,
+    Client, Cluster, NumberedStream, RawClient, SOON, Setup, eventually, packet,
 };
 
 use super::{is_offline, publish_all, resumes_with, subscribe_and_leave};
@@ -64,13 +64,19 @@ async fn connack_comes_within_two_seconds_of_the_death_of_a_follower_or_the_lead
 
 /// A lost host refuses no connection. CONNACK waits for `cluster.down_after`, and for no request to that host.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connack_comes_when_a_silent_node_is_declared_down() {
-    let cluster = Cluster::start(3).await;
-    let followers = cluster.roles().await.followers;
-    let _client = with_messages_in_flight(&cluster, followers[0], "silent").await;
-    cluster.node(followers[0]).sigstop().await;
-    let took = time_to_resume(&cluster, followers[1], "silent", Instant::now()).await;
-    assert!(took < FAILOVER, "{took:?}");
+async fn connack_comes_within_two_seconds_after_a_follower_or_the_leader_falls_silent() {
+    for id in ["follower", "leader"] {
+        let cluster = Cluster::start(3).await;
+        let roles = cluster.roles().await;
+        let silent = match id {
+            "leader" => roles.leader,
+            _ => roles.followers[0],
+        };
+        let _client = with_messages_in_flight(&cluster, silent, id).await;
+        cluster.node(silent).sigstop().await;
+        let took = time_to_resume(&cluster, roles.followers[1], id, Instant::now()).await;
+        assert!(took < CONNACK_MAX, "{id}: {took:?}");
+    }
 }
 
 /// [MQTT-4.6.0-6]

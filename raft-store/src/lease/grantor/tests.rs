@@ -75,6 +75,32 @@ fn a_silent_node_that_may_still_run_has_more_time() {
     );
 }
 
+#[test]
+fn the_timeout_of_a_prompt_election_counts_as_silence() {
+    let timing = timing();
+    for (heard_ago, silent_ago) in [(10, 250), (400, 400), (900, 600), (1_200, 250)] {
+        let mut grantor = grantor(&timing).succeeding(Some(ms(ELECTED - heard_ago)), &timing);
+        let given_up = given_up_at(&mut grantor, ELECTED, false, &timing);
+        assert_eq!(given_up, ELECTED - silent_ago + 1_500 + 60, "{heard_ago}");
+    }
+}
+
+#[test]
+fn silence_before_the_election_shortens_no_lease_and_no_later_grace_period() {
+    let after_failover = |timing| grantor(timing).succeeding(Some(ms(ELECTED - 600)), timing);
+    let impatient = Timing {
+        down_after: Duration::ZERO,
+        ..timing()
+    };
+    let given_up = given_up_at(&mut after_failover(&impatient), ELECTED, false, &impatient);
+    assert_eq!(given_up, ELECTED - 250 + 900 + 60);
+    let (timing, now) = (timing(), ms(ELECTED));
+    let mut grantor = after_failover(&timing);
+    assert!(grantor.lend(X, 10, 10, Some(now), now, &timing).is_ok());
+    let given_up = given_up_at(&mut grantor, ELECTED, false, &timing);
+    assert_eq!(given_up, ELECTED + 1_500 + 60);
+}
+
 /// The times of a failover with the default settings: the goal is a second, lease included.
 #[test]
 fn a_killed_leader_is_declared_down_within_a_second() {
