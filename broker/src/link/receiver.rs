@@ -8,7 +8,7 @@ use super::{
 use crate::{
     cluster_port::{LINK_PREFACE, LinkReader, LinkStream},
     engine::Engine,
-    shard::finish_old_connection,
+    shard::serve_hear_out,
 };
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
@@ -192,7 +192,7 @@ impl link_server::Link for LinkService {
     ) -> Result<Response<v1::HearOutReply>, Status> {
         let request = request.into_inner();
         self.admit(request.origin.as_ref(), UNNAMED)?;
-        finish_old_connection(&self.engine, request).await;
+        serve_hear_out(&self.engine, request).await;
         Ok(Response::new(v1::HearOutReply {}))
     }
 }

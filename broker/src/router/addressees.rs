@@ -125,25 +125,21 @@ impl GroupMember {
 }
 
 impl Resolver {
-    /// All subscribers of `topic` outside share groups. `pending` has the matching subscriptions that may not be in the
-    /// table yet.
+    /// All subscribers of `topic` outside share groups, also offline ones and those whose node is down. `pending` has
+    /// the matching subscriptions that may not be in the table yet.
     pub fn addressees(
         &self,
         table: &Table,
         topic: &str,
         mut pending: Vec<PendingSubscription>,
     ) -> Vec<Addressee> {
-        let mut found = Vec::new();
-        table.for_each_subscriber(
-            topic,
-            |_| true,
-            |subscriber| {
-                pending.retain(|new| {
-                    new.client_id != *subscriber.client_id || new.filter != *subscriber.filter
-                });
-                found.push(local_subscriber(subscriber));
-            },
-        );
+        let (mut found, on_any_node) = (Vec::new(), |_| true);
+        table.for_each_subscriber(topic, on_any_node, |subscriber| {
+            pending.retain(|new| {
+                new.client_id != *subscriber.client_id || new.filter != *subscriber.filter
+            });
+            found.push(local_subscriber(subscriber));
+        });
         let is_current = |new: &&PendingSubscription| {
             table
                 .session(&new.client_id)

@@ -76,7 +76,7 @@ pub use admin::{
     explain::ReceiverState,
     live_sessions::{DrainLoad, LiveSession, SubscribeRefusal},
 };
-pub(crate) use connect::{handshake::AcceptedSocket, old_connection::finish_old_connection};
+pub(crate) use connect::{handshake::AcceptedSocket, old_connection::serve_hear_out};
 pub(crate) use deliver::retained::publication_of;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
 pub use policy::retain_limits::NotRetained;

@@ -144,7 +144,7 @@ impl Table {
         candidates.count()
     }
 
-    /// Ordinary subscribers of a topic name on these nodes, whether they are up or not.
+    /// The subscribers of a topic name outside share groups, on these nodes, whether they are up or not.
     pub fn for_each_subscriber(
         &self,
         topic: &str,

@@ -2,8 +2,8 @@
 //!
 //! The replicated table decides which node owns the identifier (guarantee G1). The shard sends CONNACK after every
 //! serving node has applied the claim, and for a persistent session after the queues have applied it. Messages
-//! for the client can arrive between the claim and CONNACK. They wait in the session entry, which is created before the
-//! claim is proposed.
+//! for the client can arrive between the claim and CONNACK. QoS 1 and 2 messages for a persistent session wait in its
+//! replicated queue. Others are offered to the session entry, which is created before the claim is proposed.
 
 use super::{
     auth_exchange::ConnectStream,
@@ -81,7 +81,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
             listener: &listener,
             rest: &mut rest,
         };
-        claim(&shard, connect_stream, &mut request, peer).await
+        win_session(&shard, connect_stream, &mut request, peer).await
     };
     let (in_flight, won, authorized) = match won {
         Ok(won) => won,
@@ -198,7 +198,8 @@ fn count_large_will(engine: &Engine, request: &ConnectRequest) {
     }
 }
 
-async fn claim(
+/// Takes all steps between CONNECT and CONNACK that may wait or refuse.
+async fn win_session(
     shard: &ShardRef,
     connect_stream: ConnectStream<'_>,
     request: &mut ConnectRequest,
@@ -272,7 +273,9 @@ async fn claim(
             return Err(not_claimed(&error));
         }
     };
-    if let Err(refusal) = queue_claim::claim(shard, key, request, &won, &listener.settings).await {
+    if let Err(refusal) =
+        queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await
+    {
         shard.lock().claimant().lost_before_established(key, &won);
         shard.lock().claimant().abandon_claim(in_flight);
         claim::release_unanswered(shard, &request.client_id);

@@ -3,7 +3,7 @@
 //! A client may send DISCONNECT to one node and connect to another at once. The old node proposes the release and the
 //! new node proposes the claim, so their order in the log is undefined. If the claim came first, it could resume a
 //! session that the client has ended, or publish a will that the client has discarded. So if the table shows the client
-//! as connected, the new node first asks the old node to finish reading the old connection.
+//! as connected, the new node first asks the old node to *hear out* the old connection: to finish reading it.
 //! [MQTT-3.14.4-3], [MQTT-3.1.2-10]
 
 use crate::{
@@ -103,12 +103,12 @@ async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
             )
             .await;
         }
-        Some(node) => ask_old_node(&engine, node, client_id).await,
+        Some(node) => request_hear_out(&engine, node, client_id).await,
     }
 }
 
 /// Waits until the packets of the client's old connection on another node have taken effect, or that node is too slow.
-pub(super) async fn ask_old_node(engine: &Engine, node: u64, client_id: &str) {
+pub(super) async fn request_hear_out(engine: &Engine, node: u64, client_id: &str) {
     let request = v1::HearOutRequest {
         origin: engine.link_origin(),
         client_id: client_id.to_owned(),
@@ -133,7 +133,7 @@ async fn until_claimed(shard: &ShardRef, client_id: &str) {
 }
 
 /// Serves the request of the client's new node: reads the rest of the old connection, and waits for its release.
-pub(crate) async fn finish_old_connection(engine: &Engine, request: v1::HearOutRequest) {
+pub(crate) async fn serve_hear_out(engine: &Engine, request: v1::HearOutRequest) {
     let (answer, answered) = tokio::sync::oneshot::channel();
     engine
         .mailbox_of(&request.client_id)

@@ -1,12 +1,12 @@
 //! The steps between the table's claim and CONNACK that concern the replicated queues.
 //!
-//! When this node has applied `Claimed`, its replica has every record of the session's earlier connections, and no
-//! later record of theirs counts. So the client can come from any node, dead or alive.
+//! When this node has applied `Claimed`, its replica has every record of the session's earlier connections, and a
+//! later record that names their claim is refused. So the client can come from any node, dead or alive.
 
 use super::{
     authorize::Refusal,
     establish::WonClaim,
-    old_connection::{ARRIVAL_POLL, ask_old_node},
+    old_connection::{ARRIVAL_POLL, request_hear_out},
 };
 use crate::{
     connect_request::ConnectRequest,
@@ -44,7 +44,7 @@ pub(super) async fn check(
 }
 
 /// Claims the queue, if the session has one.
-pub(super) async fn claim(
+pub(super) async fn claim_queue(
     shard: &ShardRef,
     key: SessionKey,
     request: &ConnectRequest,
@@ -61,7 +61,7 @@ pub(super) async fn claim(
         .previous
         .and_then(|previous| unfinished_on(&engine, claim, previous))
     {
-        Box::pin(ask_old_node(&engine, node, client_id)).await;
+        Box::pin(request_hear_out(&engine, node, client_id)).await;
     }
     let applied = {
         let mut shard = shard.lock();

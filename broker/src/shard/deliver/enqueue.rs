@@ -84,7 +84,10 @@ fn are_queues_busy(engine: &Engine) -> bool {
     engine.store.queues().is_congested() || engine.are_queues_full()
 }
 
-/// A QoS 0 message for a client that is connecting waits in this shard, so that later ones cannot overtake it.
+/// Only retained messages come here with QoS 1 or 2: `deliver_upto` leaves the others to the publisher's record.
+///
+/// With `mqtt.queue_qos0`, a QoS 0 message for an offline client enters the replicated queue. For a client that is
+/// connecting it waits in this shard, so that later ones cannot overtake it. Without the setting both are dropped.
 fn needs_replicated_queue(entry: &SessionEntry, qos: QoS) -> bool {
     let is_offline = entry.connection.is_none() && !entry.ownership.is_claiming();
     qos != QoS::AtMostOnce
@@ -92,7 +95,7 @@ fn needs_replicated_queue(entry: &SessionEntry, qos: QoS) -> bool {
 }
 
 /// Proposes a message that only the session's own shard can decide on: a retained message for a new subscription, or a
-/// QoS 0 message for an offline client. The publisher's shard proposes all others.
+/// QoS 0 message for a client that is offline or has just left. The publisher's shard proposes all others.
 #[cold]
 fn propose(
     session: SessionId,

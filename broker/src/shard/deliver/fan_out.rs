@@ -118,6 +118,7 @@ impl Deliverer<'_> {
             if (subscriber.has_no_local() && is_own) || (subscriber.only_own() && !is_own) {
                 continue;
             }
+            // The publisher's record brings these messages, through the replicated queue.
             if subscriber.is_queued() && publication.qos != QoS::AtMostOnce {
                 continue;
             }

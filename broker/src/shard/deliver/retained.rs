@@ -356,8 +356,8 @@ impl Deliverer<'_> {
         });
     }
 
-    /// Moves the rest of the replay into the queue of a session that leaves this node, up to the queue's limit.
-    pub(in crate::shard) fn queue_replay(&mut self, key: SessionKey) {
+    /// Moves the unsent retained messages into the queue of a session that leaves this node, up to the queue's limit.
+    pub(in crate::shard) fn enqueue_unsent_retained(&mut self, key: SessionKey) {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };

@@ -60,6 +60,7 @@ impl Shard {
         }
     }
 
+    /// Gives up a session that another node has claimed. Ending the connection records `Disconnected`.
     fn moved_to_other_node(&mut self, key: SessionKey, epoch: u64, by: ClaimName) {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
@@ -74,7 +75,7 @@ impl Shard {
         self.reporter().report_taken_over(key, epoch, by);
         self.disconnector()
             .drop_connection(key, ReasonCode::SessionTakenOver);
-        self.deliverer().queue_replay(key);
+        self.deliverer().enqueue_unsent_retained(key);
         self.claimant().remove_if_unused(key);
     }
 
