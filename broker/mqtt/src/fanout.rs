@@ -10,7 +10,7 @@
 use crate::{
     codec::{OutgoingPublish, PacketId, QoS, Version},
     publication::{Publication, Stored},
-    session::{Delivery, Wire},
+    session::{Delivery, InflightState, Waiting, Wire},
     topic_alias::{ALIAS_BYTES_MAX, OutboundAliases},
 };
 
@@ -55,6 +55,7 @@ pub struct Fanout<'p, 's> {
     /// Whether the next copy may come from a template.
     uses_templates: bool,
     stored: Option<Stored>,
+    keeps_sent_copies: bool,
 }
 
 impl<'p, 's> Fanout<'p, 's> {
@@ -75,6 +76,22 @@ impl<'p, 's> Fanout<'p, 's> {
             encoded: 0,
             uses_templates: false,
             stored: None,
+            keeps_sent_copies: true,
+        }
+    }
+
+    /// Sessions that send the message at once store no copy until its acknowledgement. They then cannot resend it, so
+    /// call this only for sessions that end with their connection.
+    pub fn keep_no_sent_copies(&mut self) {
+        self.keeps_sent_copies = false;
+    }
+
+    /// The state of a delivery with QoS 1 or 2 after its PUBLISH.
+    #[inline]
+    pub(crate) fn state_when_sent(&mut self, delivery: Delivery<'_>) -> InflightState {
+        match self.keeps_sent_copies {
+            true => InflightState::Published(Waiting::new(self.stored(), 0, delivery)),
+            false => InflightState::Unkept(delivery.qos, self.publication.origin),
         }
     }
 
@@ -117,7 +134,8 @@ impl<'p, 's> Fanout<'p, 's> {
         };
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
         if (form.version == Version::V5 && is_own) || wire.mount_bytes > 0 {
-            self.append_own(wire, delivery, packet_id);
+            let packet = self.own_packet(wire, delivery, packet_id);
+            encode(&packet, wire.version, wire.out);
             return at;
         }
         if !self.uses_templates {
@@ -137,8 +155,23 @@ impl<'p, 's> Fanout<'p, 's> {
         at
     }
 
+    /// Appends a PUBLISH with QoS 0, which [`Fanout::fits`], up to its payload.
+    pub(crate) fn append_head_to(&self, wire: &mut Wire<'_>, delivery: Delivery<'_>) {
+        let packet = self.own_packet(wire, delivery, 0);
+        let written = packet.encode_head(wire.version, u32::MAX, wire.out);
+        debug_assert!(written.is_ok(), "{written:?}");
+    }
+
     /// A copy that no other subscriber can share.
-    fn append_own(&self, wire: &mut Wire<'_>, delivery: Delivery<'_>, packet_id: u16) {
+    fn own_packet<'a>(
+        &self,
+        wire: &mut Wire<'_>,
+        delivery: Delivery<'a>,
+        packet_id: u16,
+    ) -> OutgoingPublish<'a>
+    where
+        'p: 'a,
+    {
         let mut packet = self.packet(delivery);
         packet.packet_id = PacketId::new(packet_id);
         let below_mount = packet.topic.get(usize::from(wire.mount_bytes)..);
@@ -148,7 +181,7 @@ impl<'p, 's> Fanout<'p, 's> {
         if let Some(aliases) = wire.aliases.as_deref_mut() {
             alias(&mut packet, aliases, wire.max_packet_size);
         }
-        encode(&packet, wire.version, wire.out);
+        packet
     }
 
     fn template(&mut self, form: Form, delivery: Delivery<'_>) -> &Template {

@@ -1,7 +1,10 @@
 //! Output that the shard stages during a turn. At the end of the turn, the flusher writes or hands over each buffer
 //! once.
 
+mod answers;
+
 use super::{
+    connection::state::Connection,
     event_loop::{mailbox::Mailbox, visit::Budget},
     sessions::{SessionKey, Sessions},
 };
@@ -9,13 +12,14 @@ use crate::{
     ids::ShardId,
     link::{Chunk, Link, LinkList, Links},
 };
+use answers::Answers;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
 /// The most that a buffer of publications reserves in advance.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
-/// Copying a payload of this size into a frame costs more than a visit of its own.
-const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
+/// Copying a payload of this size costs more than a visit or a write of its own.
+pub(super) const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
 /// The number of connections that may keep a large out-buffer between two writes.
 const LARGE_BUFFERS_MAX: usize = 32;
 
@@ -27,6 +31,7 @@ pub(super) struct Output {
     peers: LinkList,
     /// Connections with bytes to be written.
     dirty: Vec<SessionKey>,
+    pub answers: Answers,
     /// The connections that may keep a large out-buffer, the oldest first.
     large_buffers: VecDeque<SessionKey>,
     /// Publications for the other shards, by shard.
@@ -84,6 +89,7 @@ impl Output {
     pub fn new(id: ShardId, mailboxes: &[Arc<Mailbox>]) -> Output {
         Output {
             dirty: Vec::new(),
+            answers: Answers::default(),
             large_buffers: VecDeque::new(),
             shards: vec![Frames::default(); mailboxes.len()],
             id,
@@ -101,6 +107,26 @@ impl Output {
     pub fn add(&mut self, key: SessionKey) {
         self.dirty.push(key);
         self.wake();
+    }
+
+    /// Schedules a write for a connection with a new acknowledgement. A few may [wait](answers) for deliveries.
+    #[inline]
+    pub fn mark_answered(&mut self, key: SessionKey, connection: &mut Connection) {
+        if connection.dirty {
+            return;
+        }
+        if connection.out.len() > answers::WAITING_BYTES_MAX {
+            connection.dirty = true;
+            self.add(key);
+        } else if !std::mem::replace(&mut connection.has_waiting_answers, true) {
+            self.answers.add(key);
+            self.wake();
+        }
+    }
+
+    /// Whether the flusher was scheduled since it last ran.
+    pub fn is_turn_open(&self) -> bool {
+        self.flusher.is_none()
     }
 
     /// Schedules the flusher.

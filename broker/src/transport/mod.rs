@@ -22,7 +22,7 @@ use bytes::BufMut;
 use layered::{Layered, Layers};
 use rustls::ServerConnection;
 use std::{
-    io::{self, ErrorKind},
+    io::{self, ErrorKind, IoSlice},
     net::Shutdown,
     task::{Context, Poll},
     time::Duration,
@@ -156,6 +156,18 @@ impl Transport {
             Transport::Unix(socket) => socket.try_write(bytes),
             Transport::Layered(layered) => layered.try_write(bytes),
         }
+    }
+
+    /// Writes as much of two buffers as a plain socket takes at once. Returns 0 after an error, and for layers, which
+    /// copy all bytes anyway.
+    pub fn write_in_place(&self, buffers: [&[u8]; 2]) -> usize {
+        let buffers = buffers.map(IoSlice::new);
+        let written = match self {
+            Transport::Tcp(socket) => socket.try_write_vectored(&buffers),
+            Transport::Unix(socket) => socket.try_write_vectored(&buffers),
+            Transport::Layered(_) => Ok(0),
+        };
+        written.unwrap_or(0)
     }
 
     /// Whether all accepted bytes have reached the socket. [`try_write`](Self::try_write) continues flushing, even with

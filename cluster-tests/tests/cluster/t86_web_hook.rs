@@ -479,3 +479,15 @@ async fn rules_change_while_the_node_runs_and_nothing_queued_is_lost() {
     let expected: Vec<_> = (10..30).chain(40..50).collect();
     assert_eq!(numbers(&events), expected);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_acknowledgement_of_a_persistent_session_is_reported_with_its_message() {
+    let (hooked, server) = Hooked::start(1, "rule.message_acked = [{}]").await;
+    let mut sub = hooked.cluster.connect(1, "sub").persistent().open().await;
+    sub.subscribed("hook/#", 1).await;
+    let publisher = hooked.cluster.connect(1, "pub").open().await;
+    assert_eq!(publisher.publish("hook/a", 1, "x").await, Ok(0));
+    sub.next_message(SOON).await;
+    let has_message = |events: &[Value]| events.iter().any(|event| event["payload"] == "eA==");
+    server.taken_when("the message", START, has_message).await;
+}

@@ -92,6 +92,7 @@ impl Offline {
     }
 
     /// Changes a queue, and keeps the sums right.
+    #[inline(always)]
     pub fn change<T>(&mut self, queue: &mut Queue, change: impl FnOnce(&mut Queue) -> T) -> T {
         self.subtract(queue);
         let result = change(queue);

@@ -288,3 +288,22 @@ async fn a_node_that_has_voted_without_a_log_forms_the_group() -> TestResult {
     cluster.start(2).await?;
     all_hold(&cluster, 0).await
 }
+
+/// A notice of the commit would reach the followers only after the leader has applied the entry.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_applies_an_entry_without_a_second_message_of_the_leader() -> TestResult {
+    let cluster = Cluster::serving(3).await?;
+    one_node_leads_both_groups(&cluster).await?;
+    let leader = cluster.leader().await?;
+    let delay = std::time::Duration::from_millis(100);
+    cluster.set_all(|(from, _)| from == leader, Condition::Slow(delay));
+    // A request that overtakes the leader's report of its own flush announces no commit, so the test tries again.
+    for number in 0..20 {
+        enqueue(cluster.store(leader), number..number + 1).await?;
+        let mut followers = cluster.running().into_iter().filter(|id| *id != leader);
+        if followers.any(|id| numbers(cluster.store(id)).contains(&number)) {
+            return Ok(());
+        }
+    }
+    Err("the leader always applied first".into())
+}

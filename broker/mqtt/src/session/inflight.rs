@@ -47,9 +47,13 @@ impl Inflight {
         scratch: &mut Scratch,
         done: &mut impl FnMut(Pumped<'_>),
     ) -> bool {
-        let InflightState::Published(waiting) = &self.state else {
-            wire.pubrel(self.packet_id, ReasonCode::Success);
-            return true;
+        let waiting = match &self.state {
+            InflightState::Published(waiting) => waiting,
+            InflightState::Unkept(..) => return false,
+            InflightState::Released => {
+                wire.pubrel(self.packet_id, ReasonCode::Success);
+                return true;
+            }
         };
         let (id, again) = (self.packet_id, Repeat::Again);
         let Err(reason) = write(waiting, id, again, wire, now_ms, scratch) else {

@@ -21,7 +21,7 @@ mod tests;
 
 pub use inbound::{Acceptance, AckTicket, Inbound};
 pub use outbound::{Delivery, DropReason, Offer, Outbound, Pumped};
-pub use pending_delivery::{InflightState, Waiting};
+pub use pending_delivery::{Acknowledged, InflightState, Waiting};
 pub use queue::{OutboundLimits, QueueDrop, QueuedQos0};
 pub use wire::Wire;
 

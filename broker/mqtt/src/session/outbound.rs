@@ -9,7 +9,7 @@
 use super::{
     Wire,
     inflight::{Inflight, Repeat, write},
-    pending_delivery::{InflightState, Waiting},
+    pending_delivery::{Acknowledged, InflightState, Waiting},
     queue::{OutboundLimits, Queue, QueuedQos0},
 };
 use crate::{
@@ -146,10 +146,27 @@ impl Outbound {
             return self.enqueue(message.stored(), delivery);
         };
         message.append_to(wire, delivery, packet_id);
-        let waiting = Waiting::new(message.stored(), 0, delivery);
-        self.inflight
-            .push_back(Inflight::published(packet_id, waiting));
+        let state = message.state_when_sent(delivery);
+        self.inflight.push_back(Inflight::new(packet_id, 0, state));
         Offer::Sent
+    }
+
+    /// If [`Outbound::offer`] would send a QoS 0 message now, appends its PUBLISH without the payload. The caller must
+    /// then send the returned payload next, and need not copy it for that.
+    pub fn offer_head<'p>(
+        &self,
+        wire: &mut Wire<'_>,
+        message: &Fanout<'p, '_>,
+        delivery: Delivery<'_>,
+    ) -> Option<&'p [u8]> {
+        let is_sent = delivery.qos == QoS::AtMostOnce
+            && message.fits(wire, delivery)
+            && !wire.is_congested()
+            && !self.queue.has_qos_0();
+        is_sent.then(|| {
+            message.append_head_to(wire, delivery);
+            message.publication().payload
+        })
     }
 
     /// Whether the acknowledgement is invalid in the delivery's state, which is a Protocol Error (MQTT 5 §4.3,
@@ -158,28 +175,26 @@ impl Outbound {
         let Some(at) = self.find(packet_id) else {
             return false;
         };
-        match &self.inflight[at].state {
-            InflightState::Released => answer == AckType::PubAck,
-            InflightState::Published(waiting) => match waiting.qos {
-                QoS::ExactlyOnce => answer != AckType::PubRec,
-                _ => answer != AckType::PubAck,
-            },
+        match self.inflight[at].state.unacknowledged_qos() {
+            None => answer == AckType::PubAck,
+            Some(QoS::ExactlyOnce) => answer != AckType::PubRec,
+            Some(_) => answer != AckType::PubAck,
         }
     }
 
     /// PUBACK: the delivery is done, and returned. `None`: no such QoS 1 delivery.
     /// [MQTT-4.4.0-2]
-    pub fn puback(&mut self, packet_id: u16) -> Option<Waiting> {
+    pub fn puback(&mut self, packet_id: u16) -> Option<Acknowledged> {
         let at = self.find(packet_id)?;
         match self.is_first(at, QoS::AtLeastOnce) {
-            true => self.remove(at).and_then(InflightState::published),
+            true => self.remove(at),
             false => None,
         }
     }
 
     /// Whether the delivery at this index has this QoS and waits for its first acknowledgement.
     fn is_first(&self, at: usize, qos: QoS) -> bool {
-        matches!(&self.inflight[at].state, InflightState::Published(waiting) if waiting.qos == qos)
+        self.inflight[at].state.unacknowledged_qos() == Some(qos)
     }
 
     /// PUBREC: answers with PUBREL, even for a duplicate [MQTT-4.3.3-4]. A failure code ends the delivery. Returns the
@@ -190,7 +205,7 @@ impl Outbound {
         packet_id: u16,
         reason: ReasonCode,
         wire: &mut Wire<'_>,
-    ) -> Option<Waiting> {
+    ) -> Option<Acknowledged> {
         let Some(at) = self.find(packet_id) else {
             if !reason.is_failure() {
                 wire.pubrel(packet_id, ReasonCode::PacketIdentifierNotFound);
@@ -200,7 +215,7 @@ impl Outbound {
         let is_first = self.is_first(at, QoS::ExactlyOnce);
         if reason.is_failure() {
             return match is_first {
-                true => self.remove(at).and_then(InflightState::published),
+                true => self.remove(at),
                 false => None,
             };
         }
@@ -209,7 +224,7 @@ impl Outbound {
         self.unrepeated -= usize::from(std::mem::take(&mut delivery.awaits_repeat));
         let state = &mut delivery.state;
         match is_first {
-            true => std::mem::replace(state, InflightState::Released).published(),
+            true => std::mem::replace(state, InflightState::Released).acknowledged(delivery.number),
             false => None,
         }
     }
@@ -359,13 +374,13 @@ impl Outbound {
         self.queue.take(is_wanted)
     }
 
-    /// The deliveries that wait for PUBACK or PUBREC, in order.
+    /// The kept deliveries that wait for PUBACK or PUBREC, in order.
     pub fn unacknowledged(&self) -> impl Iterator<Item = &Waiting> {
         self.inflight
             .iter()
             .filter_map(|delivery| match &delivery.state {
                 InflightState::Published(waiting) => Some(waiting),
-                InflightState::Released => None,
+                InflightState::Unkept(..) | InflightState::Released => None,
             })
     }
 
@@ -435,7 +450,8 @@ impl Outbound {
         self.inflight.iter().position(|d| d.packet_id == packet_id)
     }
 
-    fn remove(&mut self, at: usize) -> Option<InflightState> {
+    /// Returns the delivery unless it was acknowledged before.
+    fn remove(&mut self, at: usize) -> Option<Acknowledged> {
         let removed = match at {
             0 => self.inflight.pop_front(),
             _ => self.inflight.remove(at),
@@ -443,7 +459,7 @@ impl Outbound {
         self.has_lapped &= !self.inflight.is_empty();
         let delivery = removed?;
         self.unrepeated -= usize::from(delivery.awaits_repeat);
-        Some(delivery.state)
+        delivery.state.acknowledged(delivery.number)
     }
 }
 

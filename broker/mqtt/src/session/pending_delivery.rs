@@ -3,7 +3,7 @@
 use super::outbound::Delivery;
 use crate::{
     codec::{QoS, SubscriptionIdentifier},
-    publication::Stored,
+    publication::{Origin, Stored},
 };
 
 /// The state of a delivery with QoS 1 or 2.
@@ -12,17 +12,56 @@ pub enum InflightState {
     /// PUBLISH sent, not acknowledged: repeated after a reconnect [MQTT-4.4.0-1].
     /// [MQTT-4.3.2-3]
     Published(Waiting),
+    /// PUBLISH sent, not acknowledged, and not needed again by this connection.
+    Unkept(QoS, Origin),
     /// PUBREC received: PUBREL is repeated after a reconnect.
     /// [MQTT-4.3.3-5], [MQTT-4.3.3-6]
     Released,
 }
 
 impl InflightState {
-    /// The delivery, if it is not acknowledged.
-    pub(super) fn published(self) -> Option<Waiting> {
+    /// The QoS of a delivery that waits for PUBACK or PUBREC.
+    pub(super) fn unacknowledged_qos(&self) -> Option<QoS> {
         match self {
-            InflightState::Published(waiting) => Some(waiting),
+            InflightState::Published(waiting) => Some(waiting.qos),
+            InflightState::Unkept(qos, _) => Some(*qos),
             InflightState::Released => None,
+        }
+    }
+
+    /// The delivery, if this is its first acknowledgement.
+    pub(super) fn acknowledged(self, number: u64) -> Option<Acknowledged> {
+        match self {
+            InflightState::Published(waiting) => Some(Acknowledged::Kept(waiting)),
+            InflightState::Unkept(_, origin) => Some(Acknowledged::Unkept(number, origin)),
+            InflightState::Released => None,
+        }
+    }
+}
+
+/// A delivery that has got its PUBACK or PUBREC.
+#[derive(Debug)]
+pub enum Acknowledged {
+    /// The session had a copy of the message.
+    Kept(Waiting),
+    /// The session knew only the number of the delivery, and the source of the message.
+    Unkept(u64, Origin),
+}
+
+impl Acknowledged {
+    /// See [`Waiting::number`].
+    pub fn number(&self) -> u64 {
+        match self {
+            Acknowledged::Kept(waiting) => waiting.number,
+            Acknowledged::Unkept(number, _) => *number,
+        }
+    }
+
+    /// The source of the message.
+    pub fn origin(&self) -> Origin {
+        match self {
+            Acknowledged::Kept(waiting) => waiting.message.origin(),
+            Acknowledged::Unkept(_, origin) => *origin,
         }
     }
 }

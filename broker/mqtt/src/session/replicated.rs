@@ -54,6 +54,15 @@ impl Outbound {
         }
     }
 
+    /// Drops the copy of the message that was sent last. The next connection takes it from the queue.
+    pub fn drop_last_copy(&mut self) {
+        if let Some(last) = self.inflight.back_mut().filter(|last| !last.awaits_repeat)
+            && let InflightState::Published(sent) = &last.state
+        {
+            last.state = InflightState::Unkept(sent.qos, sent.message.origin());
+        }
+    }
+
     /// The number of the first restored delivery that this connection has not been sent.
     pub fn first_unrepeated(&self) -> Option<u64> {
         let first = self.inflight.iter().find(|d| d.awaits_repeat);

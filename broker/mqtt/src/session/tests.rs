@@ -588,3 +588,69 @@ fn a_deferred_qos_2_publish_keeps_its_identifier_unless_it_is_refused() {
         assert_eq!(accept(&mut peer, ExactlyOnce, 7), repeat);
     }
 }
+
+#[test]
+fn the_head_of_a_publish_and_its_payload_are_the_whole_packet() {
+    for (version, mount_bytes) in [(Version::V4, 0), (Version::V5, 0), (Version::V5, 1)] {
+        let mut peer = Peer::with_window(1);
+        let (session, mut wire, scratch) = peer.split();
+        (wire.version, wire.mount_bytes) = (version, mount_bytes);
+        let publication = Publication {
+            topic: "mt",
+            ..publication(&[7; 200])
+        };
+        let (outbound, delivery) = (&mut session.outbound, delivery(AtMostOnce));
+        let mut message = Fanout::new(publication, 0, scratch);
+        outbound.offer(Some(&mut wire), &mut message, delivery);
+        let whole = std::mem::take(wire.out);
+        let payload = outbound.offer_head(&mut wire, &message, delivery);
+        assert_eq!([wire.out, payload.expect("a payload")].concat(), whole);
+    }
+}
+
+#[test]
+fn a_message_that_must_wait_or_be_dropped_gets_no_head() {
+    let mut peer = Peer::with_limits(1, QueueDrop::Newest, QueuedQos0::Kept);
+    let has_head = |peer: &mut Peer, qos, change: fn(&mut Wire<'_>)| {
+        let (session, mut wire, scratch) = peer.split();
+        change(&mut wire);
+        let message = Fanout::new(publication(b"payload"), 0, scratch);
+        let payload = session
+            .outbound
+            .offer_head(&mut wire, &message, delivery(qos));
+        assert_eq!(payload.is_none(), peer.sent().is_empty());
+        payload.is_some()
+    };
+    assert!(has_head(&mut peer, AtMostOnce, |_| {}));
+    assert!(!has_head(&mut peer, AtLeastOnce, |_| {}));
+    assert!(!has_head(&mut peer, AtMostOnce, |wire| wire
+        .max_packet_size =
+        8));
+    assert!(!has_head(&mut peer, AtMostOnce, |wire| wire
+        .congested_bytes =
+        0));
+    peer.offer_offline(AtMostOnce, b'a');
+    assert!(!has_head(&mut peer, AtMostOnce, |_| {}));
+}
+
+#[test]
+fn a_delivery_without_a_copy_takes_the_same_acknowledgements() {
+    let mut peer = Peer::with_window(2);
+    let (session, mut wire, scratch) = peer.split();
+    let outbound = &mut session.outbound;
+    let mut message = Fanout::new(publication(b"m"), 0, scratch);
+    message.keep_no_sent_copies();
+    let offered = [AtLeastOnce, ExactlyOnce, AtLeastOnce]
+        .map(|qos| outbound.offer(Some(&mut wire), &mut message, delivery(qos)));
+    assert_eq!(offered, [Offer::Sent, Offer::Sent, Offer::Queued]);
+    assert_eq!(outbound.unacknowledged().count(), 0);
+    assert!(outbound.is_out_of_order(AckType::PubRec, 1));
+    assert!(outbound.is_out_of_order(AckType::PubAck, 2));
+    let origin = outbound.puback(1).map(|acked| acked.origin());
+    assert_eq!(origin, Some(Origin::Client));
+    peer.sent();
+    assert!(peer.pubrec(2, ReasonCode::Success));
+    assert_eq!(peer.session.outbound.pubcomp(2), Some(0));
+    peer.pump();
+    assert!(peer.sent().ends_with(&publish(0x32, 3, b'm')));
+}

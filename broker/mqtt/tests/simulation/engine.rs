@@ -215,6 +215,9 @@ impl Engine {
         {
             replica.read_upto = next.number();
             outbound.send(id, next, wire, now_ms, scratch, note(dropped, replica));
+            if id % 2 == 0 {
+                outbound.drop_last_copy();
+            }
         }
         outbound.pump(wire, now_ms, scratch, note(dropped, replica));
     }

@@ -39,7 +39,7 @@ impl Replica {
     pub fn unread(&self) -> Option<(u16, Waiting)> {
         match self.deliveries.range(self.read_upto + 1..).next()?.1 {
             (packet_id, InflightState::Published(waiting)) => Some((*packet_id, waiting.clone())),
-            (packet_id, InflightState::Released) => panic!("{packet_id} was never sent"),
+            (packet_id, other) => panic!("{packet_id} was never sent, but is {other:?}"),
         }
     }
 

@@ -169,6 +169,7 @@ impl Installer<'_> {
             holds: Default::default(),
             requests: 0,
             dirty: false,
+            has_waiting_answers: false,
             blocked: false,
             has_yielded: false,
             paused: false,

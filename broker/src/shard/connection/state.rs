@@ -64,6 +64,8 @@ pub(crate) struct Connection {
     pub requests: u16,
     /// In the list of connections to be written this turn.
     pub dirty: bool,
+    /// In the list of connections whose acknowledgements wait for deliveries.
+    pub has_waiting_answers: bool,
     /// A write would block, so the connection's task waits until the socket is writable.
     pub blocked: bool,
     /// The connection has stopped reading for one turn, and may have more bytes.
@@ -210,6 +212,15 @@ impl Connection {
             true => Written::Held,
             false => Written::Blocked,
         })
+    }
+
+    /// Sends the out-buffer, which has only the head of a packet, and the payload. Buffers the bytes that the socket
+    /// does not take. The write at the end of the turn meets any error again.
+    pub fn finish_with(&mut self, payload: &[u8]) {
+        let written = self.stream.write_in_place([&self.out, payload]);
+        let of_head = written.min(self.out.len());
+        self.out.drain(..of_head);
+        self.out.extend_from_slice(&payload[written - of_head..]);
     }
 
     /// Writes a full out-buffer before the turn ends, so that one turn's burst does not make a fast client count as slow.

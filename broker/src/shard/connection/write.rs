@@ -18,6 +18,17 @@ impl Writer<'_> {
         self.deliverer.output.recycle(dirty);
     }
 
+    /// Writes the connections whose acknowledgements have waited.
+    pub(in crate::shard) fn write_answers(&mut self) {
+        while let Some(key) = self.deliverer.output.answers.pop() {
+            let entry = self.deliverer.sessions.get_mut(key);
+            if let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) {
+                connection.has_waiting_answers = false;
+                self.write(key);
+            }
+        }
+    }
+
     /// Writes one connection's out-buffer. If the socket would block, the connection's task writes the rest later.
     pub(super) fn write(&mut self, key: SessionKey) {
         let Some(entry) = self.deliverer.sessions.get_mut(key) else {

@@ -4,7 +4,7 @@ use super::Deliverer;
 use crate::{metrics::counters, shard::sessions::SessionKey};
 use raftmq_mqtt::{
     codec::{AckType, ReasonCode},
-    session::Waiting,
+    session::Acknowledged,
 };
 
 impl Deliverer<'_> {
@@ -45,10 +45,10 @@ impl Deliverer<'_> {
         self.window_opened(key);
     }
 
-    fn acked(&mut self, key: SessionKey, packet_id: u16, delivery: Option<Waiting>) {
-        if let Some(delivery) = delivery {
-            let origin = delivery.message().origin();
-            self.counters.add(counters::acked(origin), 1);
+    fn acked(&mut self, key: SessionKey, packet_id: u16, acked: Option<Acknowledged>) {
+        let Some(acked) = acked else { return };
+        self.counters.add(counters::acked(acked.origin()), 1);
+        if let Acknowledged::Kept(delivery) = acked {
             self.reporter().notify_acked(key, packet_id, &delivery);
         }
     }

@@ -16,7 +16,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
-    session::{Pumped, Waiting},
+    session::{Acknowledged, Pumped},
 };
 use raftmq_store::queues::{Claim, Record};
 use std::cell::Cell;
@@ -134,7 +134,7 @@ impl SessionEntry {
         &mut self,
         packet_id: u16,
         records: &mut RecordBuffer,
-    ) -> Option<Waiting> {
+    ) -> Option<Acknowledged> {
         let acked = self.session.outbound.puback(packet_id);
         if let (Some(cursor), Some(delivery)) = (&self.cursor, &acked) {
             cursor.done(delivery.number(), records);
@@ -149,7 +149,7 @@ impl SessionEntry {
         packet_id: u16,
         reason: ReasonCode,
         records: &mut RecordBuffer,
-    ) -> Option<Waiting> {
+    ) -> Option<Acknowledged> {
         let connection = self.connection.as_deref_mut()?;
         OutputHold::around(connection, records, |connection, records, hold| {
             let acked = self
@@ -159,7 +159,7 @@ impl SessionEntry {
             if let Some(cursor) = &mut self.cursor {
                 match &acked {
                     Some(refused) if reason.is_failure() => {
-                        cursor.skip(key, refused.number(), refused.qos(), records)
+                        cursor.skip(key, refused.number(), QoS::ExactlyOnce, records)
                     }
                     Some(delivery) => hold.received(cursor, delivery.number(), records),
                     None => {}

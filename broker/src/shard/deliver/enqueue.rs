@@ -4,6 +4,8 @@ use super::Deliverer;
 use crate::{
     engine::Engine,
     shard::{
+        connection::state::Connection,
+        output::LARGE_PAYLOAD_BYTES,
         records::RecordBuffer,
         sessions::{SessionEntry, SessionKey},
     },
@@ -12,7 +14,7 @@ use raftmq_mqtt::{
     codec::QoS,
     fanout::Fanout,
     publication::{Publication, Stored},
-    session::{Delivery, DropReason, Offer, QueuedQos0, Waiting},
+    session::{Delivery, DropReason, Offer, QueuedQos0, Session, Waiting},
 };
 use raftmq_store::queues::{Options, Path, SessionId, Source, Target};
 
@@ -49,6 +51,16 @@ pub(in crate::shard) fn offer(
         Some(cursor) if entry.connection.is_some() && cursor.has_qos_0() => {
             entry.session.outbound.enqueue(message.stored(), delivery)
         }
+        _ if message.publication().payload.len() >= LARGE_PAYLOAD_BYTES
+            && send_without_copy(
+                &entry.session,
+                entry.connection.as_deref_mut(),
+                message,
+                delivery,
+            ) =>
+        {
+            Offer::Sent
+        }
         _ => {
             let mut wire = entry.connection.as_deref_mut().map(|connection| {
                 connection.make_room(records.applied());
@@ -77,6 +89,25 @@ pub(in crate::shard) fn offer(
         Offer::Displaced(waiting) => Enqueued::Displaced(waiting),
         Offer::Dropped(reason) => Enqueued::Dropped(reason),
     }
+}
+
+/// Writes a QoS 0 message from the publisher's buffer to the socket. Returns whether that was possible.
+#[cold]
+fn send_without_copy(
+    session: &Session,
+    connection: Option<&mut Connection>,
+    message: &Fanout<'_, '_>,
+    delivery: Delivery<'_>,
+) -> bool {
+    let Some(connection) = connection.filter(|connection| connection.out.is_empty()) else {
+        return false;
+    };
+    let payload = session
+        .outbound
+        .offer_head(&mut connection.wire(), message, delivery);
+    payload
+        .map(|payload| connection.finish_with(payload))
+        .is_some()
 }
 
 /// Whether a message that nobody waits for must be dropped.

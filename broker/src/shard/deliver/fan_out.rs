@@ -111,7 +111,12 @@ impl Deliverer<'_> {
         }
         let mut counts = DeliveryCounts::default();
         let reporting = self.reporting(publication.topic);
+        let is_read_later =
+            publication.qos != QoS::AtMostOnce && self.is_read_after_sending(publication);
         let mut message = Fanout::new(*publication, self.clock.unix_ms(), self.fanout);
+        if !is_read_later {
+            message.keep_no_sent_copies();
+        }
         for subscriber in own {
             let key = subscriber.key();
             let is_own = from == Some(key);
@@ -173,6 +178,14 @@ impl Deliverer<'_> {
             self.reporter().notify_delivered(publication, &counts.sent);
             self.reporter().notify_offline(publication, &counts.offline);
         }
+    }
+
+    /// An ordinary session never resends a message. Only a share group needs it again, for another member, or a plugin
+    /// that reports its acknowledgement.
+    fn is_read_after_sending(&mut self, publication: &Publication<'_>) -> bool {
+        let reporter = self.reporter();
+        publication.target.is_some()
+            || reporter.wants_about(NoticeKind::MessageAcked, publication.topic)
     }
 
     fn reporting(&mut self, topic: &str) -> Reporting {

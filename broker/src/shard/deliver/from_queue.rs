@@ -11,6 +11,7 @@ use super::{
     subscriber::unpacked,
 };
 use crate::{
+    events::NoticeKind,
     plugin::ReadFilter,
     shard::{connection::state::Connection, records::RecordBuffer, sessions::SessionKey},
 };
@@ -37,6 +38,8 @@ struct Reading<'s> {
     queues: &'s Queues,
     queue: &'s Queue,
     now_ms: u64,
+    /// Whether a plugin needs each message again when it is acknowledged.
+    reports_acks: bool,
 }
 
 impl Deliverer<'_> {
@@ -82,6 +85,7 @@ impl Deliverer<'_> {
 
     fn read_queue(&mut self, key: SessionKey, read: fn(&mut Reading<'_>)) {
         let mut dequeued = self.begin_dequeuing();
+        let reports_acks = self.reporter().wants(NoticeKind::MessageAcked);
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
@@ -108,6 +112,7 @@ impl Deliverer<'_> {
                 queues: &queues,
                 queue,
                 now_ms: self.clock.unix_ms(),
+                reports_acks,
             });
         });
         cursor.unread = match cursor.has_more {
@@ -230,6 +235,9 @@ impl Reading<'_> {
                     self.dequeued.add(pumped);
                 },
             );
+            if !self.reports_acks {
+                self.session.outbound.drop_last_copy();
+            }
         }
         self.cursor.has_more = false;
     }

@@ -9,6 +9,10 @@ pub(super) async fn flusher(shard: ShardRef) {
     std::future::poll_fn::<(), _>(|cx| {
         let shard = &mut *shard.lock();
         shard.end_turn(cx.waker());
+        if !shard.output.answers.is_empty() {
+            // Runs again after the runtime has polled the sockets, and their tasks have run.
+            let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
+        }
         Poll::Pending
     })
     .await;
@@ -17,10 +21,14 @@ pub(super) async fn flusher(shard: ShardRef) {
 impl Shard {
     /// Sends all that the turn has staged, and registers the flusher for the next turn.
     pub(super) fn end_turn(&mut self, flusher: &Waker) {
+        let has_had_input = self.output.is_turn_open();
         self.update_gauges();
         self.proposals.submit_staged(&self.engine, &self.me);
         if self.has_output() {
             self.flush();
+        }
+        if !self.output.answers.is_empty() && (!has_had_input || self.are_answers_overdue()) {
+            self.writer().write_answers();
         }
         self.reporter().hand_over_notices();
         // A fully written out-buffer is refilled from its session's queue. The next turn writes those bytes.
@@ -43,6 +51,12 @@ impl Shard {
     pub(crate) fn update_gauges(&mut self) {
         self.reports
             .update_gauges(self.sessions.load(), &self.engine.gauges);
+    }
+
+    fn are_answers_overdue(&mut self) -> bool {
+        let turn = self.clock.now;
+        self.clock.tick();
+        self.output.answers.are_overdue(turn, self.clock.now)
     }
 
     fn has_output(&self) -> bool {

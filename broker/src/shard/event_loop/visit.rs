@@ -196,7 +196,9 @@ impl Mailbox {
         let _runtime = runtime.enter();
         let mut turn = Shard::begin_turn(locked);
         let result = work(&mut turn, budget);
-        match take(&mut budget.writes, turn.output.dirty_count()) {
+        // Only the flusher comes back for acknowledgements that wait.
+        match turn.output.answers.is_empty() && take(&mut budget.writes, turn.output.dirty_count())
+        {
             true => turn.end_turn(&flusher),
             false => flusher.wake(),
         }

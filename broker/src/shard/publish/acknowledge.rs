@@ -1,6 +1,6 @@
 //! Sends PUBACK and PUBREC to publishers.
 //!
-//! The acknowledgement goes out in the turn of the PUBLISH, unless routing adds one of these conditions:
+//! The acknowledgement enters the out-buffer in the turn of the PUBLISH, unless routing adds one of these conditions:
 //!
 //! | the message | waits until | added in | resolved by |
 //! | --- | --- | --- | --- |
@@ -68,7 +68,7 @@ impl Acknowledger<'_> {
                 };
                 let inbound = &mut entry.session.inbound;
                 inbound.acknowledge(qos, packet_id, reason, &mut connection.wire());
-                self.output.mark_dirty(self.sessions, key);
+                self.output.mark_answered(key, connection);
             }
         }
     }

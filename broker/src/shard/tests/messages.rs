@@ -1,14 +1,16 @@
 //! The way of a message: policy, route, delivery and acknowledgements.
 
 use super::rig::*;
+use crate::config::ByteCount;
 use crate::shard::{
-    connection::state::Written, policy::access::PublishDecision, testing::publication,
+    Shard, connection::state::Written, output::LARGE_PAYLOAD_BYTES,
+    policy::access::PublishDecision, testing::publication,
 };
 use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 #[test]
 fn members_of_a_share_group_take_turns_although_no_topic_is_used_twice() {
@@ -158,4 +160,98 @@ fn a_message_that_was_not_stored_is_refused_and_before_mqtt_5_not_acknowledged()
     assert_eq!(new.receive(PUBACK)[PACKET_ID.len()], 0x97, "Quota exceeded");
     old.send(&packet(DISCONNECT, &[]));
     assert!(old.receive_rest().is_empty());
+}
+
+/// No socket takes the last payload at once.
+#[test]
+fn only_the_part_of_a_large_payload_that_the_socket_refuses_is_copied() {
+    for bytes in [LARGE_PAYLOAD_BYTES, 40 << 20] {
+        let rig = Rig::with(|mqtt| mqtt.out_buffer = ByteCount(64 << 20));
+        let client = rig.client("a");
+        client.subscribe("t");
+        let payload: Arc<[u8]> = (0..bytes).map(|at| (at % 251) as u8).collect();
+        let large = payload.clone();
+        let copied = client.turn(move |shard, key| {
+            let route = shard.publishing().route("t");
+            [&large[..], b"next"].map(|payload| {
+                let message = Publication {
+                    payload,
+                    ..publication(QoS::AtMostOnce)
+                };
+                shard.deliverer().deliver_local(&message, &route.own, None);
+                connection(shard, key).out.len()
+            })[0]
+        });
+        assert!(copied < bytes, "{copied} of {bytes}");
+        assert!(client.receive(PUBLISH).ends_with(&payload));
+        assert!(client.receive(PUBLISH).ends_with(b"next"));
+    }
+}
+
+#[test]
+fn only_a_member_of_a_share_group_keeps_a_copy_of_a_sent_message() {
+    let rig = Rig::start();
+    let [publisher, plain, member] = ["a", "b", "c"].map(|id| rig.client(id));
+    plain.subscribe("t");
+    member.subscribe("$share/g/t");
+    publisher.send(&publish_qos_1("t"));
+    for (client, copies) in [(plain, 0), (member, 1)] {
+        client.receive(PUBLISH_QOS_1);
+        let held = client.turn(|shard, key| {
+            let outbound = &shard.sessions.get(key).expect("a session").session.outbound;
+            (outbound.inflight_len(), outbound.unacknowledged().count())
+        });
+        assert_eq!(held, (1, copies));
+    }
+}
+
+#[test]
+fn a_burst_of_acknowledgements_is_written_in_its_turn() {
+    let rig = Rig::start();
+    let written = rig.client("a").turn(|shard, key| {
+        [(); 4].map(|()| {
+            feed(
+                shard,
+                key,
+                &packet(PUBLISH_QOS_1, &[&string("t"), PACKET_ID, NO_PROPERTIES]),
+            );
+            let connection = connection(shard, key);
+            (connection.out.len(), connection.dirty)
+        })
+    });
+    assert!(
+        written
+            .iter()
+            .all(|(bytes, is_dirty)| *is_dirty == (*bytes >= 16))
+    );
+    assert!(!written[0].1 && written[3].1, "{written:?}");
+}
+
+/// The task is input that is always ready. The clock of the shard stands still.
+#[test]
+fn a_busy_shard_delivers_first_and_acknowledges_within_its_limit() {
+    let rig = Rig::start();
+    let [publisher, subscriber] = ["a", "b"].map(|id| rig.client(id));
+    subscriber.subscribe("t");
+    let keys = [&publisher, &subscriber].map(|client| client.turn(|_, key| key));
+    let unsent = publisher.task(move |shard| async move {
+        let unsent = || keys.map(|key| connection(&mut shard.lock(), key).out.len());
+        let next_turn = async || {
+            drop(Shard::enter(&shard));
+            tokio::spawn(async {}).await.expect("an empty task");
+        };
+        for _ in 0..3 {
+            feed(&mut Shard::enter(&shard), keys[0], &publish_qos_1("t"));
+            next_turn().await;
+        }
+        let before = unsent();
+        shard.lock().clock.advance(Duration::from_millis(1));
+        next_turn().await;
+        [before, unsent()]
+    });
+    assert_eq!(unsent, [[3 * 4, 0], [0, 0]]);
+    for _ in 0..3 {
+        publisher.receive(PUBACK);
+        subscriber.receive(PUBLISH_QOS_1);
+    }
 }

@@ -74,13 +74,39 @@ impl<'a> OutgoingPublish<'a> {
         max_packet_size: u32,
         out: &mut Vec<u8>,
     ) -> Result<(), EncodeError> {
+        self.encode_with(self.payload, version, max_packet_size, out)
+    }
+
+    /// Like [`OutgoingPublish::encode`], but ends before the payload, which the caller must send next.
+    ///
+    /// # Errors
+    ///
+    /// As [`OutgoingPublish::encode`].
+    pub fn encode_head(
+        &self,
+        version: Version,
+        max_packet_size: u32,
+        out: &mut Vec<u8>,
+    ) -> Result<(), EncodeError> {
+        self.encode_with(&[], version, max_packet_size, out)
+    }
+
+    /// `copied` is the beginning of the payload.
+    #[inline(always)]
+    fn encode_with(
+        &self,
+        copied: &[u8],
+        version: Version,
+        max_packet_size: u32,
+        out: &mut Vec<u8>,
+    ) -> Result<(), EncodeError> {
         let packet_id = self.required_packet_id()?;
         let topic_len = u16::try_from(self.topic.len()).map_err(|_| EncodeError::FieldTooLong)?;
         let lengths = self.lengths(version);
         if lengths.packet > max_packet_size.min(PACKET_SIZE_MAX) as usize {
             return Err(EncodeError::PacketTooLarge);
         }
-        out.reserve(lengths.packet);
+        out.reserve(lengths.packet - self.payload.len() + copied.len());
         out.push(self.first_byte());
         write::variable_byte_integer(out, lengths.remaining);
         out.extend_from_slice(&topic_len.to_be_bytes());
@@ -92,7 +118,7 @@ impl<'a> OutgoingPublish<'a> {
             write::variable_byte_integer(out, lengths.properties);
             self.encode_properties(out)?;
         }
-        out.extend_from_slice(self.payload);
+        out.extend_from_slice(copied);
         Ok(())
     }
 

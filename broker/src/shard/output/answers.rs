@@ -1,0 +1,40 @@
+//! Connections that have only acknowledgements to write.
+//!
+//! An acknowledgement costs a write, as a delivery does. So while more input is ready, a shard delivers first, and several
+//! acknowledgements for a publisher share a write. A shard without input answers at once.
+
+use crate::shard::sessions::SessionKey;
+use std::time::{Duration, Instant};
+
+/// After this time, the end of any turn writes the acknowledgements.
+const WAIT_MAX: Duration = Duration::from_micros(500);
+/// Four acknowledgements already share a write. Their publisher may also wait for them with a full window.
+pub(super) const WAITING_BYTES_MAX: usize = 15;
+
+#[derive(Default)]
+pub(in crate::shard) struct Answers {
+    waiting: Vec<SessionKey>,
+    /// The time of the turn that added the first one.
+    since: Option<Instant>,
+}
+
+impl Answers {
+    pub fn add(&mut self, key: SessionKey) {
+        self.waiting.push(key);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Call it at the end of a turn with input, which began at `turn`.
+    pub fn are_overdue(&mut self, turn: Instant, now: Instant) -> bool {
+        now.duration_since(*self.since.get_or_insert(turn)) >= WAIT_MAX
+    }
+
+    /// Removes a connection, which the caller must write.
+    pub fn pop(&mut self) -> Option<SessionKey> {
+        self.since = None;
+        self.waiting.pop()
+    }
+}
