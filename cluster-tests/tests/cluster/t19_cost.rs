@@ -12,6 +12,8 @@
 mod recorded;
 mod traffic;
 
+use std::time::Duration;
+
 use raftmq_cluster_tests::CountedNodes;
 
 use traffic::{Scenario, Traffic};
@@ -28,6 +30,7 @@ const PAIRS: Scenario = Scenario {
     burst: 16,
     is_persistent: false,
     rounds: 40,
+    rest: Duration::ZERO,
     worse_max_percent: [2.0, 5.0],
 };
 
@@ -121,7 +124,11 @@ async fn publishers_to_subscribers_on_another_node() {
         ..PAIRS
     };
     let scenarios = [
-        across,
+        // Bursts within 2 ms share the link's acknowledgement. Without a rest, a slower machine would count more.
+        Scenario {
+            rest: Duration::from_millis(5),
+            ..across
+        },
         Scenario {
             name: "across-nodes-qos-1",
             qos: 1,
