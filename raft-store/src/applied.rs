@@ -236,6 +236,10 @@ impl Replicated for Followers {
         frozen.write_to(out)
     }
 
+    fn knows_format(input: &mut dyn Read) -> io::Result<bool> {
+        Table::knows_format(input)
+    }
+
     fn read(input: &mut impl Read) -> Result<Table, String> {
         Table::read_from(input).map_err(|error| error.to_string())
     }

@@ -5,7 +5,7 @@
 //! number. The replicated table is group 0; leases and the fence belong to it alone. The queues are group 1.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raftmq_proto::v1::RaftHeader;
@@ -44,6 +44,8 @@ pub(crate) struct Group {
     pub(crate) log: LogStore,
     pub(crate) snapshot: DurableSnapshot,
     pub(crate) snapshot_dir: PathBuf,
+    /// Whether the group's state machine can read the format of a snapshot file.
+    pub(crate) knows_snapshot: fn(&Path) -> std::io::Result<bool>,
 }
 
 impl Group {
@@ -77,6 +79,7 @@ impl Group {
             log: storage.log,
             snapshot: storage.snapshot,
             snapshot_dir: storage.snapshot_dir,
+            knows_snapshot: crate::snapshot::is_of_known_format::<M>,
         })
     }
 
@@ -173,6 +176,10 @@ mod tests {
 
         fn write(frozen: &Vec<u8>, out: &mut impl Write) -> io::Result<()> {
             out.write_all(frozen)
+        }
+
+        fn knows_format(_input: &mut dyn Read) -> io::Result<bool> {
+            Ok(true)
         }
 
         fn read(input: &mut impl Read) -> Result<Vec<u8>, String> {

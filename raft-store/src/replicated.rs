@@ -25,6 +25,9 @@ pub(crate) trait Replicated: Send + Sync + 'static {
 
     fn write(frozen: &Self::Frozen, out: &mut impl Write) -> io::Result<()>;
 
+    /// Reads no more of a snapshot than it takes to tell whether [`Replicated::read`] knows its format.
+    fn knows_format(input: &mut dyn Read) -> io::Result<bool>;
+
     /// Decodes a snapshot. The error describes the problem.
     fn read(input: &mut impl Read) -> Result<Self::Restored, String>;
 

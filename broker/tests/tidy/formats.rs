@@ -28,7 +28,7 @@ const FORMATS: [(&str, &str, &str); 9] = [
     ),
     (
         "snapshot of the table",
-        "raft-store/src/table/snapshot.rs",
+        "raft-store/src/table/snapshot_format.rs",
         r"const FORMAT_VERSION: u32 = ",
     ),
     (

@@ -149,8 +149,7 @@ impl ServiceParts {
         };
         let header = self.admission.raft(begin.header.clone())?;
         let group = self.groups.of(&header)?;
-        let (raft, seen, dir) = (&group.leader.raft, &group.leader_seen, &group.snapshot_dir);
-        let vote = snapshot_stream::receive(raft, seen, dir, begin, parts).await?;
+        let vote = snapshot_stream::receive(group, begin, parts).await?;
         Ok(proto::SnapshotReply {
             vote: Some(vote.to_wire()),
         })

@@ -10,7 +10,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,9 +24,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use crate::leader::LeaderSeen;
+use crate::groups::Group;
 use crate::raft_types::{Raft, Snapshot, Vote};
-use crate::snapshot::{self, SnapshotFile};
+use crate::snapshot::SnapshotFile;
 use crate::wire::{ToRaft, ToWire};
 
 const CHUNK_BYTES: usize = 512 << 10;
@@ -157,12 +157,11 @@ impl Drop for Incoming {
 
 /// Receives the rest of a snapshot whose begin has been admitted, and installs it.
 pub(crate) async fn receive(
-    raft: &Raft,
-    leader_seen: &LeaderSeen,
-    dir: &Path,
+    group: &Group,
     begin: proto::SnapshotBegin,
     parts: Streaming<proto::SnapshotPart>,
 ) -> Result<Vote, Status> {
+    let raft = &group.leader.raft;
     let incomplete =
         |part: &str| Status::invalid_argument(format!("the snapshot lacks its {part}"));
     let vote: Vote = begin.vote.ok_or_else(|| incomplete("vote"))?.to_raft();
@@ -171,12 +170,12 @@ pub(crate) async fn receive(
         .ok_or_else(|| incomplete("description"))?
         .to_raft();
     let meta = meta.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let file = SnapshotFile::incoming(dir).map_err(internal)?;
+    let file = SnapshotFile::incoming(&group.snapshot_dir).map_err(internal)?;
     let incoming = Incoming(file.path.clone());
     let sign = || match own_vote(raft) {
         own if vote < own => Err(own),
         _ => {
-            leader_seen.now();
+            group.leader_seen.now();
             Ok(())
         }
     };
@@ -186,7 +185,8 @@ pub(crate) async fn receive(
         Err(Ended::Outvoted(own)) => return Ok(own),
         Err(Ended::Failed(status)) => return Err(status),
     };
-    if !snapshot::is_of_known_format(&file.file).map_err(internal)? {
+    // Raft ends when it cannot install a snapshot.
+    if !(group.knows_snapshot)(&file.path).map_err(internal)? {
         let why = "this node does not know the format of the snapshot: upgrade it";
         return Err(Status::failed_precondition(why));
     }
@@ -313,15 +313,20 @@ mod tests {
     async fn only_an_idle_transfer_times_out() {
         let (idle, install) = (Duration::from_secs(1), Duration::from_millis(300));
         let (progress, sent) = watch::channel(Sent::Bytes(0));
-        let begun = Instant::now();
         let sending = async {
             for step in 1..=80 {
                 tokio::time::sleep(Duration::from_millis(25)).await;
                 progress.send_replace(Sent::Bytes(step));
             }
         };
-        tokio::join!(silence(sent, idle, install), sending);
-        let elapsed = begun.elapsed();
-        assert!(elapsed >= Duration::from_millis(2_200), "{elapsed:?}");
+        let mut silence = std::pin::pin!(silence(sent, idle, install));
+        tokio::select! {
+            biased;
+            _ = &mut silence => panic!("a transfer that makes progress has timed out"),
+            () = sending => {}
+        }
+        let idle_since = Instant::now();
+        silence.await;
+        assert!(idle_since.elapsed() >= idle);
     }
 }

@@ -145,6 +145,10 @@ impl Replicated for Replica {
         frozen.write_to(out)
     }
 
+    fn knows_format(input: &mut dyn Read) -> io::Result<bool> {
+        State::knows_format(input)
+    }
+
     fn read(input: &mut impl Read) -> Result<State, String> {
         State::read_from(&mut BufReader::new(input)).map_err(|error| error.to_string())
     }

@@ -82,6 +82,14 @@ impl State {
         out.flush()
     }
 
+    pub(super) fn knows_format(input: &mut dyn Read) -> io::Result<bool> {
+        let mut length = [0; 8];
+        input.read_exact(&mut length)?;
+        let mut head = Read::take(&mut *input, u64::from_le_bytes(length));
+        io::copy(&mut head, &mut io::sink())?;
+        Queues::knows_format(input)
+    }
+
     pub(super) fn read_from(input: &mut impl Read) -> io::Result<State> {
         let (mut length, mut head) = ([0; 8], Vec::new());
         input.read_exact(&mut length)?;

@@ -24,6 +24,14 @@ const DELIVERY: u8 = 4;
 const END: u8 = 5;
 
 impl Queues {
+    /// Whether this program reads the format that the first item names.
+    pub(crate) fn knows_format(input: &mut dyn Read) -> io::Result<bool> {
+        let mut start = [0; 7];
+        input.read_exact(&mut start)?;
+        let [.., tag, low, high] = start;
+        Ok(tag == HEADER && u16::from_le_bytes([low, high]) == QUEUES_FORMAT)
+    }
+
     /// Writes the state.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let mut writer = Writer {

@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use prost::Message;
@@ -63,12 +62,17 @@ pub(crate) fn write<M: Replicated>(
     })
 }
 
-/// Whether this program can read such a file.
-pub(crate) fn is_of_known_format(file: &File) -> io::Result<bool> {
-    let mut magic = [0; MAGIC.len()];
-    match file.read_exact_at(&mut magic, 0) {
+/// Whether this program knows the formats of a file and of the state in it. Reads only their first bytes.
+pub(crate) fn is_of_known_format<M: Replicated>(path: &Path) -> io::Result<bool> {
+    let mut input = BufReader::new(File::open(path)?);
+    let known = match read_meta(&mut input) {
+        Ok(_) => M::knows_format(&mut input),
+        Err(SnapshotReadError::Io(error)) => Err(error),
+        Err(_) => Ok(false),
+    };
+    match known {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
-        read => read.map(|()| magic == MAGIC),
+        known => known,
     }
 }
 
@@ -101,6 +105,11 @@ pub(crate) fn read<M: Replicated>(
 fn read_parts<M: Replicated>(
     input: &mut impl Read,
 ) -> Result<(SnapshotMeta, M::Restored), SnapshotReadError> {
+    let meta = read_meta(input)?;
+    Ok((meta, M::read(input).map_err(SnapshotReadError::Damaged)?))
+}
+
+fn read_meta(input: &mut impl Read) -> Result<SnapshotMeta, SnapshotReadError> {
     let mut magic = [0; 8];
     input
         .read_exact(&mut magic)
@@ -118,9 +127,7 @@ fn read_parts<M: Replicated>(
     input.read_exact(&mut meta)?;
     let damaged = |error: &dyn std::fmt::Display| SnapshotReadError::Damaged(error.to_string());
     let meta = proto::SnapshotMeta::decode(&meta[..]).map_err(|error| damaged(&error))?;
-    let meta = meta.to_raft().map_err(|error| damaged(&error))?;
-    let state = M::read(input).map_err(|error| damaged(&error))?;
-    Ok((meta, state))
+    meta.to_raft().map_err(|error| damaged(&error))
 }
 
 struct CrcWriter<W> {

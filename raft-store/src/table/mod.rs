@@ -37,6 +37,7 @@ mod retained_search;
 mod sessions;
 mod shared;
 mod snapshot;
+mod snapshot_format;
 mod subscribers;
 mod targets;
 mod wills;

@@ -11,7 +11,6 @@
 use std::collections::VecDeque;
 use std::hash::Hash;
 use std::io::{self, Read, Write};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use hashbrown::HashTable;
@@ -30,13 +29,10 @@ use super::{
     outbox::Outbox,
     parts::Parts,
     sessions::SessionWill,
+    snapshot_format::{self, FORMAT_VERSION},
 };
 
-const MAGIC: &[u8; 8] = b"RAFTMQTB";
-/// The format that is written. Format 2 has no session ids and no outbox. Format 1 also has no parts of commands.
-const FORMAT_VERSION: u32 = 3;
 const FIRST_FORMAT_WITH_OUTBOX: u32 = 3;
-const READABLE: RangeInclusive<u32> = 1..=FORMAT_VERSION;
 const END_OF_SECTION: u32 = u32::MAX;
 /// Limit on the length of a record.
 const RECORD_BYTES_MAX: u32 = 512 << 20;
@@ -120,15 +116,7 @@ impl Table {
     /// # Errors
     /// [`RestoreError`] when it is incomplete or damaged.
     pub fn read_from(input: &mut impl Read) -> Result<Table, RestoreError> {
-        let mut head = [0; 12];
-        input.read_exact(&mut head)?;
-        if &head[..8] != MAGIC {
-            return Err(RestoreError::NotASnapshot);
-        }
-        let version = u32::from_le_bytes([head[8], head[9], head[10], head[11]]);
-        if !READABLE.contains(&version) {
-            return Err(RestoreError::UnknownFormat(version));
-        }
+        let version = snapshot_format::read(input)?;
         let mut table = Table::new();
         loop {
             let mut kind = [0];
@@ -309,8 +297,7 @@ impl Frozen {
     /// # Errors
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
-        out.write_all(MAGIC)?;
-        out.write_all(&FORMAT_VERSION.to_le_bytes())?;
+        snapshot_format::write(out)?;
         let head = self.head();
         section(out, kind::HEAD, [head].into_iter())?;
         section(out, kind::NODES, self.nodes.iter().map(stored_node))?;

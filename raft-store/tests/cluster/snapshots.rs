@@ -2,6 +2,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use prost::Message;
 use raftmq_proto::v1::{self as proto, raft_client::RaftClient, snapshot_part::Part};
 use raftmq_store::{Limits, OpenError, Store};
 
@@ -134,20 +135,7 @@ async fn a_dropped_transfer_leaves_no_file() -> TestResult {
     cluster.tables_agree().await?;
     let leader = cluster.leader().await?;
     let follower = 1 + leader % 3;
-    let header = cluster.header(leader, follower)?;
-    let begin = proto::SnapshotBegin {
-        vote: Some(proto::RaftVote {
-            term: 1_000,
-            node_id: header.from,
-            committed: true,
-        }),
-        header: Some(header),
-        meta: Some(proto::SnapshotMeta {
-            membership: Some(proto::RaftMembership::default()),
-            ..proto::SnapshotMeta::default()
-        }),
-        length_bytes: 2_000,
-    };
+    let begin = begin(cluster.header(leader, follower)?, 2_000);
     let parts = [Part::Begin(begin), Part::Chunk(vec![0; 1_000].into())];
     let parts = parts.map(|part| proto::SnapshotPart { part: Some(part) });
     let mut request = tonic::Request::new(stream::iter(parts).chain(stream::pending()));
@@ -165,4 +153,61 @@ async fn a_dropped_transfer_leaves_no_file() -> TestResult {
     let (reply, created) = tokio::join!(client.install_snapshot(request), created);
     assert!(reply.is_err() && created.is_ok(), "{reply:?} {created:?}");
     until("the file is removed", || has_incoming(0)).await
+}
+
+/// The first part of a snapshot from a leader of a later term.
+fn begin(header: proto::RaftHeader, length_bytes: usize) -> proto::SnapshotBegin {
+    proto::SnapshotBegin {
+        vote: Some(proto::RaftVote {
+            term: 1_000,
+            node_id: header.from,
+            committed: true,
+        }),
+        meta: Some(proto::SnapshotMeta {
+            last_log_id: Some(proto::RaftLogId {
+                term: 1_000,
+                leader_id: header.from,
+                index: 1_000_000,
+            }),
+            membership: Some(proto::RaftMembership::default()),
+            ..proto::SnapshotMeta::default()
+        }),
+        header: Some(header),
+        length_bytes: length_bytes as u64,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_of_a_later_format_is_refused_and_the_follower_goes_on() -> TestResult {
+    let cluster = Cluster::serving(3).await?;
+    cluster.tables_agree().await?;
+    let leader = cluster.leader().await?;
+    let follower = 1 + leader % 3;
+    let mut client = RaftClient::connect(format!("http://{}", cluster.address(follower))).await?;
+    let formats: [(u32, &[u8], &[u8]); 3] = [
+        (0, b"RMQSNAP\x63", b"RAFTMQTB\x03\0\0\0"),
+        (0, b"RMQSNAP\x01", b"RAFTMQTB\x63\0\0\0"),
+        (1, b"RMQSNAP\x01", b"\0\0\0\0\0\0\0\0\x03\0\0\0\x01\x63\0"),
+    ];
+    for (group_id, magic, state) in formats {
+        let header = proto::RaftHeader {
+            group_id,
+            ..cluster.header(leader, follower)?
+        };
+        let meta = begin(header.clone(), 0).meta.unwrap_or_default();
+        let meta_bytes = (meta.encoded_len() as u32).to_be_bytes();
+        let file = [magic, &meta_bytes, &meta.encode_to_vec(), state].concat();
+        let crc = crc32fast::hash(&file);
+        let parts = [
+            Part::Begin(begin(header, file.len())),
+            Part::Chunk(file.into()),
+            Part::End(proto::SnapshotEnd { crc }),
+        ];
+        let parts = parts.map(|part| proto::SnapshotPart { part: Some(part) });
+        let reply = client.install_snapshot(stream::iter(parts)).await;
+        let refusal = reply.err().ok_or("the snapshot was accepted")?;
+        assert!(refusal.message().contains("upgrade it"), "{refusal}");
+    }
+    propose_until_done(cluster.store(follower), &note("t", "it goes on")).await?;
+    cluster.tables_agree().await
 }
