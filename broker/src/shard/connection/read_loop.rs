@@ -177,9 +177,7 @@ impl Reader<'_> {
         let is_appended = appended.is_some();
         let read = match appended.unwrap_or_else(|| stream.try_read(&mut buffer[..bytes_max])) {
             Ok(0) => {
-                self.publishing
-                    .disconnector()
-                    .lost(key, "closed by the client");
+                self.publishing.disconnector().closed_by_client(key);
                 Read::Closed
             }
             Ok(n) => {

@@ -79,6 +79,15 @@ impl Disconnector<'_> {
         );
     }
 
+    /// Ends a connection whose client has stopped sending. It may still read, so it gets the answers that are ready.
+    pub(in crate::shard) fn closed_by_client(&mut self, key: SessionKey) {
+        let entry = self.deliverer.sessions.get_mut(key);
+        if let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) {
+            let _ = connection.write(self.deliverer.records.applied());
+        }
+        self.lost(key, "closed by the client");
+    }
+
     /// Ends a connection whose client sent DISCONNECT.
     pub(in crate::shard) fn goodbye(
         &mut self,

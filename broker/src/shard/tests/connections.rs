@@ -34,6 +34,15 @@ fn a_claim_without_an_answer_keeps_the_offline_session_and_leaves_no_new_one() {
 }
 
 #[test]
+fn a_client_that_stops_sending_after_a_publish_still_gets_its_puback() {
+    let rig = Rig::start();
+    let client = rig.client("a");
+    client.send_last(publish_qos_1("t"));
+    assert_eq!(client.receive(PUBACK)[..2], *PACKET_ID);
+    assert!(client.receive_rest().is_empty());
+}
+
+#[test]
 fn disconnect_is_sent_although_an_earlier_packet_waits_for_its_record() {
     let rig = Rig::start();
     let client = rig.persistent_client("a");

@@ -21,7 +21,7 @@ use raftmq_mqtt::codec::Version;
 use raftmq_store::Readiness;
 use std::{
     io::{Read, Write},
-    net::{SocketAddr, TcpStream},
+    net::{Shutdown, SocketAddr, TcpStream},
     sync::{Arc, mpsc},
     time::{Duration, Instant},
 };
@@ -265,6 +265,15 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn send(&self, bytes: &[u8]) {
         (&self.socket).write_all(bytes).expect("an open socket");
+    }
+
+    /// Sends the last bytes while the shard is busy, so that it finds them together with the end of the stream.
+    pub(super) fn send_last(&self, bytes: Vec<u8>) {
+        let mut socket = self.socket.try_clone().expect("a socket");
+        self.turn(move |_, _| {
+            socket.write_all(&bytes).expect("an open socket");
+            socket.shutdown(Shutdown::Write).expect("an open socket");
+        });
     }
 
     /// The body of the next packet, which must begin with `first_byte`.
