@@ -18,7 +18,9 @@ use std::{collections::VecDeque, sync::Arc, task::Waker};
 
 /// The most that a buffer of publications reserves in advance.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
-/// Copying a payload of this size costs more than a visit or a write of its own.
+/// Copying a payload of this size into a frame costs more than a visit of its own.
+const VISITING_PAYLOAD_BYTES: usize = 2 << 10;
+/// Copying a payload of this size costs more than a write of its own.
 pub(super) const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
 /// The number of connections that may keep a large out-buffer between two writes.
 const LARGE_BUFFERS_MAX: usize = 32;
@@ -35,7 +37,7 @@ pub(super) struct Output {
     /// The connections that may keep a large out-buffer, the oldest first.
     large_buffers: VecDeque<SessionKey>,
     /// Publications for the other shards, by shard.
-    shards: Vec<Frames>,
+    shards: Vec<ForShard>,
     /// Publications for the other nodes, by link.
     links: Vec<Staged>,
     has_staged: bool,
@@ -57,6 +59,13 @@ struct Staged {
     position: u64,
     /// The last position that a pending acknowledgement waits for.
     awaited: u64,
+}
+
+#[derive(Clone, Default)]
+struct ForShard {
+    frames: Frames,
+    /// Publications before the frames are in the shard's out-buffers already, and wait for the end of a turn.
+    has_handed: bool,
 }
 
 /// Publications back to back. If the buffer leaves the shard, the next one gets the size of the last.
@@ -91,7 +100,7 @@ impl Output {
             dirty: Vec::new(),
             answers: Answers::default(),
             large_buffers: VecDeque::new(),
-            shards: vec![Frames::default(); mailboxes.len()],
+            shards: vec![ForShard::default(); mailboxes.len()],
             id,
             mailboxes: mailboxes.to_vec(),
             peers: LinkList::default(),
@@ -194,7 +203,7 @@ impl Output {
         }
     }
 
-    /// Stages a publication for another shard, or delivers a large one at once.
+    /// Stages a publication for another shard, or puts a large one into that shard's out-buffers.
     #[inline]
     pub fn stage_for_shard(
         &mut self,
@@ -207,11 +216,12 @@ impl Output {
         }
         self.begin_staging(routed_at);
         let staged = &mut self.shards[shard.index()];
-        let is_delivered = publication.payload.len() >= LARGE_PAYLOAD_BYTES
-            && staged.bytes.is_empty()
+        let is_handed = publication.payload.len() >= VISITING_PAYLOAD_BYTES
+            && staged.frames.bytes.is_empty()
             && self.mailboxes[shard.index()].hand(publication, routed_at, &mut self.budget);
-        if !is_delivered {
-            staged.append(publication);
+        match is_handed {
+            true => staged.has_handed = true,
+            false => staged.frames.append(publication),
         }
         Ok(())
     }
@@ -283,8 +293,11 @@ impl Output {
         }
         let mut budget = std::mem::take(&mut self.budget);
         for (mailbox, staged) in self.mailboxes.iter().zip(&mut self.shards) {
-            if let Some(frames) = staged.filled() {
-                mailbox.deliver(frames, routed_at, None, &mut budget);
+            let has_handed = std::mem::take(&mut staged.has_handed);
+            match staged.frames.filled() {
+                Some(frames) => mailbox.deliver(frames, routed_at, None, &mut budget),
+                None if has_handed => mailbox.end_turn(&mut budget),
+                None => {}
             }
         }
     }
@@ -334,6 +347,18 @@ mod tests {
             mailboxes.map(|mailbox| Vec::from_iter(mailbox.take().into_iter().map(routed_at)));
         assert_eq!(batches, [vec![], vec![7, 8], vec![7]]);
         assert_eq!(wakes.count(), 1);
+    }
+
+    #[test]
+    fn a_shard_that_has_woken_since_it_was_handed_a_message_is_asked_once_to_write_it() {
+        let (mut output, mailboxes) = three_shards();
+        output.shards[1].has_handed = true;
+        for expected in [1, 0] {
+            output.begin_staging(0);
+            output.hand_over();
+            let mail = mailboxes[1].take();
+            assert!(mail.len() == expected && mail.iter().all(|it| matches!(it, Mail::EndTurn)));
+        }
     }
 
     #[test]

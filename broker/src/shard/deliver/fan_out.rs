@@ -27,6 +27,12 @@ use raftmq_mqtt::{
 #[derive(Default)]
 struct DeliveryCounts {
     delivered: u64,
+    /// Usually `None`, so that a publication neither clears nor frees these.
+    details: Option<Box<Details>>,
+}
+
+#[derive(Default)]
+struct Details {
     /// Indexed by `DropReason`.
     dropped: [u64; DropReason::ALL.len()],
     /// The subscribers that missed the message, for event listeners and plugins.
@@ -48,10 +54,14 @@ struct Reporting {
 }
 
 impl DeliveryCounts {
+    fn details(&mut self) -> &mut Details {
+        self.details.get_or_insert_default()
+    }
+
     fn offered(&mut self, key: SessionKey, offered: Enqueued, reporting: Reporting) {
         match offered {
             Enqueued::Dirty | Enqueued::Taken | Enqueued::Proposed => {}
-            Enqueued::Displaced(waiting) => self.displaced.push((key, waiting)),
+            Enqueued::Displaced(waiting) => self.details().displaced.push((key, waiting)),
             Enqueued::Dropped(reason) => self.dropped(key, reason, reporting),
         }
     }
@@ -59,7 +69,7 @@ impl DeliveryCounts {
     /// Collects a queued copy, if its subscriber is offline.
     fn keep_offline(&mut self, key: SessionKey, entry: &SessionEntry, delivery: Delivery<'_>) {
         if entry.connection.is_none() {
-            self.offline.push(SentCopy {
+            self.details().offline.push(SentCopy {
                 to: key,
                 packet_id: 0,
                 qos: delivery.qos,
@@ -69,18 +79,10 @@ impl DeliveryCounts {
     }
 
     fn dropped(&mut self, key: SessionKey, reason: DropReason, reporting: Reporting) {
-        self.dropped[reason as usize] += 1;
+        self.details().dropped[reason as usize] += 1;
         if reporting.dropped {
-            self.missed.push((key, reason));
+            self.details().missed.push((key, reason));
         }
-    }
-
-    #[inline]
-    fn has_reports(&self) -> bool {
-        !(self.missed.is_empty()
-            && self.displaced.is_empty()
-            && self.sent.is_empty()
-            && self.offline.is_empty())
     }
 }
 
@@ -169,15 +171,10 @@ impl Deliverer<'_> {
                 other => counts.offered(key, other, reporting),
             }
             if reporting.delivered && counts.delivered > before {
-                counts.sent.push(sent_copy(key, entry, delivery));
+                counts.details().sent.push(sent_copy(key, entry, delivery));
             }
         }
-        self.count_delivered(publication.origin, &counts);
-        if counts.has_reports() {
-            self.report_missed(publication, &counts);
-            self.reporter().notify_delivered(publication, &counts.sent);
-            self.reporter().notify_offline(publication, &counts.offline);
-        }
+        self.report(publication, publication.origin, counts);
     }
 
     /// An ordinary session never resends a message. Only a share group needs it again, for another member, or a plugin
@@ -281,12 +278,10 @@ impl Deliverer<'_> {
             other => counts.offered(key, other, reporting),
         }
         if reporting.delivered && counts.delivered > 0 {
-            counts.sent.push(sent_copy(key, entry, delivery));
+            counts.details().sent.push(sent_copy(key, entry, delivery));
         }
         self.counters.add(Metric::MessagesPublishRetain, 1);
-        self.count_delivered(Origin::Retained, &counts);
-        self.report_missed(publication, &counts);
-        self.reporter().notify_delivered(publication, &counts.sent);
+        self.report(publication, Origin::Retained, counts);
     }
 
     /// Counts and reports queued messages that newer ones have displaced.
@@ -302,24 +297,28 @@ impl Deliverer<'_> {
         }
     }
 
-    fn report_missed(&mut self, publication: &Publication<'_>, counts: &DeliveryCounts) {
-        for (key, reason) in &counts.missed {
+    #[inline(always)]
+    fn report(&mut self, publication: &Publication<'_>, origin: Origin, counts: DeliveryCounts) {
+        self.counters
+            .add(counters::delivered(origin), counts.delivered);
+        if let Some(details) = counts.details {
+            self.report_details(publication, &details);
+        }
+    }
+
+    fn report_details(&mut self, publication: &Publication<'_>, details: &Details) {
+        for (reason, count) in DropReason::ALL.into_iter().zip(details.dropped) {
+            self.count_dropped(reason, count);
+        }
+        for (key, reason) in &details.missed {
             self.reporter()
                 .report_drops(*key, Some(publication.topic), *reason, 1);
         }
-        self.reporter().note_missed(publication, &counts.missed);
-        self.report_displaced(&counts.displaced);
-    }
-
-    fn count_delivered(&self, origin: Origin, counts: &DeliveryCounts) {
-        self.counters
-            .add(counters::delivered(origin), counts.delivered);
-        if counts.dropped == [0; DropReason::ALL.len()] {
-            return;
-        }
-        for (reason, count) in DropReason::ALL.into_iter().zip(counts.dropped) {
-            self.count_dropped(reason, count);
-        }
+        self.reporter().note_missed(publication, &details.missed);
+        self.report_displaced(&details.displaced);
+        self.reporter().notify_delivered(publication, &details.sent);
+        self.reporter()
+            .notify_offline(publication, &details.offline);
     }
 
     fn count_dropped(&self, reason: DropReason, count: u64) {

@@ -51,6 +51,8 @@ pub(crate) enum Mail {
     LostLife,
     /// Links have acknowledged publications.
     LinksAcknowledged,
+    /// A visitor has left bytes in out-buffers.
+    EndTurn,
     /// The node is stopping: disconnect all clients.
     Stop,
     /// Runs on the shard's thread.
@@ -185,6 +187,8 @@ fn open(shard: &ShardRef, mail: Mail) {
         Mail::Session(event) => shard.lock().session_event(event),
         Mail::LostLife => shard.lock().lost_life(),
         Mail::LinksAcknowledged => shard.lock().publishing().links_acknowledged(),
+        // All mail begins a turn.
+        Mail::EndTurn => {}
         Mail::Stop => shard.lock().stop(),
         Mail::Run(run) => run(shard),
     }

@@ -18,9 +18,12 @@ use crate::{
 };
 use parking_lot::Mutex;
 use raftmq_mqtt::publication::Publication;
-use std::sync::{
-    Arc, OnceLock, Weak,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Waker,
 };
 use tokio::runtime::Handle;
 
@@ -136,19 +139,29 @@ impl Mailbox {
         }
     }
 
-    /// Brings one publication to the shard's subscribers by a visit, without a frame. Returns whether that was possible.
+    /// Brings one publication to the out-buffers of the shard's subscribers, without a frame. Returns whether that was
+    /// possible. The caller must then [end the turn](Mailbox::end_turn), so several publications can share a write.
     pub(in crate::shard) fn hand(
         &self,
         publication: &Publication<'_>,
         routed_at: u64,
         budget: &mut Budget,
     ) -> bool {
-        let delivered = self.visit(budget, |shard, budget| {
-            shard
+        let delivered = self.enter(|turn, flusher| {
+            let is_delivered = turn
                 .forwarded()
-                .deliver_paid(publication, routed_at, budget)
+                .deliver_paid(publication, routed_at, budget);
+            turn.output.set_flusher(&flusher);
+            is_delivered
         });
         delivered == Some(true)
+    }
+
+    /// Makes the shard write its out-buffers, by a visit or by mail.
+    pub(in crate::shard) fn end_turn(&self, budget: &mut Budget) {
+        if self.visit(budget, |_, _| ()).is_none() {
+            self.put(Mail::EndTurn);
+        }
     }
 
     /// Answers the shard's publishers after a link has confirmed `count` of their messages, by a visit or by mail.
@@ -184,6 +197,20 @@ impl Mailbox {
         budget: &mut Budget,
         work: impl FnOnce(&mut Turn<'_>, &mut Budget) -> T,
     ) -> Option<T> {
+        self.enter(|turn, flusher| {
+            let result = work(turn, budget);
+            let dirty = turn.output.dirty_count();
+            // Only the flusher comes back for acknowledgements that wait.
+            match turn.output.answers.is_empty() && take(&mut budget.writes, dirty) {
+                true => turn.end_turn(&flusher),
+                false => flusher.wake(),
+            }
+            result
+        })
+    }
+
+    /// Begins a turn on this thread. `work` gets the flusher's waker, and must register or wake it.
+    fn enter<T>(&self, work: impl FnOnce(&mut Turn<'_>, Waker) -> T) -> Option<T> {
         let (shard, runtime) = self.door.shard.get().filter(|_| self.door.is_open())?;
         let shard = shard.upgrade()?;
         let mut locked = shard.try_lock()?;
@@ -194,15 +221,7 @@ impl Mailbox {
         let flusher = locked.output.take_flusher()?;
         // New tasks, such as the release of a broken connection, belong to the shard's thread.
         let _runtime = runtime.enter();
-        let mut turn = Shard::begin_turn(locked);
-        let result = work(&mut turn, budget);
-        // Only the flusher comes back for acknowledgements that wait.
-        match turn.output.answers.is_empty() && take(&mut budget.writes, turn.output.dirty_count())
-        {
-            true => turn.end_turn(&flusher),
-            false => flusher.wake(),
-        }
-        Some(result)
+        Some(work(&mut Shard::begin_turn(locked), flusher))
     }
 }
 

@@ -25,7 +25,7 @@ fn a_message_reaches_the_subscribers_of_three_shards_once_and_in_order() {
 fn a_large_message_for_another_shard_neither_overtakes_nor_repeats() {
     let (_rig, [publisher, subscriber, _]) = Rig::with_three_shards();
     subscriber.subscribe("t");
-    let sizes = [70_000, 1, 70_001, 2];
+    let sizes = [3_000, 70_000, 3_001, 1, 70_001, 3_002, 2];
     // The first round also puts the route into the cache of the subscriber's shard.
     for _ in 0..5 {
         publisher.turn(move |shard, _| {

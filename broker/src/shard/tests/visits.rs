@@ -63,6 +63,34 @@ fn a_visitor_delivers_a_message_if_the_shard_knows_its_route() {
 }
 
 #[test]
+fn handed_messages_are_written_when_the_visitor_ends_the_turn_or_asks_for_that() {
+    let rig = Rig::start();
+    let (subscriber, mailbox) = (rig.client("subscriber"), &rig.engine().mailboxes[0]);
+    subscriber.subscribe("t");
+    subscriber.send(&publish("t"));
+    subscriber.receive(PUBLISH);
+    let hand = |payload| {
+        let message = Publication {
+            payload,
+            ..publication(QoS::AtMostOnce)
+        };
+        while !mailbox.hand(&message, ROUTED_AT, &mut Budget::default()) {
+            visit(&rig, |_, _| ());
+        }
+    };
+    let ends: [&dyn Fn(); 2] = [&|| mailbox.end_turn(&mut Budget::default()), &|| {
+        mailbox.put(Mail::EndTurn)
+    }];
+    for end in ends {
+        hand(b"first");
+        hand(b"second");
+        end();
+        assert!(subscriber.receive(PUBLISH).ends_with(b"first"));
+        assert!(subscriber.receive(PUBLISH).ends_with(b"second"));
+    }
+}
+
+#[test]
 fn a_shard_admits_no_visitor_between_two_steps_of_a_task() {
     let rig = Rig::start();
     let (mailbox, step) = (&rig.engine().mailboxes[0], Arc::new(Barrier::new(2)));
