@@ -414,3 +414,14 @@ fn all_sources() -> impl Iterator<Item = PathBuf> {
     }
     sources.into_iter()
 }
+
+/// A clock that is ahead at boot would end sessions and retained messages for good.
+#[test]
+fn the_unit_file_starts_a_node_after_the_clock_is_set() {
+    let unit = read(Path::new("deploy/raftmq.service"));
+    for key in ["After=", "Wants="] {
+        let units = unit.lines().filter_map(|line| line.strip_prefix(key));
+        let mut units = units.flat_map(str::split_whitespace);
+        assert!(units.any(|unit| unit == "time-sync.target"), "{key}");
+    }
+}

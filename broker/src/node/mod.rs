@@ -3,6 +3,7 @@
 
 mod bans;
 mod client_row;
+mod clock_source;
 mod cluster_threads;
 mod cluster_watch;
 mod data_dir;

@@ -78,6 +78,7 @@ impl Node {
             notes,
         } = Preparation::new(loaded)?;
         notes.iter().for_each(Note::log);
+        super::clock_source::check(config.members().len());
         plugins.begin();
         let extensions = plugins.extensions();
         let ports = Ports::open(config, http_control.settings().address).await?;

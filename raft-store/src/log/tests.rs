@@ -489,23 +489,32 @@ async fn a_damaged_database_of_votes_is_refused_without_a_panic() -> TestResult 
 fn acknowledged_entries_survive_a_power_cut_at_any_moment() -> TestResult {
     let dir = tempfile::tempdir()?;
     let raft = dir.path().join(RAFT_DIR);
+    // The terms of all entries at each acknowledgement. Each round has its own term.
+    let mut promises: Vec<Vec<u64>> = Vec::new();
     let (result, changes) = power_cut::recorded(|| -> TestResult {
         let (mut disk, _) = LogDisk::open(&raft, dir.path(), owner(), &[0])?;
         let mut dice = StdRng::seed_from_u64(7);
-        let mut next = 0;
+        let mut terms: Vec<u64> = Vec::new();
+        let mut acknowledge = |terms: &[u64]| {
+            power_cut::record(|| power_cut::Change::Acknowledged(terms.len() as u64 - 1));
+            promises.push(terms.to_vec());
+        };
         for round in 0..60 {
             if round % 7 == 6 {
                 // Truncate the tail, as after a leader change.
-                next -= dice.random_range(0..3);
-                disk.stage_truncation(0, next, Some(id(1, next - 1)))?;
-                power_cut::record(|| power_cut::Change::Acknowledged(next - 1));
+                terms.truncate(terms.len() - dice.random_range(0..3));
+                let next = terms.len() as u64;
+                let before = terms.last().map(|term| id(*term, next - 1));
+                disk.stage_truncation(0, next, before)?;
+                acknowledge(&terms);
             }
             for _ in 0..dice.random_range(1..5) {
-                disk.stage_entry(0, &entry(1, next, dice.random_range(0..2000)));
-                next += 1;
+                let (term, index) = (round + 1, terms.len() as u64);
+                disk.stage_entry(0, &entry(term, index, dice.random_range(0..2000)));
+                terms.push(term);
             }
             disk.commit()?;
-            power_cut::record(|| power_cut::Change::Acknowledged(next - 1));
+            acknowledge(&terms);
         }
         Ok(())
     });
@@ -517,12 +526,12 @@ fn acknowledged_entries_survive_a_power_cut_at_any_moment() -> TestResult {
         power_cut::leave(cut, dir.path(), left.path(), &mut dice)?;
         let opened = LogDisk::open(&left.path().join(RAFT_DIR), left.path(), owner(), &[0]);
         let (_, memories) = opened.map_err(|error| format!("seed {seed}: {error}"))?;
-        let last = memories[&0].last().map(|id| id.index);
-        let acknowledged = power_cut::acknowledged(cut);
-        assert!(
-            last >= acknowledged,
-            "seed {seed}: {last:?} of {acknowledged:?}"
-        );
+        let is_promise = |change: &&_| matches!(change, power_cut::Change::Acknowledged(_));
+        let promised = promises[..cut.iter().filter(is_promise).count()].last();
+        for (index, term) in (0..).zip(promised.into_iter().flatten()) {
+            let found = memories[&0].term_of(index);
+            assert_eq!(found, Some(*term), "seed {seed}, entry {index}");
+        }
     }
     Ok(())
 }

@@ -114,3 +114,31 @@ async fn a_silent_leader_is_replaced_too_and_keeps_its_life_for_a_while() -> Tes
     assert_eq!(lives_lost(&cluster, &cluster.running()), 0);
     Ok(())
 }
+
+/// openraft's own timers would wait at least `election_min + election_max`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_election_follows_the_documented_silence() -> TestResult {
+    let cluster = Cluster::serving(3).await?;
+    let limit = cluster.timing.election_min + cluster.timing.election_max;
+    let mut times = Vec::new();
+    // A busy machine can delay a single round.
+    while times.len() < KILLS && times.iter().all(|took| *took >= limit) {
+        let leader = cluster.leader().await?;
+        let term = cluster.store(leader).status().term;
+        propose_until_done(cluster.store(leader), &note("t", "last")).await?;
+        let silent = Instant::now();
+        cluster.isolate(leader);
+        until("a later term", || async {
+            let mut terms = (1..=3).map(|id| cluster.store(id).status().term);
+            terms.any(|later| later > term).then_some(())
+        })
+        .await?;
+        times.push(silent.elapsed());
+        cluster.heal_all();
+        cluster.all_serve().await?;
+        propose_until_done(cluster.store(leader), &note("t", "back")).await?;
+    }
+    println!("silence to the election: {times:?}");
+    assert!(times.iter().any(|took| *took < limit), "{times:?}");
+    Ok(())
+}
