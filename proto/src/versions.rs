@@ -3,8 +3,8 @@
 //! A node says in each request which versions it speaks ([`Speaker`]). Two nodes use the highest version that both speak. If
 //! there is none, they refuse each other.
 //!
-//! A change to a `.proto` file needs a new version here. While the latest version is unreleased, updating its
-//! fingerprint is enough; `tests/fingerprint.rs` says how.
+//! Each change to a `.proto` file or to the bytes of a connection without HTTP/2 needs a new version here, even between two releases.
+//! `tests/fingerprint.rs` checks the files.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 3] = [
+pub const VERSIONS: [Version; 5] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -34,7 +34,7 @@ pub const VERSIONS: [Version; 3] = [
         changes: "each message says which versions its sender speaks; a large command has several log entries; \
                   nodes report running elections, their TLS settings, and the topics of large retained messages; \
                   a node reads and changes the log filter of another, and asks for the hash of its queues; \
-                  nodes send log entries and commands over streams, and messages over connections without HTTP/2; \
+                  nodes send log entries and commands over streams; \
                   a second Raft group holds the queues of persistent sessions, which no longer move between nodes; \
                   the table has the commands FormQueues and ForgetOutgoing",
     },
@@ -43,17 +43,29 @@ pub const VERSIONS: [Version; 3] = [
         since: "0.2.0",
         changes: "the table has the commands UseProtocol and Restore, which import a backup",
     },
+    Version {
+        number: 4,
+        since: "0.2.0",
+        changes: "as version 2, but links and log entries use connections without HTTP/2",
+    },
+    Version {
+        number: 5,
+        since: "0.2.0",
+        changes: "as version 4, with the commands of version 3",
+    },
 ];
 
 /// The version that the import of a backup needs.
-pub const WITH_RESTORE: u32 = 3;
+pub const WITH_RESTORE: u32 = 5;
+/// The lowest version under which a stored log can have imported a backup.
+pub const FIRST_WITH_RESTORE: u32 = 3;
 
 /// The version that a node must speak to understand the command; 0 if the command is never held back.
 #[must_use]
 pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
-        Some(v1::op::Kind::Restore(_)) => WITH_RESTORE,
+        Some(v1::op::Kind::Restore(_)) => FIRST_WITH_RESTORE,
         _ => 0,
     }
 }
@@ -83,8 +95,8 @@ pub struct Spoken {
 impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
-        oldest: 2,
-        newest: 3,
+        oldest: 4,
+        newest: 5,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {
@@ -222,6 +234,15 @@ mod tests {
             let (one, other) = (speaker(1, one.0, one.1), speaker(2, other.0, other.1));
             assert_eq!(one.common(&other).ok(), common);
             assert_eq!(other.common(&one).ok(), common);
+        }
+    }
+
+    #[test]
+    fn builds_with_other_links_are_refused_by_their_number() {
+        let own = speaker(1, Spoken::OWN.oldest, Spoken::OWN.newest);
+        for (oldest, newest) in [(1, 1), (2, 2), (2, 3), (3, 3)] {
+            let refusal = own.common(&speaker(2, oldest, newest));
+            assert!(refusal.is_err_and(|why| why.ends_with(REMEDY)));
         }
     }
 

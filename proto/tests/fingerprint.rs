@@ -1,12 +1,9 @@
 //! Checks that every protocol change has a version. `fingerprint.txt` has a checksum of each declaration in the
 //! `.proto` files of the latest version; comments do not count.
 //!
-//! After a change this test fails. If the latest version in `src/versions.rs` is unreleased, describe the change in its
-//! `changes`, and update the file:
+//! After a change this test fails. Add a version to `src/versions.rs`, and update the file:
 //!
 //!     UPDATE_GOLDEN=1 cargo test -p raftmq-proto
-//!
-//! If the latest version is released, add a version first.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -60,9 +57,11 @@ fn fingerprint(version: &Version) -> String {
     lines
 }
 
-/// Whether users may have a program that speaks the version.
-fn is_released(version: &Version) -> bool {
-    version.since != env!("CARGO_PKG_VERSION")
+/// Whether `number` is above the version of the fingerprint `known`. Only then may the fingerprint be renewed.
+fn has_new_number(known: &str, number: u32) -> bool {
+    let first = known.lines().next().unwrap_or_default();
+    let known = first.strip_prefix("version ").map(str::parse::<u32>);
+    known.is_some_and(|known| known.is_ok_and(|known| known < number))
 }
 
 /// Declarations that appear in only one of the two fingerprints.
@@ -83,19 +82,17 @@ fn a_change_of_the_protocol_has_a_version() {
     if known == present {
         return;
     }
-    let is_new = known.lines().next() != present.lines().next();
     let number = latest().number;
     assert!(
-        is_new || !is_released(latest()),
-        "the protocol has changed since the release of version {number}: add version {} to src/versions.rs\n{:#?}",
+        has_new_number(&known, number),
+        "the protocol has changed since version {number}: add version {} to src/versions.rs\n{:#?}",
         number + 1,
         differences(&known, &present)
     );
     let renews = std::env::var("UPDATE_GOLDEN").is_ok_and(|value| value == "1");
     assert!(
         renews,
-        "the protocol has changed: say so in the `changes` of version {number} in src/versions.rs, then run \
-         UPDATE_GOLDEN=1 cargo test -p raftmq-proto\n{:#?}",
+        "version {number} is new: run UPDATE_GOLDEN=1 cargo test -p raftmq-proto\n{:#?}",
         differences(&known, &present)
     );
     fs::write(path(FINGERPRINT), present).expect("the file is written");
@@ -109,4 +106,12 @@ fn the_fingerprint_covers_fields_and_ignores_comments() {
     assert_eq!(declarations(one).len(), 2);
     let changed = other.replace("uint64 id", "string id");
     assert_ne!(declarations(one), declarations(&changed));
+}
+
+#[test]
+fn a_fingerprint_cannot_be_renewed_under_its_old_number() {
+    let known = "version 5\nmessage Hello 0a1b2c3d\n";
+    assert!(has_new_number(known, 6));
+    assert!(!has_new_number(known, 5) && !has_new_number(known, 4));
+    assert!(!has_new_number("", 6));
 }

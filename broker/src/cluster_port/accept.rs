@@ -1,4 +1,4 @@
-//! Accepts connections, and passes each to the gRPC server or to the links. With TLS, the handshake comes first.
+//! Accepts connections, and passes each to the gRPC server, or on as a raw stream. With TLS, the handshake comes first.
 
 use super::{
     HANDSHAKE_TIMEOUT,

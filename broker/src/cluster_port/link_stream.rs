@@ -1,4 +1,4 @@
-//! The connection of a link, with or without TLS. It shares the port with gRPC, but carries no HTTP/2.
+//! The connection of a link or of log entries, with or without TLS. It shares the port with gRPC, but carries no HTTP/2.
 
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -7,14 +7,16 @@ use tokio::{
 
 /// The first bytes of a link. HTTP/2 begins with `P`.
 pub const LINK_PREFACE: &[u8; 4] = b"LINK";
+// The port tells both from HTTP/2 by one byte.
+const _: () = assert!(LINK_PREFACE[0] == raftmq_store::ENTRIES_PREFACE[0]);
 /// The ALPN protocol of a link. Inside TLS the server cannot wait for the preface, because a gRPC client waits for the
 /// server's first bytes.
 pub(super) const LINK_PROTOCOL: &[u8] = b"raftmq-link";
 
 /// The reading half of a link's connection.
-pub type LinkReader = Box<dyn AsyncRead + Send + Unpin>;
+pub type LinkReader = raftmq_store::RawReader;
 /// The writing half, which any thread may use.
-pub type LinkWriter = Box<dyn AsyncWrite + Send + Unpin>;
+pub type LinkWriter = raftmq_store::RawWriter;
 
 /// Both halves of a link's connection.
 pub struct LinkStream<R = LinkReader> {
@@ -33,7 +35,7 @@ impl LinkStream {
         }
     }
 
-    pub(super) fn tls(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> LinkStream {
+    pub(super) fn tls(stream: impl AsyncRead + AsyncWrite + Send + Sync + 'static) -> LinkStream {
         let (reader, writer) = tokio::io::split(stream);
         LinkStream {
             reader: Box::new(reader),

@@ -392,7 +392,7 @@ settings! {
         proposal_queue: usize = 16_384, 64 => 1_048_576;
         /// The newest version of the protocol between nodes that this node speaks, if the program knows it. The
         /// cluster uses no newer command while one member has this limit, so an upgrade can be rolled back.
-        max_protocol_version: u32 = 255, 2 => 255;
+        max_protocol_version: u32 = 255, 4 => 255;
     }
 
     /// Plugins, which can be loaded, unloaded and configured while the node runs.

@@ -170,6 +170,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn other_bytes_on_a_link_need_a_new_protocol_version() {
+        let mut bytes = crate::cluster_port::LINK_PREFACE.to_vec();
+        put_head(&batch(1, 3), &mut bytes);
+        let of_version_4 = b"LINK\x0a\0\0\0\x08\x01\x18\xac\x02\x12\x03";
+        assert_eq!(bytes, of_version_4);
+    }
+
     #[tokio::test]
     async fn a_message_above_the_limit_is_refused_by_its_length() {
         let length = (CONTROL_BYTES_MAX as u32 + 1).to_le_bytes();

@@ -6,7 +6,7 @@ use super::{
     progress::Progress,
 };
 use crate::{
-    cluster_port::{LINK_PREFACE, LinkReader, LinkStream},
+    cluster_port::{LINK_PREFACE, LinkReader, LinkStream, LinkWriter},
     engine::Engine,
     shard::serve_hear_out,
 };
@@ -14,6 +14,7 @@ use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use raftmq_mqtt::publication::FRAME_VERSION;
 use raftmq_proto::v1::{self, link_reply, link_server};
+use raftmq_store::ENTRIES_PREFACE;
 use std::{collections::HashMap, convert::Infallible, io, sync::Arc, time::Duration};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tonic::{Code, Request, Response, Status};
@@ -29,7 +30,7 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(1);
 /// How long a new connection may take to send its hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Accepts links from peers.
+/// Accepts links from peers, and passes their connections for log entries to the store.
 #[derive(Clone)]
 pub struct LinkService {
     engine: Arc<Engine>,
@@ -67,21 +68,38 @@ impl LinkService {
         link_server::LinkServer::new(self)
     }
 
-    /// Serves the connection of a peer's link in a new task.
+    /// Serves a peer's connection without HTTP/2 in a new task: a link, or log entries for the store.
     pub fn accept(&self, stream: LinkStream) {
         let (service, mut ended) = (self.clone(), self.engine.ended.clone());
         tokio::spawn(async move {
             tokio::select! {
                 biased;
                 // The sender reopens the stream.
-                Err(error) = service.serve(stream) => tracing::debug!(%error, "a link from a peer ended"),
+                Err(error) = service.dispatch(stream) => tracing::debug!(%error, "a connection from a peer ended"),
                 _ = ended.wait_for(|end| *end) => {}
             }
         });
     }
 
-    async fn serve(&self, LinkStream { reader, mut writer }: LinkStream) -> io::Result<Infallible> {
-        let (hello, batches) = tokio::time::timeout(HELLO_TIMEOUT, read_hello(reader)).await??;
+    async fn dispatch(
+        &self,
+        LinkStream { mut reader, writer }: LinkStream,
+    ) -> io::Result<Infallible> {
+        let mut preface = [0; LINK_PREFACE.len()];
+        tokio::time::timeout(HELLO_TIMEOUT, reader.read_exact(&mut preface)).await??;
+        match &preface {
+            LINK_PREFACE => self.serve(Incoming::new(reader), writer).await,
+            ENTRIES_PREFACE => self.engine.store.serve_entries(reader, writer).await,
+            _ => Err(io::Error::other("the connection is not that of a node")),
+        }
+    }
+
+    async fn serve(
+        &self,
+        mut batches: Incoming<LinkReader>,
+        mut writer: LinkWriter,
+    ) -> io::Result<Infallible> {
+        let hello: v1::LinkHello = tokio::time::timeout(HELLO_TIMEOUT, batches.next()).await??;
         if let Err(status) = self.check(&hello) {
             let refusal = v1::LinkRefusal {
                 reason: status.message().to_owned(),
@@ -195,16 +213,6 @@ impl link_server::Link for LinkService {
         serve_hear_out(&self.engine, request).await;
         Ok(Response::new(v1::HearOutReply {}))
     }
-}
-
-async fn read_hello(mut reader: LinkReader) -> io::Result<(v1::LinkHello, Incoming<LinkReader>)> {
-    let mut preface = [0; LINK_PREFACE.len()];
-    reader.read_exact(&mut preface).await?;
-    if preface != *LINK_PREFACE {
-        return Err(io::Error::other("the connection is not a link"));
-    }
-    let mut incoming = Incoming::new(reader);
-    Ok((incoming.next().await?, incoming))
 }
 
 /// Sends the welcome, the current acknowledgement, then each later one. Batches up to the welcome's `last_seq` have been

@@ -54,7 +54,7 @@ use tokio::{
 };
 use tonic::transport::Server;
 
-/// Each HTTP/2 frame costs its sender a system call, so a log entry should fit into one.
+/// Each HTTP/2 frame costs its sender a system call, so a batch for the leader should fit into one.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 
 /// File descriptors that a node needs in addition to its connections.

@@ -1,5 +1,6 @@
 //! Mutual TLS between nodes.
 
+mod entries;
 mod rotation;
 mod strangers;
 mod turning_on;

@@ -5,7 +5,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
-/// Requests that the transport has not taken yet: at most a notice and a question.
+/// Requests that the transport has not taken yet: at most a cancelled one and the next.
 const REQUESTS_AHEAD: usize = 2;
 
 /// A stream whose peer answers each question once, in order. It is unusable after an error.
@@ -38,12 +38,6 @@ impl<Request, Reply, Replies> Exchanges<Request, Replies>
 where
     Replies: Stream<Item = Result<Reply, Status>> + Unpin,
 {
-    /// Sends a request that gets no reply. Fails if the transport cannot take it at once.
-    pub(crate) fn tell(&self, request: Request) -> Result<(), Status> {
-        let sent = self.requests.try_send(request);
-        sent.map_err(|error| Status::unavailable(error.to_string()))
-    }
-
     /// Sends a request and waits for its reply. It may be cancelled: a later call skips the late reply.
     pub(crate) async fn ask(&mut self, request: Request) -> Result<Reply, Status> {
         self.requests.send(request).await.map_err(|_| ended())?;
@@ -78,7 +72,6 @@ mod tests {
             unanswered: 0,
         };
         assert!(exchanges.ask("cancelled").now_or_never().is_none());
-        exchanges.tell("notice").expect("an open stream");
         for reply in ["late", "own"] {
             peer.try_send(Ok(reply)).expect("room");
         }

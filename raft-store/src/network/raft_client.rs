@@ -1,4 +1,4 @@
-//! openraft's view of a peer: AppendEntries, RequestVote and InstallSnapshot as gRPC calls.
+//! openraft's view of a peer: AppendEntries, RequestVote and InstallSnapshot as requests to it.
 
 use std::error::Error;
 use std::fmt;
@@ -17,12 +17,12 @@ use openraft::{AnyError, OptionalSend};
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
 use tokio::sync::watch;
-use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::append_size::AppendSize;
+use super::append_way::AppendWay;
 use super::commit_notice::{Confirmed, commits_with};
-use super::exchanges::Exchanges;
+use super::entry_stream::EntryStream;
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
 use super::{purpose_of, snapshot_stream};
@@ -64,19 +64,8 @@ pub(crate) struct PeerClient {
     raft_id: u64,
     member: Member,
     append_size: AppendSize,
-    way: Way,
+    way: AppendWay,
     confirmed: Option<Confirmed>,
-}
-
-/// How the next AppendEntries request travels. Only the errors of a call tell an ended process from a silent one, so
-/// every failure leads back to calls.
-#[derive(Default)]
-enum Way {
-    #[default]
-    Call,
-    /// The last call was answered. A client for a single request, as reads use it, never opens the stream.
-    NewStream,
-    Stream(Box<Exchanges<proto::AppendRequest, Streaming<proto::AppendReply>>>),
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -88,21 +77,34 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             raft_id: target,
             member: node.clone(),
             append_size: AppendSize::new(&self.timing),
-            way: Way::Call,
+            way: AppendWay::default(),
             confirmed: None,
         }
     }
 }
 
-impl PeerClient {
-    fn client(&self, purpose: Purpose) -> Result<RaftClient<Channel>, tonic::Status> {
-        let table = self.network.addresses.as_ref().map(watch::Receiver::borrow);
+impl Network {
+    /// Calls `work` with the latest address of a member.
+    fn with_latest<T>(&self, raft_id: u64, member: &Member, work: impl FnOnce(&Member) -> T) -> T {
+        let table = self.addresses.as_ref().map(watch::Receiver::borrow);
         let latest = table
             .as_ref()
-            .and_then(|table| table.membership_config.membership().get_node(&self.raft_id));
-        self.network
-            .pool
-            .client_of(latest.unwrap_or(&self.member), purpose)
+            .and_then(|table| table.membership_config.membership().get_node(&raft_id));
+        work(latest.unwrap_or(member))
+    }
+}
+
+impl PeerClient {
+    fn client(&self, purpose: Purpose) -> Result<RaftClient<Channel>, tonic::Status> {
+        let client = |member: &Member| self.network.pool.client_of(member, purpose);
+        self.network.with_latest(self.raft_id, &self.member, client)
+    }
+
+    fn take_stream(&mut self) -> Option<Box<EntryStream>> {
+        let network = &self.network;
+        let dial = |member: &Member| network.pool.entry_stream(member);
+        self.way
+            .take_stream(|| network.with_latest(self.raft_id, &self.member, dial))
     }
 
     /// A client for a snapshot, if the member answers. Raft retries a dead member many times a second, and each
@@ -125,29 +127,20 @@ impl PeerClient {
         &mut self,
         request: proto::AppendRequest,
     ) -> Result<proto::AppendReply, tonic::Status> {
-        let stream = match std::mem::take(&mut self.way) {
-            Way::Call => None,
-            Way::NewStream => {
-                let mut client = self.client(purpose_of(self.network.group))?;
-                let opening = Exchanges::open(|requests| client.appends(requests));
-                opening.await.ok().map(Box::new)
-            }
-            Way::Stream(stream) => Some(stream),
-        };
-        if let Some(mut stream) = stream
-            && let Ok(reply) = stream.ask(request.clone()).await
+        if let Some(mut stream) = self.take_stream()
+            && let Ok(reply) = stream.ask(&request).await
         {
-            self.way = Way::Stream(stream);
+            self.way.keep(stream);
             return Ok(reply);
         }
         let mut client = self.client(purpose_of(self.network.group))?;
         let reply = client.append(request).await?.into_inner();
-        self.way = Way::NewStream;
+        self.way.call_answered();
         Ok(reply)
     }
 
     /// Handles a request that only announces a commit, without waiting for a reply. Returns whether it did.
-    fn announce(&mut self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+    async fn announce(&mut self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
         let (previous, commit) = (rpc.prev_log_id, rpc.leader_commit);
         let is_notice = |known: Confirmed| known.is_notice(previous, commit, Moment::now());
         if !rpc.entries.is_empty() || !self.confirmed.is_some_and(is_notice) {
@@ -161,11 +154,18 @@ impl PeerClient {
             is_notice: true,
             ..self.request(rpc.clone())
         };
-        let (Way::Stream(stream), Some(confirmed)) = (&mut self.way, &mut self.confirmed) else {
+        let limit = self.network.timing.answer();
+        let stream = self.way.take_answered_stream();
+        let (Some(mut stream), Some(confirmed)) = (stream, &mut self.confirmed) else {
             return false;
         };
         (confirmed.commit, confirmed.told) = (commit, commit);
-        stream.tell(notice).is_ok()
+        let sent = tokio::time::timeout(limit, stream.send(&notice)).await;
+        let is_sent = matches!(sent, Ok(Ok(())));
+        if is_sent {
+            self.way.keep(stream);
+        }
+        is_sent
     }
 
     /// `entry`, if it is committed as soon as the peer has it.
@@ -200,7 +200,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, ClientError> {
-        if self.announce(&rpc) {
+        if self.announce(&rpc).await {
             return Ok(AppendEntriesResponse::Success);
         }
         self.confirmed = None;
@@ -213,7 +213,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let told = commit.max(self.early_commit(rpc.vote, matching));
         rpc.leader_commit = told;
         let request = self.request(rpc);
-        // No gRPC timeout: it could fire first and look like any other error. Dropping the call cancels it at the peer.
+        // No gRPC timeout: it could fire first and look like any other error. Dropping the request ends its call or stream.
         let limit = self.network.timing.answer();
         let sent = Moment::now();
         let Ok(reply) = tokio::time::timeout(limit, self.append(request)).await else {

@@ -69,7 +69,10 @@ impl ServiceParts {
         }
     }
 
-    async fn append(&self, request: proto::AppendRequest) -> Result<proto::AppendReply, Status> {
+    pub(crate) async fn append(
+        &self,
+        request: proto::AppendRequest,
+    ) -> Result<proto::AppendReply, Status> {
         self.working()?;
         let header = self.admission.raft(request.header)?;
         let group = self.groups.of(&header)?;

@@ -16,6 +16,7 @@ mod lost;
 mod outbox;
 mod parts;
 mod persistence;
+mod restore;
 mod snapshots;
 mod wills;
 

@@ -25,7 +25,6 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tonic::transport::server::TcpIncoming;
 
 pub type TestResult = Result<(), Box<dyn Error>>;
 
@@ -288,7 +287,7 @@ impl Cluster {
                 })
                 .collect(),
             joins: id > self.founders,
-            dialer: raftmq_store::Dialer::default(),
+            dialer: crate::port::dialer(),
             timing: self.timing.clone(),
             limits: self.limits.clone(),
         }
@@ -494,14 +493,9 @@ pub async fn run(config: StoreConfig, address: &str) -> Result<Running, Box<dyn 
     })
     .await?;
     let (stop_server, stopped) = oneshot::channel::<()>();
-    let service = store.service();
+    let serving = crate::port::serve(store.clone(), listener);
     let server = tokio::spawn(async move {
-        let server = tonic::transport::Server::builder()
-            .tcp_nodelay(true)
-            .add_service(service);
-        let serving =
-            server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true)));
-        tokio::select! { _ = serving => {}, _ = stopped => {} }
+        tokio::select! { () = serving => {}, _ = stopped => {} }
     });
     Ok(Running {
         store,

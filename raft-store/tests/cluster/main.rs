@@ -7,6 +7,7 @@ mod harness;
 mod leadership_transfer;
 mod leases;
 mod membership;
+mod port;
 mod queue_members;
 mod queue_storage;
 mod queues;

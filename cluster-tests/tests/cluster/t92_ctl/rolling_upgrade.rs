@@ -1,6 +1,6 @@
-//! Nodes of protocol version 2 are replaced one by one, under load.
+//! Nodes of protocol version 4 are replaced one by one, under load.
 //!
-//! The old nodes are this program with `cluster.max_protocol_version = 2`, or the program in `RAFTMQ_OLDER_BIN`.
+//! The old nodes are this program with `cluster.max_protocol_version = 4`, or the program in `RAFTMQ_OLDER_BIN`.
 
 use super::{ctl, json, shown};
 use raftmq_cluster_tests::{
@@ -15,7 +15,7 @@ fn start_old(node: &mut Node) {
     match std::env::var("RAFTMQ_OLDER_BIN") {
         // The shell drops the path of the current program.
         Ok(older) => node.set_launcher(&["sh", "-c", r#"shift; exec "$0" "$@""#, &older]),
-        Err(_) => node.set_launcher(&["env", "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION=2"]),
+        Err(_) => node.set_launcher(&["env", "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION=4"]),
     }
     node.start();
 }
@@ -96,10 +96,10 @@ async fn no_message_is_lost_and_the_new_version_waits_for_the_last_node() {
         flows(&mut count).await;
         if id == 3 {
             shown(&cluster, 1, &["export", file]).await;
-            held_back(&cluster, file, "node 3 speaks version 2").await;
+            held_back(&cluster, file, "node 3 speaks version 4").await;
             let state = json(&cluster, 1, &["cluster"]).await;
-            assert_eq!(state["nodes"][0]["protocol_version"], 3);
-            assert_eq!(state["nodes"][2]["protocol_version"], 2);
+            assert_eq!(state["nodes"][0]["protocol_version"], 5);
+            assert_eq!(state["nodes"][2]["protocol_version"], 4);
             let doctor = ctl(&cluster, 1, &["doctor", "--json"]).await;
             assert!(doctor.stdout.contains("protocol_differs"), "{doctor:?}");
         }

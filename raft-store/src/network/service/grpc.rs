@@ -22,20 +22,6 @@ impl RaftRpc for RaftService {
             .map(Response::new)
     }
 
-    type AppendsStream = Pin<Box<dyn Stream<Item = Result<proto::AppendReply, Status>> + Send>>;
-
-    async fn appends(
-        &self,
-        requests: Request<Streaming<proto::AppendRequest>>,
-    ) -> Result<Response<Self::AppendsStream>, Status> {
-        let parts = Arc::clone(&self.parts);
-        let replies = requests.into_inner().try_filter_map(move |request| {
-            let (parts, is_answered) = (Arc::clone(&parts), !request.is_notice);
-            async move { Ok(Some(parts.append(request).await?).filter(|_| is_answered)) }
-        });
-        Ok(Response::new(Box::pin(replies)))
-    }
-
     async fn vote(
         &self,
         request: Request<proto::VoteRequest>,
