@@ -89,7 +89,8 @@ async fn clients_of_one_node() {
             payload_bytes: 256 << 10,
             burst: 1,
             rounds: 8,
-            // A piece of a message and the PINGREQ behind it wake the node once or twice.
+            // A piece of a message and the PINGREQ behind it wake the node once or twice. Twice costs 9 % more
+            // instructions, so the file must hold the counts of such a run.
             worse_max_percent: [5.0, 40.0],
             ..PAIRS
         },
