@@ -11,5 +11,6 @@ fn main() {
     // "rustc 1.88.0 (...)"
     let text = text.unwrap_or_default();
     let version = text.split_whitespace().nth(1).unwrap_or_default();
-    println!("cargo::rustc-env=RAFTMQ_RUSTC_VERSION={version}");
+    // `cargo run` passes it to the program, too, which refuses unknown variables with its own prefix.
+    println!("cargo::rustc-env=BUILT_WITH_RUSTC={version}");
 }

@@ -425,3 +425,10 @@ fn the_unit_file_starts_a_node_after_the_clock_is_set() {
         assert!(units.any(|unit| unit == "time-sync.target"), "{key}");
     }
 }
+
+/// `cargo run` passes the variables of a build script to the program, which would take them for misspelled settings.
+#[test]
+fn the_build_script_sets_no_variable_that_looks_like_a_setting() {
+    let script = read(Path::new("broker/build.rs"));
+    assert!(!script.contains("rustc-env=RAFTMQ_"));
+}

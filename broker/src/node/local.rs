@@ -112,7 +112,7 @@ fn refusal(refusal: SubscribeRefusal) -> NodeError {
 }
 
 /// The compiler's version, supplied by the build script.
-const RUSTC_VERSION: &str = env!("RAFTMQ_RUSTC_VERSION");
+const RUSTC_VERSION: &str = env!("BUILT_WITH_RUSTC");
 
 fn stopped() -> NodeError {
     NodeError::NotServing("this node stops".to_owned())
