@@ -27,14 +27,14 @@ use raftmq_mqtt::{
 #[derive(Default)]
 struct DeliveryCounts {
     delivered: u64,
+    /// Indexed by `DropReason`.
+    dropped: [u64; DropReason::ALL.len()],
     /// Usually `None`, so that a publication neither clears nor frees these.
     details: Option<Box<Details>>,
 }
 
 #[derive(Default)]
 struct Details {
-    /// Indexed by `DropReason`.
-    dropped: [u64; DropReason::ALL.len()],
     /// The subscribers that missed the message, for event listeners and plugins.
     missed: Vec<(SessionKey, DropReason)>,
     /// Older messages that this one displaced from full queues.
@@ -79,7 +79,7 @@ impl DeliveryCounts {
     }
 
     fn dropped(&mut self, key: SessionKey, reason: DropReason, reporting: Reporting) {
-        self.details().dropped[reason as usize] += 1;
+        self.dropped[reason as usize] += 1;
         if reporting.dropped {
             self.details().missed.push((key, reason));
         }
@@ -301,15 +301,17 @@ impl Deliverer<'_> {
     fn report(&mut self, publication: &Publication<'_>, origin: Origin, counts: DeliveryCounts) {
         self.counters
             .add(counters::delivered(origin), counts.delivered);
+        if counts.dropped != [0; DropReason::ALL.len()] {
+            for (reason, count) in DropReason::ALL.into_iter().zip(counts.dropped) {
+                self.count_dropped(reason, count);
+            }
+        }
         if let Some(details) = counts.details {
             self.report_details(publication, &details);
         }
     }
 
     fn report_details(&mut self, publication: &Publication<'_>, details: &Details) {
-        for (reason, count) in DropReason::ALL.into_iter().zip(details.dropped) {
-            self.count_dropped(reason, count);
-        }
         for (key, reason) in &details.missed {
             self.reporter()
                 .report_drops(*key, Some(publication.topic), *reason, 1);
