@@ -30,6 +30,18 @@ pub(crate) struct News {
     pub offline: Vec<(Arc<str>, Message, Options<'static>)>,
 }
 
+impl News {
+    /// A mailbox counts only the frames, so they must not pin their blocks while they wait there.
+    fn detach_frames(&mut self) {
+        let passed = self.passed.iter_mut().map(|passed| &mut passed.message);
+        let lost = self.lost.iter_mut().map(|(_, message, _)| message);
+        let offline = self.offline.iter_mut().map(|(_, message, _)| message);
+        for message in passed.chain(lost).chain(offline) {
+            message.frame.detach();
+        }
+    }
+}
+
 /// A message for receivers that have no queue. Most of them can be on other nodes.
 pub(crate) struct Passed {
     pub message: Message,
@@ -145,7 +157,7 @@ impl Effects for Observer {
             return;
         };
         let passed = &mut self.news_for(client_id).passed;
-        let same = passed.pop_if(|last| Arc::ptr_eq(&last.message.frame, &message.frame));
+        let same = passed.pop_if(|last| std::ptr::eq(&*last.message.frame, &*message.frame));
         let mut last = same.unwrap_or_else(|| Passed {
             message: message.clone(),
             targets: Vec::new(),
@@ -166,7 +178,8 @@ impl QueueObserver for Observer {
         self.up = None;
         let mut budget = Budget::default();
         for (mailbox, news) in self.mailboxes.iter().zip(&mut self.news) {
-            if let Some(news) = news.take() {
+            if let Some(mut news) = news.take() {
+                news.detach_frames();
                 mailbox.tell(news, &mut budget);
             }
         }

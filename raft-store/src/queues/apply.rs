@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::counts::Offline;
-use super::messages::Slot;
+use super::messages::{Proposal, Slot};
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader};
@@ -41,8 +41,9 @@ impl Queues {
         effects: &mut dyn Effects,
     ) -> Result<Vec<Claim>, Malformed> {
         let (mut from, mut stale) = (Reader(records), Vec::new());
+        let mut proposal = Proposal::new(records);
         while !from.is_empty() {
-            match self.apply_one(Record::read(&mut from)?, effects) {
+            match self.apply_one(Record::read(&mut from)?, &mut proposal, effects) {
                 Err(Refusal::Malformed) => return Err(Malformed),
                 Err(Refusal::Stale(claim)) if stale.last() != Some(&claim) => stale.push(claim),
                 _ => {}
@@ -51,7 +52,12 @@ impl Queues {
         Ok(stale)
     }
 
-    fn apply_one(&mut self, record: Record<'_>, effects: &mut dyn Effects) -> Result<(), Refusal> {
+    fn apply_one(
+        &mut self,
+        record: Record<'_>,
+        proposal: &mut Proposal<'_>,
+        effects: &mut dyn Effects,
+    ) -> Result<(), Refusal> {
         match record {
             Record::Claimed(owner) => self.claim(&owner, effects)?,
             Record::Disconnected { claim, sent_upto } => {
@@ -68,7 +74,7 @@ impl Queues {
                 targets,
             } => {
                 if self.admit(source)? && !targets.is_empty() {
-                    let slot = self.messages.insert(frame, at_ms);
+                    let slot = self.messages.insert_from(proposal, frame, at_ms);
                     self.distribute(slot, targets, effects)?;
                     self.messages.release(slot);
                 }

@@ -1,14 +1,16 @@
 //! Message bodies, and the deliveries that refer to them.
 //!
-//! A body is copied out of its log entry. A slice of the entry would save the allocation, but one waiting message would
-//! then pin hundreds of delivered ones, and the limit on memory would not hold.
+//! Most messages are delivered within milliseconds, so the small ones of a proposal share one copy of it, a *block*. But one
+//! waiting message would pin hundreds of delivered ones, and the limit on memory would not hold. So only the latest
+//! blocks remain, and a message that outlasts its block gets an allocation of its own.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use slab::Slab;
 
-use super::Options;
 use super::reader::{Malformed, Reader};
+use super::{Frame, Options};
 
 /// The memory of a message beside its frame, and of a delivery beside its rare options.
 const MESSAGE_BYTES: u64 = 64;
@@ -17,11 +19,19 @@ const DELIVERY_BYTES: u64 = 32;
 /// The most free slots that remain allocated when no message is stored. Each snapshot clones them.
 const SLOTS_KEPT: usize = 65_536;
 
+/// The memory of all blocks, which [`Messages::bytes`] does not count.
+const BLOCKS_BYTES_MAX: usize = 4 << 20;
+/// A larger proposal gets no block.
+const BLOCK_BYTES_MAX: usize = 512 << 10;
+/// A block is worth its copy for a frame up to this size, in a proposal that has space for so many of them.
+const SHARING_FRAME_BYTES_MAX: usize = 1024;
+const SHARING_FRAMES_MIN: usize = 4;
+
 /// A stored message.
 #[derive(Clone, Debug)]
 pub struct Message {
     /// The encoded publication.
-    pub frame: Arc<[u8]>,
+    pub frame: Frame,
     /// When it arrived, in Unix milliseconds.
     pub at_ms: u64,
 }
@@ -106,14 +116,82 @@ pub(super) struct Messages {
     bytes: u64,
     /// Consecutive deliveries of one share group share this allocation.
     last_rare: Option<Arc<RareOptions>>,
+    /// The oldest first.
+    blocks: VecDeque<Block>,
+    blocks_bytes: usize,
+}
+
+/// A copy of a proposal, and the slots that were filled from it. They may hold later messages by now.
+#[derive(Clone, Debug)]
+struct Block {
+    bytes: Arc<[u8]>,
+    slots: Vec<Slot>,
+}
+
+/// A proposal while its records are applied.
+pub(super) struct Proposal<'r> {
+    records: &'r [u8],
+    /// Whether the newest block is a copy of `records`.
+    has_block: bool,
+}
+
+impl Proposal<'_> {
+    pub fn new(records: &[u8]) -> Proposal<'_> {
+        Proposal {
+            records,
+            has_block: false,
+        }
+    }
 }
 
 impl Messages {
     /// Stores a message, which the caller holds until [`Messages::release`].
     pub fn insert(&mut self, frame: &[u8], at_ms: u64) -> Slot {
+        self.store(Frame::copy_of(frame), at_ms)
+    }
+
+    /// Like `insert`, for a frame that is a part of the proposal's records.
+    pub fn insert_from(&mut self, proposal: &mut Proposal<'_>, frame: &[u8], at_ms: u64) -> Slot {
+        let records = proposal.records;
+        let is_sharing = frame.len() <= SHARING_FRAME_BYTES_MAX
+            && (SHARING_FRAMES_MIN * frame.len()..=BLOCK_BYTES_MAX).contains(&records.len());
+        if is_sharing && !std::mem::replace(&mut proposal.has_block, true) {
+            self.add_block(records, records.len() / frame.len().max(32));
+        }
+        let Some(block) = self.blocks.back_mut().filter(|_| is_sharing) else {
+            return self.insert(frame, at_ms);
+        };
+        block.slots.push(Slot(self.slots.vacant_key() as u32));
+        let frame = Frame::part_of(&block.bytes, records, frame);
+        self.store(frame, at_ms)
+    }
+
+    fn store(&mut self, frame: Frame, at_ms: u64) -> Slot {
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
-        let frame = frame.into();
         Slot(self.slots.insert((Message { frame, at_ms }, 1)) as u32)
+    }
+
+    fn add_block(&mut self, records: &[u8], frames: usize) {
+        self.blocks_bytes += records.len();
+        while let Some(oldest) = self.blocks.front() {
+            let is_used = Arc::strong_count(&oldest.bytes) > 1;
+            if is_used && self.blocks_bytes <= BLOCKS_BYTES_MAX {
+                break;
+            }
+            for slot in oldest.slots.iter().take_while(|_| is_used) {
+                if let Some((Message { frame, .. }, _)) = self.slots.get_mut(slot.0 as usize)
+                    && frame.is_part_of(&oldest.bytes)
+                {
+                    frame.detach();
+                }
+            }
+            self.blocks_bytes -= oldest.bytes.len();
+            self.blocks.pop_front();
+        }
+        self.blocks.push_back(Block {
+            bytes: records.into(),
+            slots: Vec::with_capacity(frames),
+        });
     }
 
     pub fn get(&self, slot: Slot) -> &Message {
@@ -187,5 +265,47 @@ mod tests {
         let slots: Vec<_> = (0..=SLOTS_KEPT).map(|_| messages.insert(b"m", 0)).collect();
         slots.into_iter().for_each(|slot| messages.release(slot));
         assert_eq!(messages.slots.capacity(), 0);
+    }
+
+    /// Stores a proposal of 100 frames, each of 100 equal bytes.
+    fn propose(messages: &mut Messages, first_byte: u8) -> Vec<Slot> {
+        let frames = (0..100).flat_map(|n| [first_byte.wrapping_add(n); 100]);
+        let records: Vec<u8> = frames.collect();
+        let mut proposal = Proposal::new(&records);
+        let insert = |frame| messages.insert_from(&mut proposal, frame, 0);
+        records.chunks(100).map(insert).collect()
+    }
+
+    #[test]
+    fn delivered_messages_share_one_block_that_the_next_proposal_frees() {
+        let mut messages = Messages::default();
+        for _ in 0..3 {
+            let slots = propose(&mut messages, 0);
+            assert_eq!(messages.blocks.len(), 1);
+            assert_eq!(Arc::strong_count(&messages.blocks[0].bytes), 101);
+            slots.into_iter().for_each(|slot| messages.release(slot));
+        }
+    }
+
+    #[test]
+    fn waiting_messages_keep_their_bytes_and_pin_only_the_latest_blocks() {
+        let mut messages = Messages::default();
+        let (mut waiting, mut blocks) = (Vec::new(), Vec::new());
+        for round in 0..1_000_usize {
+            let mut slots = propose(&mut messages, round as u8);
+            blocks.extend(messages.blocks.back().map(|it| Arc::downgrade(&it.bytes)));
+            let kept = round % 100;
+            waiting.push((slots.remove(kept), (round + kept) as u8));
+            slots.into_iter().for_each(|slot| messages.release(slot));
+        }
+        let pinned = blocks.iter().filter_map(std::sync::Weak::upgrade);
+        assert!(pinned.map(|block| block.len()).sum::<usize>() <= BLOCKS_BYTES_MAX);
+        for (slot, byte) in waiting {
+            let frame = &messages.get(slot).frame;
+            assert_eq!(
+                (&**frame, &*frame.detached()),
+                (&[byte; 100][..], &[byte; 100][..])
+            );
+        }
     }
 }

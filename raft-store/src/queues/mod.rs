@@ -9,7 +9,7 @@
 //! | `apply` | the effect of each record |
 //! | `queue` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
-//! | `messages` | message bodies, stored once for all their deliveries |
+//! | `messages`, `frame` | message bodies, stored once for all their deliveries |
 //! | `counts` | message counts for operators |
 //! | `snapshot`, `backup` | the state as bytes; one queue in a backup |
 
@@ -17,6 +17,7 @@ mod apply;
 mod backup;
 mod batches;
 mod counts;
+mod frame;
 mod messages;
 mod packet_ids;
 mod queue;
@@ -35,6 +36,7 @@ use rustc_hash::FxHashMap;
 pub use self::batches::{BatchId, Batches};
 pub use self::counts::Counts;
 use self::counts::Offline;
+pub use self::frame::Frame;
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;

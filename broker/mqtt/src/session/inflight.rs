@@ -2,12 +2,13 @@
 
 use super::{
     Wire,
-    outbound::{DropReason, Pumped},
+    outbound::{Delivery, DropReason, Pumped},
     pending_delivery::{InflightState, Waiting},
 };
 use crate::{
     codec::{QoS, ReasonCode},
     fanout::{Fanout, Scratch},
+    publication::Publication,
 };
 
 /// One delivery that waits for its acknowledgement.
@@ -87,7 +88,19 @@ pub(super) fn write(
     now_ms: u64,
     scratch: &mut Scratch,
 ) -> Result<(), DropReason> {
-    let publication = waiting.message.publication();
+    let message = (waiting.message.publication(), waiting.delivery());
+    write_borrowed(message, packet_id, repeat, wire, now_ms, scratch)
+}
+
+#[inline]
+pub(super) fn write_borrowed(
+    (publication, delivery): (Publication<'_>, Delivery<'_>),
+    packet_id: u16,
+    repeat: Repeat,
+    wire: &mut Wire<'_>,
+    now_ms: u64,
+    scratch: &mut Scratch,
+) -> Result<(), DropReason> {
     // Once its delivery has begun a message is completed, expired or not [MQTT-4.3.3-7].
     if repeat == Repeat::First
         && publication
@@ -97,10 +110,10 @@ pub(super) fn write(
         return Err(DropReason::Expired);
     }
     let mut message = Fanout::new(publication, now_ms, scratch);
-    if !message.fits(wire, waiting.delivery()) {
+    if !message.fits(wire, delivery) {
         return Err(DropReason::TooLarge);
     }
-    let at = message.append_to(wire, waiting.delivery(), packet_id);
+    let at = message.append_to(wire, delivery, packet_id);
     if repeat == Repeat::Again {
         wire.out[at] |= DUP;
     }

@@ -5,10 +5,10 @@
 //! [`Outbound::resume`], [`Outbound::send`] whenever [`Outbound::can_send`], and [`Outbound::abandon_inflight`].
 
 use super::{
-    InflightState, Outbound, Pumped, Waiting, Wire,
-    inflight::{Inflight, Repeat, write},
+    Delivery, DropReason, InflightState, Outbound, Pumped, Waiting, Wire,
+    inflight::{Inflight, Repeat, write, write_borrowed},
 };
-use crate::{codec::QoS, fanout::Scratch};
+use crate::{codec::QoS, fanout::Scratch, publication::Publication};
 
 /// The queue assigns a packet identifier again only after more deliveries than this.
 const ID_REUSE_DISTANCE: u64 = 32_768;
@@ -54,13 +54,26 @@ impl Outbound {
         }
     }
 
-    /// Drops the copy of the message that was sent last. The next connection takes it from the queue.
-    pub fn drop_last_copy(&mut self) {
-        if let Some(last) = self.inflight.back_mut().filter(|last| !last.awaits_repeat)
-            && let InflightState::Published(sent) = &last.state
-        {
-            last.state = InflightState::Unkept(sent.qos, sent.message.origin());
+    /// Like [`Outbound::send`], but keeps no copy: the next connection takes the message from the queue.
+    ///
+    /// # Errors
+    /// The message has expired or is too large. Nothing has changed.
+    pub fn send_borrowed(
+        &mut self,
+        (packet_id, number): (u16, u64),
+        message: (Publication<'_>, Delivery<'_>),
+        wire: &mut Wire<'_>,
+        now_ms: u64,
+        scratch: &mut Scratch,
+    ) -> Result<(), DropReason> {
+        let (origin, qos) = (message.0.origin, message.1.qos);
+        if qos == QoS::AtMostOnce {
+            return write_borrowed(message, 0, Repeat::First, wire, now_ms, scratch);
         }
+        write_borrowed(message, packet_id, Repeat::First, wire, now_ms, scratch)?;
+        let sent = Inflight::new(packet_id, number, InflightState::Unkept(qos, origin));
+        self.inflight.push_back(sent);
+        Ok(())
     }
 
     /// The number of the first restored delivery that this connection has not been sent.

@@ -214,9 +214,18 @@ impl Engine {
             && outbound.can_send(id, next.number(), next.qos(), wire)
         {
             replica.read_upto = next.number();
-            outbound.send(id, next, wire, now_ms, scratch, note(dropped, replica));
-            if id % 2 == 0 {
-                outbound.drop_last_copy();
+            let message = (next.message().publication(), next.delivery());
+            let place = (id, next.number());
+            match id % 2 == 0
+                && outbound
+                    .send_borrowed(place, message, wire, now_ms, scratch)
+                    .is_ok()
+            {
+                true if next.qos() == QoS::AtMostOnce => {
+                    note(dropped, replica)(Pumped::Sent(0, &next))
+                }
+                true => note(dropped, replica)(Pumped::Sent(id, &next)),
+                false => outbound.send(id, next, wire, now_ms, scratch, note(dropped, replica)),
             }
         }
         outbound.pump(wire, now_ms, scratch, note(dropped, replica));

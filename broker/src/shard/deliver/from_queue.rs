@@ -18,7 +18,7 @@ use crate::{
 use raftmq_mqtt::{
     codec::QoS,
     fanout::Scratch,
-    publication::Stored,
+    publication::{Publication, Stored},
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
 };
 use raftmq_store::queues::{self, Queue, Queues, Record, Stage};
@@ -216,6 +216,9 @@ impl Reading<'_> {
                 return;
             }
             self.cursor.read_upto = number;
+            if self.send_borrowed(delivery) {
+                continue;
+            }
             let Some(waiting) = self.load(delivery) else {
                 continue;
             };
@@ -235,11 +238,44 @@ impl Reading<'_> {
                     self.dequeued.add(pumped);
                 },
             );
-            if !self.reports_acks {
-                self.session.outbound.drop_last_copy();
-            }
         }
         self.cursor.has_more = false;
+    }
+
+    /// Sends straight from the queue. Returns `false` if the message cannot be sent, or if a plugin or a new subscription
+    /// needs a copy of it.
+    fn send_borrowed(&mut self, delivery: &queues::Delivery) -> bool {
+        if self.reports_acks || self.dequeued.has_notices() || self.is_replaying() {
+            return false;
+        }
+        let Ok((publication, _)) = Publication::parse(&self.queues.message(delivery).frame) else {
+            return false;
+        };
+        let (options, qos) = (delivery.options(), qos_of(delivery));
+        let how = Delivery {
+            qos,
+            retain: options.retain,
+            subscription_ids: &unpacked(options.packed_ids),
+        };
+        let is_sent = self
+            .read_filter
+            .is_none_or(|filter| filter.allows(publication.topic))
+            && (self.session.outbound)
+                .send_borrowed(
+                    (delivery.packet_id, delivery.number),
+                    (publication, how),
+                    &mut self.connection.wire(),
+                    self.now_ms,
+                    self.scratch,
+                )
+                .is_ok();
+        if is_sent {
+            self.dequeued.count_sent(publication.origin);
+            if qos == QoS::AtMostOnce {
+                self.cursor.done(delivery.number, self.records);
+            }
+        }
+        is_sent
     }
 
     /// An expired message is not sent, so a run of them needs only one commit.
@@ -250,9 +286,13 @@ impl Reading<'_> {
     }
 
     fn is_wanted(&mut self, waiting: &Waiting, delivery: &queues::Delivery) -> bool {
-        let is_replaying = self.replay.is_some() || self.connection.requests > 0;
         self.may_read(waiting)
-            && (!is_replaying || passes_replay(self.replay, waiting, delivery.options().group))
+            && (!self.is_replaying()
+                || passes_replay(self.replay, waiting, delivery.options().group))
+    }
+
+    fn is_replaying(&self) -> bool {
+        self.replay.is_some() || self.connection.requests > 0
     }
 
     fn may_read(&self, waiting: &Waiting) -> bool {
@@ -260,14 +300,14 @@ impl Reading<'_> {
             .is_none_or(|filter| filter.allows(waiting.message().publication().topic))
     }
 
-    /// Shares the message with the queue. Skips a damaged one.
+    /// A copy of the message that the session can keep. Skips a damaged one.
     fn load(&mut self, delivery: &queues::Delivery) -> Option<Waiting> {
         let (message, options, qos) = (
             self.queues.message(delivery),
             delivery.options(),
             qos_of(delivery),
         );
-        let stored = Stored::shared(message.frame.clone(), message.at_ms);
+        let stored = Stored::shared(message.frame.detached(), message.at_ms);
         let Ok(stored) = stored.inspect_err(crate::queues::log_damaged) else {
             self.cursor
                 .skip(self.key, delivery.number, qos, self.records);

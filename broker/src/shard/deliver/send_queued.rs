@@ -26,10 +26,18 @@ pub(super) struct Dequeued {
 }
 
 impl Dequeued {
+    pub fn has_notices(&self) -> bool {
+        self.notices.is_some()
+    }
+
+    pub fn count_sent(&mut self, origin: Origin) {
+        self.sent[origin as usize] += 1;
+    }
+
     pub fn add(&mut self, pumped: Pumped<'_>) {
         let (packet_id, waiting, dropped) = match pumped {
             Pumped::Sent(packet_id, waiting) => {
-                self.sent[waiting.message().origin() as usize] += 1;
+                self.count_sent(waiting.message().origin());
                 (packet_id, waiting, None)
             }
             Pumped::Dropped(reason, waiting) | Pumped::Forgone(reason, waiting) => {
