@@ -9,7 +9,7 @@
 //! a layer uses for a slow reader.
 
 use super::{
-    nothing_there,
+    short_read::ShortRead,
     websocket::{
         Control, Decoder,
         frame::{self, NORMAL_CLOSURE},
@@ -21,7 +21,7 @@ use std::{
     io::{self, ErrorKind, IoSlice, Read, Write},
     task::{Context, Poll},
 };
-use tokio::{io::Interest, net::TcpStream};
+use tokio::net::TcpStream;
 
 /// Maximum plaintext of one TLS record, plus a margin (RFC 8446 §5.1: 2^14 bytes).
 const RECORD_BYTES_MAX: usize = 20 * 1024;
@@ -266,12 +266,9 @@ impl Layered {
             return Ok(0);
         }
         let from = layers.tls.as_ref().map_or(0, |_| RECORD_BYTES_MAX);
-        let n = self.socket.try_read(&mut buffer[from..])?;
+        let n = self.socket.read_and_clear(&mut buffer[from..])?;
         if n == 0 {
             return Ok(0);
-        }
-        if from + n < buffer.len() {
-            let _ = self.socket.try_io(Interest::READABLE, nothing_there);
         }
         let taken = layers.take_in(buffer, from, from + n);
         // Send alerts, tickets and pongs. If the socket is full, the next write sends the rest.

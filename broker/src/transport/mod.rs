@@ -10,27 +10,27 @@
 //! | [`tls`] | certificates, their reload, the handshake, the identity in a client's certificate |
 //! | [`websocket`] | opening handshake and frames, pure |
 //! | [`quic`] | MQTT over QUIC streams |
+//! | `short_read` | a read that also learns that no more bytes wait |
 //! | `keepalive` | TCP keep-alive, which detects vanished clients |
 
 mod keepalive;
 mod layered;
 pub(crate) mod quic;
+mod short_read;
 pub(crate) mod tls;
 mod websocket;
 
 use bytes::BufMut;
 use layered::{Layered, Layers};
 use rustls::ServerConnection;
+use short_read::ShortRead;
 use std::{
     io::{self, ErrorKind, IoSlice},
     net::Shutdown,
     task::{Context, Poll},
     time::Duration,
 };
-use tokio::{
-    io::Interest,
-    net::{TcpStream, UnixStream},
-};
+use tokio::net::{TcpStream, UnixStream};
 
 pub(crate) use websocket::upgrade;
 
@@ -108,20 +108,8 @@ impl Transport {
     /// `WouldBlock` if no data is available. Otherwise the socket failed, or the client violated a layer's protocol.
     pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
-            Transport::Tcp(socket) => {
-                let n = socket.try_read(buffer)?;
-                if n < buffer.len() && n > 0 {
-                    let _ = socket.try_io(Interest::READABLE, nothing_there);
-                }
-                Ok(n)
-            }
-            Transport::Unix(socket) => {
-                let n = socket.try_read(buffer)?;
-                if n < buffer.len() && n > 0 {
-                    let _ = socket.try_io(Interest::READABLE, nothing_there);
-                }
-                Ok(n)
-            }
+            Transport::Tcp(socket) => socket.read_and_clear(buffer),
+            Transport::Unix(socket) => socket.read_and_clear(buffer),
             Transport::Layered(layered) => layered.try_read(buffer),
         }
     }
@@ -283,9 +271,4 @@ impl Detached {
             }
         })
     }
-}
-
-/// Clears a socket's readiness when passed to `try_io`.
-fn nothing_there() -> io::Result<()> {
-    Err(ErrorKind::WouldBlock.into())
 }
