@@ -82,10 +82,15 @@ impl Distribution {
                 continue;
             }
             let topic = publication.topic;
-            let wanted = self.topics.get(topic).unwrap_or_else(|| {
-                self.topics
-                    .resolve(topic, |table| resolver.local_shards(table, topic))
-            });
+            let resolved;
+            let wanted = match self.topics.get(topic) {
+                Some(cached) => cached,
+                None => {
+                    resolved =
+                        (self.topics).resolve(topic, |table| resolver.local_shards(table, topic));
+                    &resolved
+                }
+            };
             for shard in wanted.iter() {
                 append(shard, frame);
             }

@@ -15,6 +15,7 @@ pub struct TopicCache<T> {
     table: Arc<SharedTable>,
     newest: Newest,
     topics: FxHashMap<Box<str>, Arc<T>>,
+    version: u64,
 }
 
 impl<T> TopicCache<T> {
@@ -24,6 +25,7 @@ impl<T> TopicCache<T> {
             newest: table.newest(),
             table,
             topics: FxHashMap::default(),
+            version: 0,
         }
     }
 
@@ -38,9 +40,16 @@ impl<T> TopicCache<T> {
     }
 
     /// The cached value for `topic`, if it is still valid.
-    pub fn get(&mut self, topic: &str) -> Option<Arc<T>> {
+    pub fn get(&mut self, topic: &str) -> Option<&Arc<T>> {
         self.refresh();
-        self.topics.get(topic).cloned()
+        self.topics.get(topic)
+    }
+
+    /// A value from the cache stays valid while this number is the same as before its look-up.
+    #[inline]
+    pub fn version(&mut self) -> u64 {
+        self.refresh();
+        self.version
     }
 
     /// Resolves `topic` in the table and caches the result. The result matches [`TopicCache::routed_at`] exactly. A
@@ -52,7 +61,7 @@ impl<T> TopicCache<T> {
         self.refresh();
         let resolved = Arc::new(resolve(&table));
         if self.topics.len() >= TOPICS_MAX {
-            self.topics.clear();
+            self.forget_all();
         }
         self.topics.insert(topic.into(), resolved.clone());
         resolved
@@ -60,14 +69,20 @@ impl<T> TopicCache<T> {
 
     /// Clears the cache. For entries that have become stale without a change of the table.
     pub fn forget_all(&mut self) {
+        self.version += 1;
         self.topics.clear();
     }
 
     /// Evicts the topics affected by changes of the table.
+    #[inline]
     pub fn refresh(&mut self) {
-        if self.is_current() {
-            return;
+        if !self.is_current() {
+            self.evict_changed();
         }
+    }
+
+    fn evict_changed(&mut self) {
+        self.version += 1;
         let topics = &mut self.topics;
         let mut wildcard_changes = 0;
         let newest = self.table.changes_since(self.newest.generation, |filter| {

@@ -4,6 +4,7 @@ use super::{Reader, back_pressure::is_any_mailbox_full, state::ConnectionId};
 use crate::shard::{publish::packet::NotPublished, report::reasons, sessions::SessionKey};
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::codec::{self, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode};
+use std::sync::Arc;
 
 /// The read loop's next step after a packet.
 pub(in crate::shard) enum Next {
@@ -54,7 +55,7 @@ impl Reader<'_> {
         if !self.engine.lease.is_held() {
             return (0, Next::Pause);
         }
-        let mut used = 0;
+        let (mut used, mut client_id) = (0, None);
         loop {
             let frame = match codec::frame(&bytes[used..], max_packet_size) {
                 Ok(Some(frame)) => frame,
@@ -70,7 +71,7 @@ impl Reader<'_> {
                 return (used, Next::Throttle);
             }
             let next = match codec::decode(version, &frame) {
-                Ok(packet) => self.packet(key, &packet),
+                Ok(packet) => self.packet(key, &packet, &mut client_id),
                 Err(error) => {
                     self.count_malformed(frame.first_byte);
                     close(error)
@@ -100,7 +101,12 @@ impl Reader<'_> {
             .is_none_or(|rate| rate.has_message(now))
     }
 
-    fn packet(&mut self, key: SessionKey, packet: &Packet<'_>) -> Next {
+    fn packet(
+        &mut self,
+        key: SessionKey,
+        packet: &Packet<'_>,
+        client_id: &mut Option<Arc<str>>,
+    ) -> Next {
         match packet {
             Packet::Publish(publish) => {
                 if self.must_wait(key)
@@ -111,7 +117,7 @@ impl Reader<'_> {
                 if let Some(pause) = self.pause_for(key, publish) {
                     return pause;
                 }
-                match self.publishing.publish_packet(key, publish) {
+                match self.publishing.publish_packet(key, publish, client_id) {
                     Ok(()) => Next::More,
                     Err(NotPublished::NeedsReadBarrier) => Next::ReadBarrier,
                     Err(NotPublished::Refused(reason)) => {

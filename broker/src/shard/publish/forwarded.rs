@@ -63,10 +63,14 @@ impl Forwarded<'_> {
             self.deliverer.deliver_directed(publication);
             return true;
         }
+        let resolved;
         let route = match self.routes.cached(publication.topic) {
             Some(route) => route,
             None if !budget.is_unlimited() => return false,
-            None => self.routes.get(publication.topic, &mut self.deliverer),
+            None => {
+                resolved = self.routes.get(publication.topic, &mut self.deliverer);
+                &resolved
+            }
         };
         if !budget.pays(route.own.len(), bytes, dirty) {
             return false;

@@ -27,11 +27,12 @@ impl From<ReasonCode> for NotPublished {
 }
 
 impl Publishing<'_> {
-    /// Handles a client's PUBLISH.
+    /// Handles a client's PUBLISH. `client_id` keeps the client's identifier for the next packets of the same read.
     pub(in crate::shard) fn publish_packet(
         &mut self,
         key: SessionKey,
         publish: &Publish<'_>,
+        client_id: &mut Option<Arc<str>>,
     ) -> Result<(), NotPublished> {
         let named = self.unaliased_name(key, publish)?;
         let name = named.as_deref().unwrap_or(publish.topic);
@@ -51,7 +52,7 @@ impl Publishing<'_> {
         let Some(entry) = self.deliverer.sessions.get(key) else {
             return Ok(());
         };
-        let client_id = entry.client_id.clone();
+        let client_id = &*client_id.get_or_insert_with(|| entry.client_id.clone());
         let origin = match &entry.connection {
             Some(connection) if connection.listener.is_internal => Origin::Bridge,
             _ => Origin::Client,
@@ -67,7 +68,7 @@ impl Publishing<'_> {
         let retain = match self.policy(key).admit_publish(publish) {
             PublishDecision::Accepted => publish.retain,
             PublishDecision::WithoutRetaining => {
-                self.delete_retained(publish.topic, &client_id);
+                self.delete_retained(publish.topic, client_id);
                 false
             }
             PublishDecision::Refused(reason) => {
@@ -93,7 +94,7 @@ impl Publishing<'_> {
             retain,
             expiry: self.expiry(publish.properties.message_expiry_interval()),
             origin,
-            publisher: &client_id,
+            publisher: client_id,
             target: None,
         };
         if delay_seconds > 0 {

@@ -2,7 +2,11 @@
 //!
 //! In the other order, a client that subscribes in between is not in the route, and does not wait for the table either.
 
-use super::{Publishing, packet::NotPublished, route::Route};
+use super::{
+    Publishing,
+    packet::NotPublished,
+    route::{Lent, Route},
+};
 use crate::shard::sessions::SessionKey;
 use raftmq_mqtt::{
     codec::{Publish, ReasonCode},
@@ -14,17 +18,17 @@ use std::sync::Arc;
 
 /// The route of one message, with an older pledge if RETAIN is set. [`Publishing::publish`] accepts no other route.
 pub(in crate::shard) struct PledgedRoute {
-    route: Arc<Route>,
+    route: Lent,
     pledge: Option<Arc<Pledge>>,
 }
 
 impl PledgedRoute {
     pub fn get(&self) -> &Route {
-        &self.route
+        &self.route.route
     }
 
     #[inline(always)]
-    pub fn into_parts(self) -> (Arc<Route>, Option<Arc<Pledge>>) {
+    pub fn into_parts(self) -> (Lent, Option<Arc<Pledge>>) {
         (self.route, self.pledge)
     }
 }
@@ -38,7 +42,7 @@ impl Publishing<'_> {
         let pledge = publication
             .retain
             .then(|| self.proposals.pledge(self.engine));
-        let route = self.route(publication.topic);
+        let route = self.route(publication.topic).into();
         PledgedRoute { route, pledge }
     }
 
@@ -50,11 +54,11 @@ impl Publishing<'_> {
         publish: &Publish<'_>,
     ) -> Result<PledgedRoute, NotPublished> {
         let pledge = publish.retain.then(|| self.proposals.pledge(self.engine));
-        let route = match self.routes.cached(publish.topic) {
-            Some(route) if !route.is_empty() => route,
+        let route = match self.routes.lend(publish.topic) {
+            Some(lent) if !lent.route.is_empty() => lent,
             _ if self.needs_read_barrier(key) => return Err(NotPublished::NeedsReadBarrier),
-            Some(route) => route,
-            None => self.first_route(publish.topic)?,
+            Some(lent) => lent,
+            None => self.first_route(publish.topic)?.into(),
         };
         Ok(PledgedRoute { route, pledge })
     }

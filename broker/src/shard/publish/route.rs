@@ -21,6 +21,7 @@ use std::sync::{
 
 /// The destinations of a topic, with the round-robin counter of its share groups.
 pub(crate) struct Route {
+    topic: Box<str>,
     pub own: Vec<OwnSubscriber>,
     pub others: Destinations,
     pub lanes: Lanes,
@@ -187,10 +188,27 @@ fn readers(
     subscribers
 }
 
+/// The route of one message. [`Routes::give_back`] saves the look-up for the next message on the same topic.
+pub(in crate::shard) struct Lent {
+    pub route: Arc<Route>,
+    /// See [`TopicCache::version`].
+    version: Option<u64>,
+}
+
+impl From<Arc<Route>> for Lent {
+    fn from(route: Arc<Route>) -> Lent {
+        Lent {
+            route,
+            version: None,
+        }
+    }
+}
+
 /// The routes that one shard has looked up.
 pub(in crate::shard) struct Routes {
     id: ShardId,
     cache: TopicCache<Route>,
+    last: Option<Lent>,
     /// The initial round-robin counter for the share groups of the next new route.
     first_round_robin: usize,
 }
@@ -200,6 +218,7 @@ impl Routes {
         Routes {
             id,
             cache: TopicCache::new(engine.store.table().clone()),
+            last: None,
             first_round_robin: 0,
         }
     }
@@ -207,7 +226,7 @@ impl Routes {
     /// The route of a valid topic name, from the cache or else from the table.
     pub fn get(&mut self, topic: &str, deliverer: &mut Deliverer<'_>) -> Arc<Route> {
         if let Some(route) = self.cached(topic) {
-            return route;
+            return route.clone();
         }
         let route = self.resolve(topic, deliverer.engine, deliverer.sessions);
         deliverer.output.refresh_links(&deliverer.engine.links);
@@ -215,8 +234,25 @@ impl Routes {
     }
 
     #[inline(always)]
-    pub fn cached(&mut self, topic: &str) -> Option<Arc<Route>> {
+    pub fn cached(&mut self, topic: &str) -> Option<&Arc<Route>> {
         self.cache.get(topic)
+    }
+
+    /// Like `cached`, for a caller that needs the other routes meanwhile.
+    #[inline(always)]
+    pub fn lend(&mut self, topic: &str) -> Option<Lent> {
+        let version = Some(self.cache.version());
+        let last = self.last.take();
+        last.filter(|last| last.version == version && *last.route.topic == *topic)
+            .or_else(|| {
+                let route = self.cache.get(topic)?.clone();
+                Some(Lent { route, version })
+            })
+    }
+
+    #[inline(always)]
+    pub fn give_back(&mut self, route: Lent) {
+        self.last = Some(route);
     }
 
     /// The log index of the table state that the routes reflect.
@@ -250,6 +286,7 @@ impl Routes {
                 .iter()
                 .map(|node| engine.links.place_of((*node).into()));
             Route {
+                topic: topic.into(),
                 own: own
                     .filter_map(|own| own_subscriber(sessions, table, engine, own))
                     .collect(),

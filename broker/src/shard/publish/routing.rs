@@ -33,8 +33,8 @@ impl Publishing<'_> {
         from: Option<SessionKey>,
         reply_to: ReplyTo,
     ) {
-        let (route, pledge) = route.into_parts();
-        let route = &*route;
+        let (lent, pledge) = route.into_parts();
+        let route = &*lent.route;
         self.counters
             .add(counters::published(publication.origin), 1);
         let reason = match route.is_empty() {
@@ -49,7 +49,8 @@ impl Publishing<'_> {
         if is_acknowledged
             && self.needs_queues(publication.topic, publication.qos, route, &reply_to)
         {
-            return self.publish_replicated(publication, route, from, reply_to, pledge, reason);
+            self.publish_replicated(publication, route, from, reply_to, pledge, reason);
+            return self.routes.give_back(lent);
         }
         // Only these can add a condition. Without one, the answer needs no entry in `PendingAcks`.
         let may_get_conditions =
@@ -74,6 +75,7 @@ impl Publishing<'_> {
             (None, Some(reply_to)) => self.acknowledger().answer(reply_to, reason),
             (None, None) => {}
         }
+        self.routes.give_back(lent);
     }
 
     /// Stages a publication for other shards and nodes.
