@@ -2,6 +2,7 @@
 
 use crate::{
     engine::Engine,
+    scheduler,
     shard::{
         self, Candidate, NotRetained, PublishOutcome, SubscribeRefusal, event_loop::mailbox::Mail,
     },
@@ -186,7 +187,7 @@ pub async fn subscribe(
     let mailbox = engine.mailbox_of(&client_id);
     mailbox.put(Mail::Run(Box::new(move |shard| {
         let subscribing = shard::subscribe_in_session(shard.clone(), client_id, filters, qos);
-        tokio::spawn(async move { answer.send(subscribing.await).ok() });
+        scheduler::spawn(async move { _ = answer.send(subscribing.await) });
     })));
     answered.await.ok()
 }
@@ -201,7 +202,7 @@ pub async fn unsubscribe(
     let mailbox = engine.mailbox_of(&client_id);
     mailbox.put(Mail::Run(Box::new(move |shard| {
         let unsubscribing = shard::unsubscribe_in_session(shard.clone(), client_id, filter);
-        tokio::spawn(async move { answer.send(unsubscribing.await).ok() });
+        scheduler::spawn(async move { _ = answer.send(unsubscribing.await) });
     })));
     answered.await.ok()
 }

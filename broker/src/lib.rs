@@ -35,6 +35,7 @@ mod plugin;
 mod proxy_protocol;
 mod queues;
 mod router;
+mod scheduler;
 mod scram;
 mod shard;
 pub mod startup;

@@ -315,6 +315,26 @@ fn no_module_uses_a_name_that_is_forbidden_there() {
     report("a name that is forbidden in its module", &faults);
 }
 
+/// A task of tokio would run beside the shard's own tasks, and tokio's yield would not wait for the sockets.
+#[test]
+fn code_that_can_lock_a_shard_uses_only_its_scheduler() {
+    let mut faults = Vec::new();
+    for file in sources_in("broker/src") {
+        let text = read(&file);
+        if !file.starts_with("broker/src/shard") && !text.contains("Mail::Run") {
+            continue;
+        }
+        let uses_tokio = |line: &str| {
+            let names = ["tokio::spawn", "task::spawn(", "task::yield_now", "JoinSet"];
+            names.iter().any(|name| line.contains(name))
+        };
+        let lines = code_lines(&text).into_iter();
+        let lines = lines.filter(|(_, line)| uses_tokio(line));
+        faults.extend(lines.map(|(number, _)| format!("{}:{number}", file.display())));
+    }
+    report("use scheduler::spawn or scheduler::yield_now", &faults);
+}
+
 #[test]
 fn the_store_and_the_api_use_only_topics_and_shares_of_the_core() {
     let mut faults = Vec::new();

@@ -155,7 +155,7 @@ settings! {
         addr: SocketAddr = any(1883);
         /// Whether the node opens `addr`. With `false`, clients can connect only to the `[listener.<name>]` tables.
         listen: bool = true;
-        /// Number of single-threaded runtimes that share the connections. `0` means one per core.
+        /// Number of shards that share the connections. Each can use one core. `0` means one per core.
         shards: usize = 0, 0 => 1_024;
         /// Largest packet that a client may send, header included. MQTT 5 clients are told the limit (Maximum Packet
         /// Size). A client that exceeds it is disconnected.

@@ -1,6 +1,7 @@
 //! The way back into the shard for a task that outlives a call.
 
 use super::{Shard, ShardRef};
+use crate::scheduler;
 use parking_lot::Mutex;
 use std::sync::Weak;
 
@@ -24,7 +25,7 @@ impl Handle {
     /// Starts a task that begins its turns itself.
     pub fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(ShardRef) -> F) {
         if let Some(shard) = self.0.upgrade() {
-            tokio::spawn(task(shard));
+            scheduler::spawn(task(shard));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A shard: one single-threaded runtime with its connections and their sessions.
+//! A shard: a set of connections with their sessions. The [`scheduler`](crate::scheduler) runs one of its tasks at a time.
 //!
 //! A hash assigns each client identifier to one shard of the node. So one shard owns a session, even while it is
 //! offline. All input for the session arrives at that shard: bytes from its socket, publications
@@ -9,7 +9,7 @@
 //! The first of these tasks wakes the flusher, which runs after all ready tasks and writes each buffer once. So all
 //! messages of a turn share the cost of a system call, a lock or a wake-up.
 //!
-//! While the shard's thread sleeps, another thread may run a short turn for it: see `event_loop/visit`.
+//! While none of its tasks runs, another thread may run a short turn for it: see `event_loop/visit`.
 //!
 //! Each part keeps its state in types of its own. Their methods return the work that others must do. A handler passes
 //! it on: it borrows the state of its own part and the parts below that it changes, for one call. Only `event_loop`
@@ -19,7 +19,7 @@
 //!
 //! | part | concern |
 //! | --- | --- |
-//! | [`event_loop`] | thread, mailbox, timers, events of the table |
+//! | [`event_loop`] | start, mailbox, timers, events of the table |
 //! | [`admin`] | requests of the HTTP API |
 //! | [`connect`] | from a socket to CONNACK: handshakes, authentication, bans, claim |
 //! | [`connection`] | packets in, bytes out, back-pressure |

@@ -291,7 +291,12 @@ impl Output {
                 });
             }
         }
-        let mut budget = std::mem::take(&mut self.budget);
+        self.hand_over_to_shards();
+    }
+
+    /// Passes the staged publications to the other shards.
+    pub fn hand_over_to_shards(&mut self) {
+        let (mut budget, routed_at) = (std::mem::take(&mut self.budget), self.routed_at);
         for (mailbox, staged) in self.mailboxes.iter().zip(&mut self.shards) {
             let has_handed = std::mem::take(&mut staged.has_handed);
             match staged.frames.filled() {

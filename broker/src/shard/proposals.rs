@@ -11,7 +11,7 @@ use super::{
     sessions::SessionKey,
     subscribe::{flow, unsubscribe},
 };
-use crate::{engine::Engine, router::PendingRequest};
+use crate::{engine::Engine, router::PendingRequest, scheduler};
 use prost::Message;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{Pledge, ProposeError, client_of, table::Outcome};
@@ -101,7 +101,7 @@ impl Group {
     }
 
     fn send(self, engine: &Arc<Engine>, me: &Handle) {
-        tokio::spawn(propose_group(engine.clone(), me.clone(), self));
+        scheduler::spawn(propose_group(engine.clone(), me.clone(), self));
     }
 }
 

@@ -8,6 +8,7 @@ use crate::{
     events::RefusedClient,
     listener::{Listener, open::ListenSocket},
     log_limit::LogLimit,
+    scheduler,
     shard::ShardRef,
     transport::tls::Named,
 };
@@ -35,7 +36,7 @@ pub(in crate::shard) fn start(
     listener: Arc<Listener>,
 ) -> io::Result<()> {
     let listen_socket = Acceptor::new(listen_socket)?;
-    tokio::spawn(accept(shard.clone(), listen_socket, listener));
+    scheduler::spawn(accept(shard.clone(), listen_socket, listener));
     Ok(())
 }
 
@@ -82,7 +83,7 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
                     tickets,
                     named: Named::Nobody,
                 };
-                tokio::spawn(handshake::handshake(shard.clone(), arrival));
+                scheduler::spawn(handshake::handshake(shard.clone(), arrival));
             }
             Err(error) => {
                 if let Some(left_out) = REFUSED_BY_SYSTEM.admit(Instant::now()) {

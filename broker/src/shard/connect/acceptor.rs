@@ -4,7 +4,9 @@
 //! acceptor rests whenever the kernel's queue is empty. The connections that arrive meanwhile share their wake-ups and
 //! their log entry, and their CONNECT packets are already there.
 
-use crate::{listener::open::ListenSocket, metrics::gauges::Gauges, transport::Transport};
+use crate::{
+    listener::open::ListenSocket, metrics::gauges::Gauges, scheduler, transport::Transport,
+};
 use futures::FutureExt;
 use raftmq_api::counters::Stat;
 use std::{io, net::SocketAddr, os::fd::AsFd, time::Duration};
@@ -46,7 +48,7 @@ impl Acceptor {
         // A task without budget gets no connection from tokio, even if some are queued.
         if coop::has_budget_remaining() {
             // New handshakes count once their tasks have run.
-            tokio::task::yield_now().await;
+            scheduler::yield_now().await;
             if gauges.get(Stat::Handshakings) >= HANDSHAKES_OF_BURST {
                 self.rest().await;
             }

@@ -4,7 +4,7 @@
 use super::Claimant;
 use crate::{
     clock::wall_clock_ms, config::Durability, connect_request::ConnectRequest, listener::Listener,
-    shard::ShardRef, transport::Transport,
+    scheduler, shard::ShardRef, transport::Transport,
 };
 use raftmq_proto::v1;
 use raftmq_store::ProposeError;
@@ -70,7 +70,7 @@ pub(super) fn may_be_applied(error: &ProposeError) -> bool {
 /// release, the session would never expire and its will would not be published.
 pub(super) fn release_unanswered(shard: &ShardRef, client_id: &str) {
     let (shard, client_id) = (shard.clone(), client_id.to_owned());
-    tokio::spawn(async move {
+    scheduler::spawn(async move {
         let mut pause = Duration::from_secs(1);
         while pause <= UNANSWERED_MAX {
             tokio::time::sleep(pause).await;

@@ -19,6 +19,7 @@ use crate::{
     events::RefusedClient,
     ids::shard_of,
     metrics::counters::ShardCounters,
+    scheduler,
     shard::{
         Shard, ShardRef, connection::read_loop, policy::disk_full::check_disk_space, proposals,
         sessions::ownership::ClaimInFlight,
@@ -40,7 +41,7 @@ use std::{net::SocketAddr, sync::Arc};
 pub(in crate::shard) fn adopt(shard: &ShardRef, handed_over: HandedOver) {
     let peer = handed_over.peer;
     match handed_over.moved(crate::transport::Detached::attach) {
-        Ok(connecting) => drop(tokio::spawn(admit(shard.clone(), connecting))),
+        Ok(connecting) => scheduler::spawn(admit(shard.clone(), connecting)),
         Err(error) => tracing::debug!(%peer, %error, "connection lost between shards"),
     }
 }
@@ -124,7 +125,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
                 shard.subscriptions().end_denied_subscriptions(key);
                 shard.subscriptions().auto_subscribe(key);
             }
-            tokio::spawn(read_loop::drive(shard, key, id, stream, tickets));
+            scheduler::spawn_bounded(read_loop::drive(shard, key, id, stream, tickets));
         }
         None => {
             let counters = shard.lock().counters.clone();

@@ -8,6 +8,7 @@
 
 use crate::{
     engine::Engine,
+    scheduler,
     shard::{
         ShardRef,
         connection::{read_barrier, state::ConnectionId},
@@ -139,9 +140,9 @@ pub(crate) async fn serve_hear_out(engine: &Engine, request: v1::HearOutRequest)
         .mailbox_of(&request.client_id)
         .put(Mail::Run(Box::new(move |shard| {
             let shard = shard.clone();
-            tokio::spawn(async move {
+            scheduler::spawn(async move {
                 hear_out(&shard, &request.client_id).await;
-                answer.send(()).ok()
+                let _ = answer.send(());
             });
         })));
     let _ = answered.await;
@@ -151,7 +152,7 @@ pub(crate) async fn serve_hear_out(engine: &Engine, request: v1::HearOutRequest)
 async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
     loop {
         for _ in 0..YIELDS {
-            tokio::task::yield_now().await;
+            scheduler::yield_now().await;
         }
         if !read_barrier::holds(&shard.lock().sessions, client_id) {
             return;

@@ -5,10 +5,13 @@
 //! wait only once, and all waiting connections of the shard share a round.
 
 use super::{Reader, state::ConnectionId};
-use crate::shard::{
-    ShardRef,
-    event_loop::mailbox::{Mail, Mailbox},
-    sessions::{SessionKey, Sessions},
+use crate::{
+    scheduler,
+    shard::{
+        ShardRef,
+        event_loop::mailbox::{Mail, Mailbox},
+        sessions::{SessionKey, Sessions},
+    },
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
@@ -98,10 +101,10 @@ async fn run_rounds(shard: ShardRef) {
 async fn has_read(mailbox: &Arc<Mailbox>) {
     let (answer, answered) = oneshot::channel();
     mailbox.put(Mail::Run(Box::new(move |_: &ShardRef| {
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             // A task that yields resumes after the runtime has polled the sockets, and after the tasks that read them.
-            tokio::task::yield_now().await;
-            tokio::task::yield_now().await;
+            scheduler::yield_now().await;
+            scheduler::yield_now().await;
             let _ = answer.send(());
         });
     })));

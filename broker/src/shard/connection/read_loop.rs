@@ -7,6 +7,7 @@
 use super::{Reader, back_pressure::Paused, packets::Next, partial, state::ConnectionId};
 use crate::{
     listener::Tickets,
+    scheduler,
     shard::{READ_BUFFER_BYTES, Shard, ShardRef, sessions::SessionKey},
     transport::Transport,
 };
@@ -112,7 +113,7 @@ impl Reader<'_> {
         id: ConnectionId,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
-        let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
+        scheduler::wake_after_poll(cx.waker());
         let Some(connection) = self.connection_of(key, id) else {
             return Poll::Ready(());
         };

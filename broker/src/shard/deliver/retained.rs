@@ -7,9 +7,12 @@
 //! does not send an older message after a newer one.
 
 use super::Deliverer;
-use crate::shard::{
-    records::{RecordBuffer, Wait},
-    sessions::{SessionEntry, SessionKey},
+use crate::{
+    scheduler,
+    shard::{
+        records::{RecordBuffer, Wait},
+        sessions::{SessionEntry, SessionKey},
+    },
 };
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
@@ -343,8 +346,8 @@ impl Deliverer<'_> {
         };
         replay.is_scheduled = true;
         let me = self.me.clone();
-        tokio::spawn(async move {
-            tokio::task::yield_now().await;
+        scheduler::spawn(async move {
+            scheduler::yield_now().await;
             me.enter(|shard| {
                 let entry = shard.sessions.get_mut(key);
                 if let Some(replay) = entry.and_then(|entry| entry.replay.as_mut()) {

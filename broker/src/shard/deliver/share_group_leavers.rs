@@ -9,7 +9,7 @@
 //! its connection has no guarantee against crashes.
 
 use super::Deliverer;
-use crate::shard::sessions::SessionKey;
+use crate::{scheduler, shard::sessions::SessionKey};
 use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::QoS,
@@ -170,7 +170,7 @@ impl Deliverer<'_> {
     fn reassign_later(&self, client_id: &str, publication: &Publication<'_>) {
         let (me, client_id) = (self.me.clone(), client_id.to_owned());
         let message = Stored::new(publication, self.clock.unix_ms());
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             me.enter(|shard| {
                 shard
                     .publishing()

@@ -3,6 +3,7 @@
 use super::Disconnector;
 use crate::{
     events::RefusedClient,
+    scheduler,
     shard::{
         connection::state::Connection,
         report::{plugins::client_of, reasons},
@@ -204,7 +205,7 @@ impl Disconnector<'_> {
         let life = engine.life();
         let under_way = self.releases.begin(client_id);
         let (me, client_id, epoch) = (self.me.clone(), client_id.clone(), release.epoch);
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             let _under_way = under_way;
             let op = v1::Op {
                 kind: Some(v1::op::Kind::ReleaseSession(release)),
@@ -256,7 +257,7 @@ impl Disconnector<'_> {
         // The connection's task exits when it finds that the session entry no longer has this connection.
         connection.wake();
         let stream: Arc<Transport> = connection.stream;
-        tokio::spawn(async move { linger(&stream).await });
+        scheduler::spawn(async move { linger(&stream).await });
     }
 
     /// Removes the session's entry, and drops the messages in this shard's memory.

@@ -5,7 +5,7 @@
 //! [`table_observer`](crate::table_observer)). Only the node where the connection broke proposes the ban.
 
 use super::{Disconnector, end::End};
-use crate::{connect_request, plugin::BrokenOn};
+use crate::{connect_request, plugin::BrokenOn, scheduler};
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::table::{Ban, BanOf, Outcome};
 use std::{
@@ -47,7 +47,7 @@ impl Disconnector<'_> {
             until_ms: Some(at_ms.saturating_add(time_ms)),
         };
         let engine = self.engine.clone();
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             match engine.propose(ban.order()).await {
                 Ok(Outcome::BanSet) => {
                     let extensions = engine.extensions.current();

@@ -1,6 +1,9 @@
 //! The end of a turn.
 
-use crate::shard::{Shard, ShardRef, report::gauges};
+use crate::{
+    scheduler,
+    shard::{Shard, ShardRef, report::gauges},
+};
 use std::task::{Poll, Waker};
 
 /// The task that ends each turn. The first output of a turn wakes it, so it runs after the tasks that are already
@@ -8,10 +11,15 @@ use std::task::{Poll, Waker};
 pub(super) async fn flusher(shard: ShardRef) {
     std::future::poll_fn::<(), _>(|cx| {
         let shard = &mut *shard.lock();
+        // The pool's other shard may have messages for the same subscribers, and get some from this one.
+        if shard.has_output() && scheduler::give_way(cx.waker()) {
+            shard.output.hand_over_to_shards();
+            return Poll::Pending;
+        }
         shard.end_turn(cx.waker());
         if !shard.output.answers.is_empty() {
             // Runs again after the runtime has polled the sockets, and their tasks have run.
-            let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
+            scheduler::wake_after_poll(cx.waker());
         }
         Poll::Pending
     })

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     link::BatchGate,
+    scheduler,
     shard::{
         Shard, ShardRef, Turn,
         connect::handshake::{self, AcceptedSocket, HandedOver},
@@ -55,7 +56,7 @@ pub(crate) enum Mail {
     EndTurn,
     /// The node is stopping: disconnect all clients.
     Stop,
-    /// Runs on the shard's thread.
+    /// Runs in a task of the shard.
     Run(Box<dyn FnOnce(&ShardRef) + Send>),
 }
 
@@ -117,7 +118,7 @@ impl Mailbox {
         self.waiting_bytes.load(Ordering::Relaxed) > MAILBOX_BYTES_MAX
     }
 
-    /// Runs `question` on the shard's thread and returns its answer; `None` when the shard is gone.
+    /// Runs `question` in a task of the shard and returns its answer; `None` when the shard is gone.
     pub async fn ask<T: Send + 'static>(
         &self,
         question: impl FnOnce(&mut Turn<'_>) -> T + Send + 'static,
@@ -156,7 +157,7 @@ pub(in crate::shard) async fn receive_mail(shard: ShardRef, mailbox: Arc<Mailbox
         mailbox.unopened.fetch_sub(count, Ordering::Relaxed);
         // Let the connections of this shard run between two batches. Yielding costs a system call.
         if !mailbox.mail.lock().is_empty() {
-            tokio::task::yield_now().await;
+            scheduler::yield_now().await;
         }
     }
 }
@@ -178,7 +179,7 @@ fn open(shard: &ShardRef, mail: Mail) {
         }
         Mail::Arrived(arrive) => match arrive() {
             Ok(arrival) => {
-                tokio::spawn(handshake::handshake(shard.clone(), arrival));
+                scheduler::spawn(handshake::handshake(shard.clone(), arrival));
             }
             Err(error) => tracing::debug!(%error, "connection lost on its way to a shard"),
         },

@@ -1,10 +1,10 @@
-//! The thread of a shard, and its inputs other than sockets.
+//! The start of a shard, and its inputs other than sockets.
 //!
 //! | module | concern |
 //! | --- | --- |
 //! | `threads` | starts and stops the threads |
 //! | `mailbox` | requests and messages from other threads |
-//! | `visit` | other threads deliver messages while the shard sleeps |
+//! | `visit` | other threads deliver messages while the shard is not running |
 //! | `timers` | keep alive, leases, paused input and other periodic work |
 //! | `table_events` | the table reports that a session was taken over, expired or was disconnected |
 //! | `queue_events` | records of the replicated queues were applied or lost |

@@ -2,6 +2,7 @@
 
 use crate::{
     queues::{News, publication_in},
+    scheduler,
     shard::{
         Shard, ShardRef,
         deliver::fan_out::count_dropped,
@@ -23,7 +24,7 @@ pub(super) async fn await_outcomes(shard: ShardRef) {
         let outcome = std::future::poll_fn(|cx| shard.lock().record_sender.poll_outcome(cx)).await;
         if !outcome.as_ref().is_ok_and(Vec::is_empty) {
             // The table's event goes first if it is in the mailbox, because it has the exact reason for the client.
-            tokio::task::yield_now().await;
+            scheduler::yield_now().await;
         }
         let mut shard = Shard::enter(&shard);
         match outcome {

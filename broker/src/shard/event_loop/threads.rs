@@ -5,13 +5,14 @@ use crate::{
     engine::Engine,
     ids::ShardId,
     listener::open::ListenSocket,
+    scheduler::{self, Pool, Tasks},
     shard::{Shard, ShardRef, connect::accept, handle::Handle},
 };
 use parking_lot::Mutex;
 use std::{sync::Arc, thread::JoinHandle};
 
-/// A busy shard polls its sockets after this many tasks. That costs a system call, so the tasks of a turn should fit.
-const TASKS_BETWEEN_POLLS: u32 = 256;
+/// The shards that share one thread while their load allows. More would also share one poller under full load.
+const SHARDS_OF_POOL: usize = 2;
 
 /// The running shards of a node.
 pub struct ShardThreads {
@@ -32,54 +33,50 @@ impl ShardThreads {
 /// The listening sockets of one shard, each with the index of its listener in the engine.
 pub type ListenSockets = Vec<(usize, ListenSocket)>;
 
-/// Starts one shard thread for each set of listening sockets.
+/// Starts one shard, and one thread, for each set of listening sockets.
 ///
 /// # Errors
-/// The operating system cannot create a thread.
+/// The operating system cannot create a thread or a poller.
 pub fn start(
     engine: &Arc<Engine>,
     listen_sockets: Vec<ListenSockets>,
 ) -> std::io::Result<ShardThreads> {
-    let mut threads = Vec::with_capacity(listen_sockets.len());
-    for (index, listen_sockets) in listen_sockets.into_iter().enumerate() {
-        let id = ShardId(index as u16);
-        let engine = engine.clone();
-        let thread = std::thread::Builder::new()
-            .name(format!("shard-{index}"))
-            .spawn(move || {
-                if let Err(error) = run(id, engine, listen_sockets) {
-                    tracing::error!(%error, shard = id.0, "a shard could not start, so some clients cannot connect: restart this node");
-                }
-            })?;
-        threads.push(thread);
+    let count = listen_sockets.len();
+    let (mut threads, mut listen_sockets) = (Vec::new(), listen_sockets.into_iter());
+    for first in (0..count).step_by(SHARDS_OF_POOL) {
+        let indexes = first..count.min(first + SHARDS_OF_POOL);
+        let pool = Arc::new(Pool::new(indexes.len())?);
+        let (tasks, mut ended) = (pool.tasks(0).clone(), engine.ended.clone());
+        pool.tasks(0).spawn(async move {
+            let _ = ended.wait_for(|end| *end).await;
+            tasks.stop_pool();
+        });
+        for (index, listen_sockets) in indexes.zip(&mut listen_sockets) {
+            let (id, tasks) = (ShardId(index as u16), pool.tasks(index - first));
+            tasks.spawn(begin(id, engine.clone(), tasks.clone(), listen_sockets));
+            let pool = pool.clone();
+            let thread = std::thread::Builder::new().name(format!("shard-{index}"));
+            threads.push(thread.spawn(move || pool.work())?);
+        }
     }
     Ok(ShardThreads { threads })
 }
 
-fn run(id: ShardId, engine: Arc<Engine>, listen_sockets: ListenSockets) -> std::io::Result<()> {
+/// Builds a shard, and starts its tasks.
+async fn begin(id: ShardId, engine: Arc<Engine>, tasks: Tasks, listen_sockets: ListenSockets) {
     let mailbox = engine.mailboxes[id.index()].clone();
-    let (parking, waking) = (mailbox.clone(), mailbox.clone());
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .event_interval(TASKS_BETWEEN_POLLS)
-        .on_thread_park(move || parking.door.open())
-        .on_thread_unpark(move || waking.door.close())
-        .build()?;
-    runtime.block_on(async move {
-        let mut ended = engine.ended.clone();
-        let listeners = engine.listeners.clone();
-        let shard: ShardRef =
-            Arc::new_cyclic(|me| Mutex::new(Shard::new(id, engine, Handle::new(me.clone()))));
-        mailbox.door.lead_to(&shard);
-        for (place, listen_socket) in listen_sockets {
-            accept::start(&shard, listen_socket, listeners[place].clone())?;
+    let listeners = engine.listeners.clone();
+    let shard: ShardRef =
+        Arc::new_cyclic(|me| Mutex::new(Shard::new(id, engine, Handle::new(me.clone()))));
+    mailbox.door.lead_to(&shard, tasks);
+    for (place, listen_socket) in listen_sockets {
+        if let Err(error) = accept::start(&shard, listen_socket, listeners[place].clone()) {
+            tracing::error!(%error, shard = id.0, "a shard cannot accept connections, so some clients cannot connect: restart this node");
         }
-        tokio::spawn(mailbox::receive_mail(shard.clone(), mailbox));
-        tokio::spawn(flusher::flusher(shard.clone()));
-        tokio::spawn(queue_events::await_outcomes(shard.clone()));
-        tokio::spawn(timers::sweeper(shard.clone()));
-        tokio::spawn(timers::resumer(shard));
-        let _ = ended.wait_for(|end| *end).await;
-        Ok(())
-    })
+    }
+    scheduler::spawn(mailbox::receive_mail(shard.clone(), mailbox));
+    scheduler::spawn_bounded(flusher::flusher(shard.clone()));
+    scheduler::spawn(queue_events::await_outcomes(shard.clone()));
+    scheduler::spawn(timers::sweeper(shard.clone()));
+    scheduler::spawn(timers::resumer(shard));
 }

@@ -1,11 +1,11 @@
-//! Visits: a thread delivers messages for a sleeping shard itself, instead of waking it.
+//! Visits: a thread delivers messages for another shard itself, instead of waking it.
 //!
 //! A wake-up costs more time and more CPU than a few deliveries. So a thread with messages for another shard locks that
 //! shard and runs one turn of it. It sends mail instead, unless all of these conditions hold:
 //!
 //! | condition | reason |
 //! | --- | --- |
-//! | The shard's thread sleeps | A task may lock the shard several times, and expects no change in between. A shard that is awake also merges the messages of many senders into one write |
+//! | No thread runs the shard's tasks | A task may lock the shard several times, and expects no change in between. A running shard also merges the messages of many senders into one write |
 //! | The shard has opened all its mail | Messages keep their order |
 //! | The shard has the current plugins, and the route in its cache | Renewing either can take as long as the shard has sessions |
 //! | The work fits into the visitor's [`Budget`] | The visitor has its own clients, or Raft's heartbeats. An overloaded thread has large batches, so it spreads the work over the cores again |
@@ -14,18 +14,15 @@ use super::mailbox::{Mail, Mailbox};
 use crate::{
     link::BatchGate,
     queues::News,
+    scheduler::Tasks,
     shard::{Shard, ShardRef, Turn},
 };
 use parking_lot::Mutex;
 use raftmq_mqtt::publication::Publication;
 use std::{
-    sync::{
-        Arc, OnceLock, Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock, Weak},
     task::Waker,
 };
-use tokio::runtime::Handle;
 
 /// The writes to sockets of one budget.
 const WRITES_MAX: usize = 32;
@@ -52,7 +49,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// For a shard's own thread.
+    /// For a shard's own tasks.
     pub(in crate::shard) fn unlimited() -> Budget {
         Budget {
             writes: usize::MAX,
@@ -84,30 +81,11 @@ fn take(left: &mut usize, amount: usize) -> bool {
 
 /// The way into a shard for visitors.
 #[derive(Default)]
-pub(super) struct Door {
-    shard: OnceLock<(Weak<Mutex<Shard>>, Handle)>,
-    /// The shard's thread closes the door before it runs a task. So the lock orders this flag, too.
-    is_open: AtomicBool,
-}
+pub(super) struct Door(OnceLock<(Weak<Mutex<Shard>>, Tasks)>);
 
 impl Door {
-    /// Call it on the shard's thread.
-    pub fn lead_to(&self, shard: &ShardRef) {
-        let _ = self.shard.set((Arc::downgrade(shard), Handle::current()));
-    }
-
-    /// The shard's thread is about to sleep.
-    pub fn open(&self) {
-        self.is_open.store(true, Ordering::Release);
-    }
-
-    /// The shard's thread has woken.
-    pub fn close(&self) {
-        self.is_open.store(false, Ordering::Release);
-    }
-
-    fn is_open(&self) -> bool {
-        self.is_open.load(Ordering::Acquire)
+    pub fn lead_to(&self, shard: &ShardRef, tasks: Tasks) {
+        let _ = self.0.set((Arc::downgrade(shard), tasks));
     }
 }
 
@@ -151,7 +129,9 @@ impl Mailbox {
             let is_delivered = turn
                 .forwarded()
                 .deliver_paid(publication, routed_at, budget);
-            turn.output.set_flusher(&flusher);
+            if let Some(flusher) = flusher {
+                turn.output.set_flusher(&flusher);
+            }
             is_delivered
         });
         delivered == Some(true)
@@ -201,27 +181,41 @@ impl Mailbox {
             let result = work(turn, budget);
             let dirty = turn.output.dirty_count();
             // Only the flusher comes back for acknowledgements that wait.
-            match turn.output.answers.is_empty() && take(&mut budget.writes, dirty) {
-                true => turn.end_turn(&flusher),
-                false => flusher.wake(),
+            match flusher {
+                Some(flusher)
+                    if turn.output.answers.is_empty() && take(&mut budget.writes, dirty) =>
+                {
+                    turn.end_turn(&flusher);
+                }
+                Some(flusher) => flusher.wake(),
+                None => {}
             }
             result
         })
     }
 
-    /// Begins a turn on this thread. `work` gets the flusher's waker, and must register or wake it.
-    fn enter<T>(&self, work: impl FnOnce(&mut Turn<'_>, Waker) -> T) -> Option<T> {
-        let (shard, runtime) = self.door.shard.get().filter(|_| self.door.is_open())?;
+    /// Begins a turn on this thread. `work` gets the flusher's waker unless the flusher is scheduled, and must register
+    /// or wake it.
+    fn enter<T>(&self, work: impl FnOnce(&mut Turn<'_>, Option<Waker>) -> T) -> Option<T> {
+        let (shard, tasks) = self
+            .door
+            .0
+            .get()
+            .filter(|(_, tasks)| !tasks.are_running())?;
         let shard = shard.upgrade()?;
         let mut locked = shard.try_lock()?;
-        if !self.door.is_open() || !self.is_all_opened() || locked.extensions.is_stale() {
+        // A task needs the lock, so the lock orders this second look.
+        if tasks.are_running() || !self.is_all_opened() || locked.extensions.is_stale() {
             return None;
         }
+        // A shard with work of its own will have a turn, whose writes this visit can share.
+        if tasks.are_ready() {
+            locked.output.wake();
+        }
         // Without its waker, the flusher sleeps through this turn.
-        let flusher = locked.output.take_flusher()?;
-        // New tasks, such as the release of a broken connection, belong to the shard's thread.
-        let _runtime = runtime.enter();
-        Some(work(&mut Shard::begin_turn(locked), flusher))
+        let flusher = locked.output.take_flusher();
+        // New tasks, such as the release of a broken connection, belong to the shard.
+        Some(tasks.enter(|| work(&mut Shard::begin_turn(locked), flusher)))
     }
 }
 

@@ -9,6 +9,7 @@ use super::Reporter;
 use crate::{
     engine::Engine,
     events::{Notice, NoticeKind, What},
+    scheduler,
     shard::{Shard, ShardRef},
 };
 use raftmq_api::event::{Event, EventClient, EventKind};
@@ -114,7 +115,7 @@ impl Reporter<'_> {
 /// Queues these clients, and starts to report them.
 pub(crate) fn report_lost_clients(shard: &ShardRef, lost: Vec<LostClient>) {
     if Shard::enter(shard).reporter().queue_lost(lost) {
-        tokio::spawn(report_all(shard.clone()));
+        scheduler::spawn(report_all(shard.clone()));
     }
 }
 
@@ -133,7 +134,7 @@ async fn report_all(shard: ShardRef) {
         if !Shard::enter(&shard).reporter().report_next_batch(&engine) {
             return;
         }
-        tokio::task::yield_now().await;
+        scheduler::yield_now().await;
     }
 }
 

@@ -4,7 +4,7 @@ use super::{
     Subscriptions,
     flow::{CheckedFilter, Source},
 };
-use crate::shard::sessions::SessionKey;
+use crate::{scheduler, shard::sessions::SessionKey};
 use raftmq_mqtt::{codec::SubscriptionOptions, topic};
 use raftmq_proto::v1;
 
@@ -23,7 +23,7 @@ impl Subscriptions<'_> {
             return;
         };
         let (engine, me) = (self.engine.clone(), self.me.clone());
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             if let Some(each) = request.propose(&engine, op).await {
                 me.enter(|shard| _ = shard.subscriptions().finish_subscribe(request, &each));
             }

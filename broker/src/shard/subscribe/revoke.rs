@@ -2,7 +2,7 @@
 //! subscriptions that the rules now deny.
 
 use super::{Subscriptions, removal::Cause};
-use crate::shard::sessions::SessionKey;
+use crate::{scheduler, shard::sessions::SessionKey};
 use raftmq_mqtt::codec::QoS;
 use raftmq_proto::v1;
 use raftmq_store::table::Outcome;
@@ -38,7 +38,7 @@ impl Subscriptions<'_> {
             return;
         };
         let (engine, me) = (self.engine.clone(), self.me.clone());
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             let outcome = engine.propose(op).await;
             let Ok(Outcome::Unsubscribed { existed }) = outcome else {
                 return;

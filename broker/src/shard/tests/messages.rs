@@ -1,11 +1,11 @@
 //! The way of a message: policy, route, delivery and acknowledgements.
 
 use super::rig::*;
-use crate::config::ByteCount;
 use crate::shard::{
     Shard, connection::state::Written, output::LARGE_PAYLOAD_BYTES,
     policy::access::PublishDecision, testing::publication,
 };
+use crate::{config::ByteCount, scheduler};
 use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,
@@ -238,7 +238,9 @@ fn a_busy_shard_delivers_first_and_acknowledges_within_its_limit() {
         let unsent = || keys.map(|key| connection(&mut shard.lock(), key).out.len());
         let next_turn = async || {
             drop(Shard::enter(&shard));
-            tokio::spawn(async {}).await.expect("an empty task");
+            let (done, ran) = tokio::sync::oneshot::channel();
+            scheduler::spawn(async { _ = done.send(()) });
+            ran.await.expect("an empty task");
         };
         for _ in 0..3 {
             feed(&mut Shard::enter(&shard), keys[0], &publish_qos_1("t"));

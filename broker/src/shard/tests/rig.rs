@@ -7,6 +7,7 @@ use crate::{
     engine::Engine,
     ids::shard_of,
     node::Node,
+    scheduler,
     shard::{
         Shard, ShardRef, Turn,
         connection::{packets::Next, state::Connection},
@@ -98,7 +99,7 @@ where
     let (answer, answered) = mpsc::channel();
     mailbox.put(Mail::Run(Box::new(move |shard| {
         let task = task(shard.clone());
-        tokio::spawn(async move { answer.send(task.await).ok() });
+        scheduler::spawn(async move { _ = answer.send(task.await) });
     })));
     answered.recv_timeout(DEADLINE).expect("the task succeeds")
 }

@@ -1,8 +1,11 @@
 //! Rules between the shards of a node.
 
 use super::rig::*;
-use crate::shard::{
-    Shard, connection::packets::Next, publish::pending_acks::ReplyTo, testing::publication,
+use crate::{
+    scheduler,
+    shard::{
+        Shard, connection::packets::Next, publish::pending_acks::ReplyTo, testing::publication,
+    },
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use tokio::sync::oneshot;
@@ -17,6 +20,21 @@ fn a_message_reaches_the_subscribers_of_three_shards_once_and_in_order() {
     for client in &clients {
         for topic in ["first", "second"] {
             assert!(client.receive(PUBLISH).starts_with(&string(topic)));
+        }
+    }
+}
+
+#[test]
+fn a_publisher_that_repeats_its_topic_reaches_each_new_subscriber() {
+    let (_rig, clients) = Rig::with_three_shards();
+    for count in 1..=clients.len() {
+        clients[count - 1].subscribe("t");
+        // The second message finds its route in the cache, and the third one reuses it.
+        clients[0].send(&publish("t").repeat(3));
+        for client in &clients[..count] {
+            for _ in 0..3 {
+                client.receive(PUBLISH);
+            }
         }
     }
 }
@@ -85,7 +103,7 @@ fn a_new_subscriber_gets_a_retained_message_that_another_shard_routed_without_it
         let route = Shard::enter(&shard).publishing().pledged_route(&message);
         assert!(route.get().is_empty());
         // The table gets the subscription first, and the message after it.
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             let table = shard.lock().engine.store.table().clone();
             until(|| table.read().subscriptions_of(&id).next().is_some()).await;
             let reply_to = ReplyTo::Admin(oneshot::channel().0);

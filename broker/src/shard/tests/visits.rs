@@ -4,6 +4,7 @@ use super::rig::*;
 use crate::{
     config::ByteCount,
     plugin::Extensions,
+    scheduler,
     shard::{
         Turn,
         event_loop::{mailbox::Mail, visit::Budget},
@@ -96,9 +97,9 @@ fn a_shard_admits_no_visitor_between_two_steps_of_a_task() {
     let (mailbox, step) = (&rig.engine().mailboxes[0], Arc::new(Barrier::new(2)));
     let task_step = step.clone();
     mailbox.put(Mail::Run(Box::new(move |_| {
-        tokio::spawn(async move {
+        scheduler::spawn(async move {
             // The tasks of this turn finish first, so that only the shard's thread keeps the visitor out.
-            tokio::task::yield_now().await;
+            scheduler::yield_now().await;
             task_step.wait();
             task_step.wait();
         });

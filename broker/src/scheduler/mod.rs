@@ -1,0 +1,23 @@
+//! Runs the tasks of the shards, on as few threads as their load needs.
+//!
+//! A thread that sleeps and wakes costs more than a few deliveries. So two shards form a [`Pool`], and one thread runs
+//! both in turn. The pool's other thread joins in while the first one falls behind.
+//!
+//! The [`Tasks`] of one shard never run at the same time, and run in the order of their wake-ups. Sockets and timers
+//! are those of a tokio runtime, which the pool shares. That runtime knows nothing of shards, so a task that locks a
+//! shard must come from [`spawn`], and not from `tokio::spawn`.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `schedule` | the next step of a thread: run a shard, poll the sockets, or stand by |
+//! | `pool` | the loop of the threads |
+//! | `tasks` | the futures of one shard, and their wakers |
+
+mod pool;
+mod schedule;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use pool::Pool;
+pub(crate) use tasks::{Tasks, give_way, spawn, spawn_bounded, wake_after_poll, yield_now};

@@ -1,0 +1,195 @@
+//! The threads that run a few shards, and the sockets and timers that they share.
+
+use super::{
+    schedule::{Schedule, Step},
+    tasks::{Futures, Ready, Tasks},
+};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Poll, Waker},
+    time::{Duration, Instant},
+};
+use tokio::runtime::{Builder, Handle, Runtime};
+
+/// A thread that stands by checks this often whether the others are stuck in a task, and cannot call for help.
+const WATCH_INTERVAL: Duration = Duration::from_millis(5);
+const WATCH_INTERVAL_AT_REST: Duration = Duration::from_millis(25);
+
+/// A few shards. Call [`Pool::work`] on one thread for each. Dropping the pool drops their tasks.
+pub(crate) struct Pool {
+    shards: Vec<(Tasks, Mutex<Futures>)>,
+    shared: Arc<Shared>,
+    /// `None` only while the pool is dropped.
+    runtime: Option<Runtime>,
+}
+
+/// The part of a pool that wakers and visitors need.
+pub(super) struct Shared {
+    pub schedule: Mutex<Schedule<Ready>>,
+    pub is_running: Vec<AtomicBool>,
+    pub runtime: Handle,
+    help: Condvar,
+}
+
+impl Shared {
+    pub fn add(&self, shard: usize, task: Ready) {
+        let mut schedule = self.schedule.lock();
+        if !schedule.is_closed() {
+            let sleeper = schedule.add(shard, task);
+            wake(sleeper, schedule);
+        }
+    }
+
+    pub fn add_yielded(&self, task: Waker) {
+        let mut schedule = self.schedule.lock();
+        wake(schedule.add_yielded(task), schedule);
+    }
+
+    pub fn close(&self) {
+        let mut schedule = self.schedule.lock();
+        wake(schedule.close(), schedule);
+        self.help.notify_all();
+    }
+}
+
+/// Unlocks the schedule first, because the sleeper needs it at once.
+fn wake(sleeper: Option<Waker>, schedule: MutexGuard<'_, Schedule<Ready>>) {
+    drop(schedule);
+    if let Some(sleeper) = sleeper {
+        sleeper.wake();
+    }
+}
+
+impl Pool {
+    /// # Errors
+    /// The operating system cannot create a poller.
+    pub fn new(shards: usize) -> io::Result<Pool> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let shared = Arc::new(Shared {
+            schedule: Mutex::new(Schedule::new(shards, Instant::now())),
+            is_running: (0..shards).map(|_| AtomicBool::new(false)).collect(),
+            runtime: runtime.handle().clone(),
+            help: Condvar::new(),
+        });
+        let tasks = (0..shards).map(|shard| Tasks {
+            pool: shared.clone(),
+            shard,
+        });
+        Ok(Pool {
+            shards: tasks.map(|tasks| (tasks, Mutex::default())).collect(),
+            shared,
+            runtime: Some(runtime),
+        })
+    }
+
+    pub fn tasks(&self, shard: usize) -> &Tasks {
+        &self.shards[shard].0
+    }
+
+    /// Works for the pool until [`Tasks::stop_pool`].
+    pub fn work(&self) {
+        // Inside the pool, the change from one shard to another is cheap.
+        self.tasks(0).enter(|| self.take_steps());
+    }
+
+    fn take_steps(&self) {
+        let (mut ready, mut yielded, mut now) = (Vec::new(), Vec::new(), Instant::now());
+        let mut schedule = self.shared.schedule.lock();
+        loop {
+            match schedule.next(now, &mut ready, &mut yielded) {
+                step @ (Step::Run(shard) | Step::RunWithHelp(shard)) => {
+                    drop(schedule);
+                    if step == Step::RunWithHelp(shard) {
+                        self.shared.help.notify_one();
+                    }
+                    self.run(shard, &mut ready);
+                    let begun = std::mem::replace(&mut now, Instant::now());
+                    schedule = self.shared.schedule.lock();
+                    schedule.ran(shard, now - begun);
+                }
+                Step::Poll => {
+                    drop(schedule);
+                    self.poll(&mut yielded);
+                    now = Instant::now();
+                    schedule = self.shared.schedule.lock();
+                    schedule.polled(now);
+                }
+                Step::StandBy => now = self.stand_by(&mut schedule),
+                Step::End => return,
+            }
+        }
+    }
+
+    fn run(&self, shard: usize, ready: &mut Vec<Ready>) {
+        let (tasks, futures) = &self.shards[shard];
+        let mut futures = futures.lock();
+        self.shared.is_running[shard].store(true, Ordering::Release);
+        tasks.enter(|| {
+            loop {
+                ready.drain(..).for_each(|task| futures.run(task, tasks));
+                if !self.shared.schedule.lock().follow_up(shard, ready) {
+                    break;
+                }
+            }
+        });
+        self.shared.is_running[shard].store(false, Ordering::Release);
+    }
+
+    /// Wakes the tasks of ready sockets and timers, and then `yielded`. Sleeps while the pool has no work.
+    fn poll(&self, yielded: &mut Vec<Waker>) {
+        let Some(runtime) = &self.runtime else { return };
+        let mut has_polled = false;
+        // The runtime polls its sockets between two polls of this future.
+        runtime.block_on(std::future::poll_fn(|cx| {
+            if std::mem::replace(&mut has_polled, true) {
+                return Poll::Ready(());
+            }
+            if !yielded.is_empty() || !self.shared.schedule.lock().sleep(cx.waker()) {
+                cx.waker().wake_by_ref();
+            }
+            Poll::Pending
+        }));
+        yielded.drain(..).for_each(Waker::wake);
+    }
+
+    /// Returns the time at which the pool needs this thread again.
+    fn stand_by(&self, schedule: &mut MutexGuard<'_, Schedule<Ready>>) -> Instant {
+        let mut interval = WATCH_INTERVAL;
+        loop {
+            let waited = self.shared.help.wait_for(schedule, interval);
+            let now = Instant::now();
+            if !waited.timed_out() || schedule.needs_help(now) {
+                return now;
+            }
+            interval = match schedule.is_resting(now) {
+                true => WATCH_INTERVAL_AT_REST,
+                false => WATCH_INTERVAL,
+            };
+        }
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        self.shared.close();
+        let mut abandoned = self.shared.schedule.lock().abandon();
+        // A task may start another one while it is dropped. The closed pool drops that, too.
+        for (tasks, futures) in &mut self.shards {
+            tasks.enter(|| {
+                drop((
+                    std::mem::take(futures.get_mut()),
+                    std::mem::take(&mut abandoned),
+                ))
+            });
+        }
+        // If a start fails, an async task drops the pool, and must not wait.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
