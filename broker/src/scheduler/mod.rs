@@ -10,11 +10,13 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `schedule` | the next step of a thread: run a shard, poll the sockets, or stand by |
+//! | `spare_core` | whether a second thread would find a core |
 //! | `pool` | the loop of the threads |
 //! | `tasks` | the futures of one shard, and their wakers |
 
 mod pool;
 mod schedule;
+mod spare_core;
 mod tasks;
 #[cfg(test)]
 mod tests;

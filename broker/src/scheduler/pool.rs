@@ -2,6 +2,7 @@
 
 use super::{
     schedule::{Schedule, Step},
+    spare_core::{self, SpareCore},
     tasks::{Futures, Ready, Tasks},
 };
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -24,6 +25,7 @@ const WATCH_INTERVAL_AT_REST: Duration = Duration::from_millis(25);
 pub(crate) struct Pool {
     shards: Vec<(Tasks, Mutex<Futures>)>,
     shared: Arc<Shared>,
+    spare_core: Mutex<SpareCore>,
     /// `None` only while the pool is dropped.
     runtime: Option<Runtime>,
 }
@@ -83,6 +85,7 @@ impl Pool {
         Ok(Pool {
             shards: tasks.map(|tasks| (tasks, Mutex::default())).collect(),
             shared,
+            spare_core: Mutex::default(),
             runtime: Some(runtime),
         })
     }
@@ -117,7 +120,11 @@ impl Pool {
                     self.poll(&mut yielded);
                     now = Instant::now();
                     schedule = self.shared.schedule.lock();
-                    schedule.polled(now);
+                    if schedule.polled(now)
+                        && MutexGuard::unlocked(&mut schedule, || self.has_spare_core(now))
+                    {
+                        schedule.help_every_run(now);
+                    }
                 }
                 Step::StandBy => now = self.stand_by(&mut schedule),
                 Step::End => return,
@@ -155,6 +162,10 @@ impl Pool {
             Poll::Pending
         }));
         yielded.drain(..).for_each(Waker::wake);
+    }
+
+    fn has_spare_core(&self, now: Instant) -> bool {
+        self.spare_core.lock().exists(now, spare_core::idle_time)
     }
 
     /// Returns the time at which the pool needs this thread again.

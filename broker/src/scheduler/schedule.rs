@@ -16,7 +16,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 /// A thread that then works this long without an empty poll is saturated, however short its runs are.
 const SATURATED_AFTER: Duration = Duration::from_millis(10);
 /// The time for which a saturated thread gets help with every run.
-const HELP_TIME: Duration = Duration::from_millis(250);
+const HELP_TIME: Duration = Duration::from_secs(1);
 /// The tasks of a run may wake this many more before the sockets are polled.
 const FOLLOW_UPS_MAX: usize = 256;
 
@@ -195,13 +195,16 @@ impl<T> Schedule<T> {
         may_sleep
     }
 
-    pub fn polled(&mut self, now: Instant) {
+    /// Returns whether the thread is saturated. The caller may then [ask for help](Schedule::help_every_run).
+    #[must_use]
+    pub fn polled(&mut self, now: Instant) -> bool {
+        let mut is_saturated = false;
         self.pace = match self.pace {
             Pace::CaughtUp(at) if now < at + PROBE_INTERVAL => self.pace,
             Pace::CaughtUp(_) => Pace::Probing(Duration::ZERO),
             Pace::Probing(_) if self.waiting.is_empty() => Pace::CaughtUp(now),
             Pace::Probing(busy) if busy >= SATURATED_AFTER => {
-                self.helped_until = now + HELP_TIME;
+                is_saturated = true;
                 Pace::CaughtUp(now)
             }
             // A pause of the whole process is no saturation.
@@ -210,6 +213,11 @@ impl<T> Schedule<T> {
         (self.is_polling, self.sleeper, self.polled_at) = (false, None, now);
         // In its second run, a shard writes the messages of later shards.
         self.runs_left = 2 * self.shards.len();
+        is_saturated
+    }
+
+    pub fn help_every_run(&mut self, now: Instant) {
+        self.helped_until = now + HELP_TIME;
     }
 
     /// Whether no thread has been awake lately.
@@ -272,7 +280,9 @@ mod tests {
         fn poll(&mut self, shards: &[usize]) {
             assert_eq!(self.next(), Step::Poll);
             shards.iter().for_each(|shard| self.add(*shard));
-            self.schedule.polled(self.now);
+            if self.schedule.polled(self.now) {
+                self.schedule.help_every_run(self.now);
+            }
         }
 
         fn run(&mut self, took: Duration) -> Step {
