@@ -42,6 +42,7 @@ pub(super) struct Schedule<T> {
     yielded: Vec<Waker>,
     is_polling: bool,
     sleeper: Option<Waker>,
+    poll_begun_at: Instant,
     polled_at: Instant,
     pace: Pace,
     helped_until: Instant,
@@ -50,7 +51,7 @@ pub(super) struct Schedule<T> {
     is_closed: bool,
 }
 
-/// Whether the threads keep up. A poll that may sleep does not tell whether it has slept, so they probe now and then.
+/// Whether the threads keep up. A short poll does not tell whether it has slept, so they probe now and then.
 #[derive(Clone, Copy)]
 enum Pace {
     /// A poll found no work at this time.
@@ -87,6 +88,7 @@ impl<T> Schedule<T> {
             yielded: Vec::new(),
             is_polling: false,
             sleeper: None,
+            poll_begun_at: now,
             polled_at: now,
             pace: Pace::CaughtUp(now),
             helped_until: now,
@@ -122,7 +124,7 @@ impl<T> Schedule<T> {
             return Step::End;
         }
         if !self.is_polling && (self.runs_left == 0 || self.waiting.is_empty()) {
-            self.is_polling = true;
+            (self.is_polling, self.poll_begun_at) = (true, now);
             std::mem::swap(&mut self.yielded, yielded);
             return Step::Poll;
         }
@@ -199,7 +201,9 @@ impl<T> Schedule<T> {
     #[must_use]
     pub fn polled(&mut self, now: Instant) -> bool {
         let mut is_saturated = false;
+        let (has_slept, has_helper) = (now > self.poll_begun_at + WAIT_MAX, self.shards.len() > 1);
         self.pace = match self.pace {
+            _ if has_slept || !has_helper => Pace::CaughtUp(now),
             Pace::CaughtUp(at) if now < at + PROBE_INTERVAL => self.pace,
             Pace::CaughtUp(_) => Pace::Probing(Duration::ZERO),
             Pace::Probing(_) if self.waiting.is_empty() => Pace::CaughtUp(now),
@@ -326,6 +330,12 @@ mod tests {
             pool.schedule.sleep(Waker::noop())
         });
         assert_eq!(sleeps, [false, true]);
+        assert_eq!(pool.next(), Step::Poll);
+        assert!(!pool.schedule.polled(pool.now + 2 * PROBE_INTERVAL));
+        assert!(
+            pool.schedule.sleep(Waker::noop()),
+            "a long sleep needs no probe"
+        );
     }
 
     #[test]
