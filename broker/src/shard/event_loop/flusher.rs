@@ -35,7 +35,9 @@ impl Shard {
         if self.has_output() {
             self.flush();
         }
-        if !self.output.answers.is_empty() && (!has_had_input || self.are_answers_overdue()) {
+        if !self.output.answers.is_empty()
+            && (!has_had_input || self.are_answers_written() || self.are_answers_overdue())
+        {
             self.writer().write_answers();
         }
         self.reporter().hand_over_notices();
@@ -59,6 +61,17 @@ impl Shard {
     pub(crate) fn update_gauges(&mut self) {
         self.reports
             .update_gauges(self.sessions.load(), &self.engine.gauges);
+    }
+
+    /// Whether other output has taken all acknowledgements along, so that no poll is needed for them.
+    fn are_answers_written(&self) -> bool {
+        self.output.answers.keys().all(|key| {
+            let connection = self
+                .sessions
+                .get(key)
+                .and_then(|entry| entry.connection.as_deref());
+            connection.is_none_or(|connection| connection.out.is_empty())
+        })
     }
 
     fn are_answers_overdue(&mut self) -> bool {

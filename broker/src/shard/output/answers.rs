@@ -27,6 +27,10 @@ impl Answers {
         self.waiting.is_empty()
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = SessionKey> {
+        self.waiting.iter().copied()
+    }
+
     /// Call it at the end of a turn with input, which began at `turn`.
     pub fn are_overdue(&mut self, turn: Instant, now: Instant) -> bool {
         now.duration_since(*self.since.get_or_insert(turn)) >= WAIT_MAX
