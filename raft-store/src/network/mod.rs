@@ -5,7 +5,7 @@
 //! * `dialer`: plain TCP, or the transport that the program supplies.
 //! * `peer_channel`: connects anew when an outdated name may have led to the wrong node.
 //! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries; `commit_notice`: which
-//!   requests need no reply.
+//!   requests need no reply; `pairing`: which requests wait for a second entry.
 //! * `entry_stream`: one more connection per follower and group; `append_way`: when a request uses it.
 //! * `exchanges`: requests and replies over a long-lived gRPC stream.
 //! * `snapshot_stream`: a snapshot file as a stream, both ends.
@@ -23,6 +23,7 @@ mod commit_notice;
 pub(crate) mod dialer;
 pub(crate) mod entry_stream;
 pub(crate) mod exchanges;
+pub(crate) mod pairing;
 pub(crate) mod peer_channel;
 pub(crate) mod peer_versions;
 pub(crate) mod pool;

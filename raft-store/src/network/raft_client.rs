@@ -23,6 +23,7 @@ use super::append_size::AppendSize;
 use super::append_way::AppendWay;
 use super::commit_notice::{Confirmed, commits_with};
 use super::entry_stream::EntryStream;
+use super::pairing::{Follower, Pairing};
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
 use super::{purpose_of, snapshot_stream};
@@ -31,7 +32,9 @@ use crate::config::Timing;
 use crate::leader::LeaderSeen;
 use crate::lease::quorum::QuorumContact;
 use crate::local::LocalNode;
-use crate::raft_types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
+use crate::raft_types::{
+    LogEntry, LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote,
+};
 use crate::wire::{ToRaft, ToWire};
 
 /// Pause after a failed request. Short: while it lasts the peer gets no heartbeats.
@@ -52,6 +55,8 @@ pub(crate) struct Network {
     /// The group's own metrics, if its followers may apply an entry before the leader knows of the commit. The table's
     /// may not, because a read through the leader could then miss what a follower has shown.
     pub(crate) early_commits: Arc<OnceLock<watch::Receiver<RaftMetrics>>>,
+    /// Set if the followers may take turns, which needs `early_commits`.
+    pub(crate) pairing: Option<Arc<Pairing>>,
     pub(crate) contact: Arc<QuorumContact>,
     pub(crate) process_exits: ProcessExits,
     pub(crate) leader_seen: LeaderSeen,
@@ -168,6 +173,26 @@ impl PeerClient {
         is_sent
     }
 
+    /// The entry after a request, if the peer gets both [as a pair](super::pairing).
+    async fn second_entry(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> Option<LogEntry> {
+        let follower = Follower {
+            raft_id: self.raft_id,
+            node_id: self.member.node_id,
+        };
+        let (pairing, leader) = (
+            self.network.pairing.as_ref()?,
+            self.network.early_commits.get()?,
+        );
+        pairing.second_entry(rpc, follower, leader).await
+    }
+
+    /// Whether the peer has confirmed all of a request with entries already, as the second half of a pair.
+    fn has_confirmed(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let last = rpc.entries.last().map(|entry| entry.log_id);
+        let is_known = |known: Confirmed| known.matching == last && known.told >= rpc.leader_commit;
+        last.is_some() && self.confirmed.is_some_and(is_known)
+    }
+
     /// `entry`, if it is committed as soon as the peer has it.
     fn early_commit(&self, vote: Vote, entry: Option<LogId>) -> Option<LogId> {
         let leader = self.network.early_commits.get()?.borrow();
@@ -200,12 +225,15 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, ClientError> {
-        if self.announce(&rpc).await {
+        if self.has_confirmed(&rpc) || self.announce(&rpc).await {
             return Ok(AppendEntriesResponse::Success);
         }
         self.confirmed = None;
         let term = rpc.vote.leader_id.term;
         let wanted = rpc.entries.len();
+        let asked = rpc.entries.last().map(|it| it.log_id).or(rpc.prev_log_id);
+        let second = self.second_entry(&rpc).await;
+        rpc.entries.extend(second);
         let bytes = self.append_size.cut(&mut rpc.entries);
         let count = rpc.entries.len();
         let last = rpc.entries.last().map(|entry| entry.log_id);
@@ -245,6 +273,10 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             self.network.contact.acknowledged(self.raft_id, term, sent);
         }
         Ok(match response {
+            // Raft must not hear of more entries than it has asked for.
+            AppendEntriesResponse::PartialSuccess(upto) if upto > asked => {
+                AppendEntriesResponse::Success
+            }
             AppendEntriesResponse::Success if count < wanted => {
                 AppendEntriesResponse::PartialSuccess(last)
             }
