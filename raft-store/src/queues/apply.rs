@@ -5,10 +5,11 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::counts::Offline;
-use super::messages::{Proposal, Slot};
+use super::messages::Proposal;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader};
+use super::slots::Slot;
 use super::{
     Claim, Delivery, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
     SessionId, Source, Stage, Target,

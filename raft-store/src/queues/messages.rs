@@ -7,9 +7,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use slab::Slab;
-
 use super::reader::{Malformed, Reader};
+use super::slots::{Slot, Slots};
 use super::{Frame, Options};
 
 /// The memory of a message beside its frame, and of a delivery beside its rare options.
@@ -105,14 +104,10 @@ impl Delivery {
     }
 }
 
-/// The place of a message in [`Messages`]. It differs between nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Slot(u32);
-
 /// All messages, each with the number of its holders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Messages {
-    slots: Slab<(Message, u32)>,
+    slots: Slots<(Message, u32)>,
     bytes: u64,
     /// Consecutive deliveries of one share group share this allocation.
     last_rare: Option<Arc<RareOptions>>,
@@ -147,7 +142,9 @@ impl Proposal<'_> {
 impl Messages {
     /// Stores a message, which the caller holds until [`Messages::release`].
     pub fn insert(&mut self, frame: &[u8], at_ms: u64) -> Slot {
-        self.store(Frame::copy_of(frame), at_ms)
+        self.bytes += MESSAGE_BYTES + frame.len() as u64;
+        let frame = Frame::copy_of(frame);
+        self.slots.insert((Message { frame, at_ms }, 1))
     }
 
     /// Like `insert`, for a frame that is a part of the proposal's records.
@@ -161,14 +158,11 @@ impl Messages {
         let Some(block) = self.blocks.back_mut().filter(|_| is_sharing) else {
             return self.insert(frame, at_ms);
         };
-        block.slots.push(Slot(self.slots.vacant_key() as u32));
-        let frame = Frame::part_of(&block.bytes, records, frame);
-        self.store(frame, at_ms)
-    }
-
-    fn store(&mut self, frame: Frame, at_ms: u64) -> Slot {
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
-        Slot(self.slots.insert((Message { frame, at_ms }, 1)) as u32)
+        let frame = Frame::part_of(&block.bytes, records, frame);
+        let slot = self.slots.insert((Message { frame, at_ms }, 1));
+        block.slots.push(slot);
+        slot
     }
 
     fn add_block(&mut self, records: &[u8], frames: usize) {
@@ -179,7 +173,7 @@ impl Messages {
                 break;
             }
             for slot in oldest.slots.iter().take_while(|_| is_used) {
-                if let Some((Message { frame, .. }, _)) = self.slots.get_mut(slot.0 as usize)
+                if let Some((Message { frame, .. }, _)) = self.slots.get_mut(*slot)
                     && frame.is_part_of(&oldest.bytes)
                 {
                     frame.detach();
@@ -195,24 +189,24 @@ impl Messages {
     }
 
     pub fn get(&self, slot: Slot) -> &Message {
-        &self.slots[slot.0 as usize].0
+        &self.slots[slot].0
     }
 
     pub fn release(&mut self, slot: Slot) {
-        let (message, holders) = &mut self.slots[slot.0 as usize];
+        let (message, holders) = &mut self.slots[slot];
         *holders -= 1;
         if *holders == 0 {
             self.bytes -= MESSAGE_BYTES + message.frame.len() as u64;
-            self.slots.remove(slot.0 as usize);
+            self.slots.remove(slot);
             if self.slots.is_empty() && self.slots.capacity() > SLOTS_KEPT {
-                self.slots = Slab::new();
+                self.slots = Slots::default();
             }
         }
     }
 
     /// A delivery without a number. It holds the message until [`Messages::finish`].
     pub fn delivery(&mut self, slot: Slot, options: Options<'_>) -> Delivery {
-        self.slots[slot.0 as usize].1 += 1;
+        self.slots[slot].1 += 1;
         let is_rare = options.packed_ids.len() > 1 || !options.group.is_empty();
         let delivery = Delivery {
             number: 0,

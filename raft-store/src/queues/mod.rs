@@ -23,6 +23,7 @@ mod packet_ids;
 mod queue;
 mod reader;
 mod record;
+mod slots;
 mod snapshot;
 mod target;
 #[cfg(test)]

@@ -150,7 +150,15 @@ impl Queue {
     }
 
     fn count_upto(&self, number: u64) -> usize {
-        self.deliveries.partition_point(|d| d.number <= number)
+        // Usually the later numbers have no gap. A search would cost a cache miss for each step.
+        let later = self.last_number.saturating_sub(number);
+        let guess = (self.deliveries.len() as u64).checked_sub(later);
+        let is_right = |at: &usize| {
+            let next = self.deliveries.get(*at);
+            next.is_none_or(|d| d.number == number + 1)
+        };
+        (guess.map(|at| at as usize).filter(is_right))
+            .unwrap_or_else(|| self.deliveries.partition_point(|d| d.number <= number))
     }
 
     pub(super) fn set_owner(&mut self, owner: &Owner<'_>) {
@@ -290,6 +298,31 @@ impl Queue {
         }
         if self.deliveries.is_empty() {
             self.deliveries.shrink_to(CAPACITY_KEPT);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::queues::Options;
+
+    #[test]
+    fn deliveries_are_found_by_number_with_any_gaps() {
+        for present in 0..64_u64 {
+            let (mut queue, mut messages) = (Queue::unclaimed("c"), Messages::default());
+            let slot = messages.insert(b"m", 0);
+            let is_present = |number: &u64| present >> (number - 1) & 1 == 1;
+            for number in 1..=6 {
+                queue.push(messages.delivery(slot, Options::default()));
+                if !is_present(&number) {
+                    queue.done(number, number, &mut messages);
+                }
+            }
+            for number in (0..=7).chain([u64::MAX]) {
+                let later = (1..=6).filter(is_present).filter(|it| *it > number);
+                assert!(queue.after(number).map(|d| d.number).eq(later));
+            }
         }
     }
 }

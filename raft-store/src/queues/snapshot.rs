@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::messages::Slot;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
+use super::slots::Slot;
 use super::{Claim, Delivery, IdSpace, Options, Owner, Queue, Queues, SessionId, Stage};
 
 /// The version of the records and of the snapshot.
