@@ -1,8 +1,8 @@
 //! The threads that run a few shards, and the sockets and timers that they share.
 
 use super::{
-    schedule::{Schedule, Step},
-    spare_core::{self, SpareCore},
+    schedule::{Cores, Schedule, Step},
+    spare_core::SpareCore,
     tasks::{Futures, Ready, Tasks},
 };
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -17,15 +17,16 @@ use std::{
 };
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// A thread that stands by checks this often whether the others are stuck in a task, and cannot call for help.
-const WATCH_INTERVAL: Duration = Duration::from_millis(5);
-const WATCH_INTERVAL_AT_REST: Duration = Duration::from_millis(25);
+/// A thread that stands by checks this often whether the others are stuck in a task, and cannot call for help. Each
+/// check is a wake-up.
+const WATCH_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A few shards. Call [`Pool::work`] on one thread for each. Dropping the pool drops their tasks.
 pub(crate) struct Pool {
     shards: Vec<(Tasks, Mutex<Futures>)>,
     shared: Arc<Shared>,
     spare_core: Mutex<SpareCore>,
+    idle_time: fn() -> Option<Duration>,
     /// `None` only while the pool is dropped.
     runtime: Option<Runtime>,
 }
@@ -68,9 +69,11 @@ fn wake(sleeper: Option<Waker>, schedule: MutexGuard<'_, Schedule<Ready>>) {
 }
 
 impl Pool {
+    /// `idle_time` reads the [idle time](super::idle_time) of the machine.
+    ///
     /// # Errors
     /// The operating system cannot create a poller.
-    pub fn new(shards: usize) -> io::Result<Pool> {
+    pub fn new(shards: usize, idle_time: fn() -> Option<Duration>) -> io::Result<Pool> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let shared = Arc::new(Shared {
             schedule: Mutex::new(Schedule::new(shards, Instant::now())),
@@ -86,6 +89,7 @@ impl Pool {
             shards: tasks.map(|tasks| (tasks, Mutex::default())).collect(),
             shared,
             spare_core: Mutex::default(),
+            idle_time,
             runtime: Some(runtime),
         })
     }
@@ -120,10 +124,9 @@ impl Pool {
                     self.poll(&mut yielded);
                     now = Instant::now();
                     schedule = self.shared.schedule.lock();
-                    if schedule.polled(now)
-                        && MutexGuard::unlocked(&mut schedule, || self.has_spare_core(now))
-                    {
-                        schedule.help_every_run(now);
+                    if let Some(need) = schedule.polled(now) {
+                        let cores = MutexGuard::unlocked(&mut schedule, || self.cores(now));
+                        schedule.adapt(need, cores, now);
                     }
                 }
                 Step::StandBy => now = self.stand_by(&mut schedule),
@@ -164,23 +167,21 @@ impl Pool {
         yielded.drain(..).for_each(Waker::wake);
     }
 
-    fn has_spare_core(&self, now: Instant) -> bool {
-        self.spare_core.lock().exists(now, spare_core::idle_time)
+    fn cores(&self, now: Instant) -> Option<Cores> {
+        match self.spare_core.lock().exists(now, self.idle_time)? {
+            true => Some(Cores::Spare),
+            false => Some(Cores::Busy),
+        }
     }
 
     /// Returns the time at which the pool needs this thread again.
     fn stand_by(&self, schedule: &mut MutexGuard<'_, Schedule<Ready>>) -> Instant {
-        let mut interval = WATCH_INTERVAL;
         loop {
-            let waited = self.shared.help.wait_for(schedule, interval);
+            let waited = self.shared.help.wait_for(schedule, WATCH_INTERVAL);
             let now = Instant::now();
             if !waited.timed_out() || schedule.needs_help(now) {
                 return now;
             }
-            interval = match schedule.is_resting(now) {
-                true => WATCH_INTERVAL_AT_REST,
-                false => WATCH_INTERVAL,
-            };
         }
     }
 }

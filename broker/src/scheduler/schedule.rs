@@ -11,11 +11,15 @@ use std::{
 
 /// A thread calls for help if the sockets would go unpolled for longer than this.
 const WAIT_MAX: Duration = Duration::from_millis(1);
+/// The same on a machine without a spare core, where a second thread would only take turns with the first.
+const WAIT_MAX_WHEN_CROWDED: Duration = Duration::from_millis(25);
+/// The time for which a machine counts as crowded, unless it is measured again.
+const CROWDED_TIME: Duration = Duration::from_millis(200);
 /// After this time, a thread polls without sleeping until a poll finds no work.
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 /// A thread that then works this long without an empty poll is saturated, however short its runs are.
 const SATURATED_AFTER: Duration = Duration::from_millis(10);
-/// The time for which a saturated thread gets help with every run.
+/// The time for which a spare core counts. The pool then uses that core, so it cannot measure again.
 const HELP_TIME: Duration = Duration::from_secs(1);
 /// The tasks of a run may wake this many more before the sockets are polled.
 const FOLLOW_UPS_MAX: usize = 256;
@@ -33,6 +37,21 @@ pub(super) enum Step {
     End,
 }
 
+/// Why a thread wants help.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    LongRuns,
+    /// It does not catch up, however short its runs are.
+    Saturated,
+}
+
+/// Whether the machine has a core for a second thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cores {
+    Spare,
+    Busy,
+}
+
 /// The work of a pool. `T` names a task that is ready.
 pub(super) struct Schedule<T> {
     shards: Vec<Queue<T>>,
@@ -45,7 +64,12 @@ pub(super) struct Schedule<T> {
     poll_begun_at: Instant,
     polled_at: Instant,
     pace: Pace,
+    /// Up to this time, every run gets help.
     helped_until: Instant,
+    spare_until: Instant,
+    crowded_until: Instant,
+    /// Whether a run since the last poll was expected to end late.
+    was_late: bool,
     /// The runs that may begin before the next poll.
     runs_left: usize,
     is_closed: bool,
@@ -92,6 +116,9 @@ impl<T> Schedule<T> {
             polled_at: now,
             pace: Pace::CaughtUp(now),
             helped_until: now,
+            spare_until: now,
+            crowded_until: now,
+            was_late: false,
             runs_left: 0,
             is_closed: false,
         }
@@ -137,6 +164,7 @@ impl<T> Schedule<T> {
         (queue.is_running, queue.follow_ups) = (true, 0);
         queue.has_given_way = std::mem::take(&mut queue.is_giving_way);
         let end = now + queue.run_time;
+        self.was_late |= end > self.polled_at + WAIT_MAX && !self.is_polling;
         let is_saturated = now < self.helped_until && !self.waiting.is_empty();
         match self.needs_help(end) || is_saturated {
             true => Step::RunWithHelp(shard),
@@ -146,7 +174,11 @@ impl<T> Schedule<T> {
 
     /// Whether a thread that stands by must join in, if no other thread polls until `at`.
     pub fn needs_help(&self, at: Instant) -> bool {
-        let is_late = at.saturating_duration_since(self.polled_at) > WAIT_MAX;
+        let wait_max = match self.polled_at < self.crowded_until {
+            true => WAIT_MAX_WHEN_CROWDED,
+            false => WAIT_MAX,
+        };
+        let is_late = at.saturating_duration_since(self.polled_at) > wait_max;
         (is_late && !self.is_polling) || self.is_closed
     }
 
@@ -197,10 +229,10 @@ impl<T> Schedule<T> {
         may_sleep
     }
 
-    /// Returns whether the thread is saturated. The caller may then [ask for help](Schedule::help_every_run).
+    /// Returns the thread's need for help. The caller may then [report the cores](Schedule::adapt).
     #[must_use]
-    pub fn polled(&mut self, now: Instant) -> bool {
-        let mut is_saturated = false;
+    pub fn polled(&mut self, now: Instant) -> Option<Need> {
+        let mut need = std::mem::take(&mut self.was_late).then_some(Need::LongRuns);
         let (has_slept, has_helper) = (now > self.poll_begun_at + WAIT_MAX, self.shards.len() > 1);
         self.pace = match self.pace {
             _ if has_slept || !has_helper => Pace::CaughtUp(now),
@@ -208,7 +240,7 @@ impl<T> Schedule<T> {
             Pace::CaughtUp(_) => Pace::Probing(Duration::ZERO),
             Pace::Probing(_) if self.waiting.is_empty() => Pace::CaughtUp(now),
             Pace::Probing(busy) if busy >= SATURATED_AFTER => {
-                is_saturated = true;
+                need = Some(Need::Saturated);
                 Pace::CaughtUp(now)
             }
             // A pause of the whole process is no saturation.
@@ -217,16 +249,19 @@ impl<T> Schedule<T> {
         (self.is_polling, self.sleeper, self.polled_at) = (false, None, now);
         // In its second run, a shard writes the messages of later shards.
         self.runs_left = 2 * self.shards.len();
-        is_saturated
+        need.filter(|_| has_helper)
     }
 
-    pub fn help_every_run(&mut self, now: Instant) {
-        self.helped_until = now + HELP_TIME;
-    }
-
-    /// Whether no thread has been awake lately.
-    pub fn is_resting(&self, now: Instant) -> bool {
-        self.sleeper.is_some() && now > self.polled_at + PROBE_INTERVAL
+    /// `cores` is `None` between two measurements.
+    pub fn adapt(&mut self, need: Need, cores: Option<Cores>, now: Instant) {
+        match cores {
+            Some(Cores::Spare) => (self.spare_until, self.crowded_until) = (now + HELP_TIME, now),
+            Some(Cores::Busy) if now >= self.spare_until => self.crowded_until = now + CROWDED_TIME,
+            _ => {}
+        }
+        if need == Need::Saturated {
+            self.helped_until = self.spare_until;
+        }
     }
 
     #[must_use]
@@ -258,6 +293,7 @@ mod tests {
         schedule: Schedule<&'static str>,
         now: Instant,
         tasks: Vec<&'static str>,
+        cores: Cores,
     }
 
     impl Pool {
@@ -267,6 +303,7 @@ mod tests {
                 schedule: Schedule::new(2, now),
                 now,
                 tasks: Vec::new(),
+                cores: Cores::Spare,
             }
         }
 
@@ -284,8 +321,8 @@ mod tests {
         fn poll(&mut self, shards: &[usize]) {
             assert_eq!(self.next(), Step::Poll);
             shards.iter().for_each(|shard| self.add(*shard));
-            if self.schedule.polled(self.now) {
-                self.schedule.help_every_run(self.now);
+            if let Some(need) = self.schedule.polled(self.now) {
+                self.schedule.adapt(need, Some(self.cores), self.now);
             }
         }
 
@@ -331,7 +368,7 @@ mod tests {
         });
         assert_eq!(sleeps, [false, true]);
         assert_eq!(pool.next(), Step::Poll);
-        assert!(!pool.schedule.polled(pool.now + 2 * PROBE_INTERVAL));
+        assert_eq!(pool.schedule.polled(pool.now + 2 * PROBE_INTERVAL), None);
         assert!(
             pool.schedule.sleep(Waker::noop()),
             "a long sleep needs no probe"
@@ -347,6 +384,35 @@ mod tests {
         });
         let (alone, helped) = (Step::Run(0), Step::RunWithHelp(0));
         assert_eq!(steps, [alone, helped, helped, alone]);
+    }
+
+    /// Whether the last of five such runs gets help.
+    fn is_helped(pool: &mut Pool, took: Duration) -> bool {
+        let steps = [(); 5].map(|()| {
+            pool.poll(&[0]);
+            pool.run(took)
+        });
+        steps[4] == Step::RunWithHelp(0)
+    }
+
+    #[test]
+    fn a_crowded_machine_helps_only_with_much_longer_runs() {
+        let (mut pool, long) = (Pool::new(), 3 * WAIT_MAX);
+        assert!(is_helped(&mut pool, long));
+        pool.cores = Cores::Busy;
+        assert!(is_helped(&mut pool, long), "the helper uses the spare core");
+        pool.now += HELP_TIME;
+        assert!(!is_helped(&mut pool, long));
+        assert!(is_helped(&mut pool, 2 * WAIT_MAX_WHEN_CROWDED));
+        pool.cores = Cores::Spare;
+        assert!(is_helped(&mut pool, long));
+    }
+
+    #[test]
+    fn a_saturated_thread_gets_no_help_on_a_crowded_machine() {
+        let mut pool = Pool::new();
+        pool.cores = Cores::Busy;
+        assert_eq!(helped_rounds(&mut pool, usize::MAX), 0);
     }
 
     #[test]

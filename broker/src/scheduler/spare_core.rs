@@ -2,32 +2,45 @@
 
 use std::time::{Duration, Instant};
 
-/// The kernel counts idle time in steps of 10 ms.
-const WINDOW_MIN: Duration = Duration::from_millis(40);
-/// A longer window says little about the present.
-const WINDOW_MAX: Duration = Duration::from_millis(200);
+/// The kernel counts idle time in steps of 10 ms. In a shorter window, a busy machine often seems to have a spare core.
+const WINDOW: Duration = Duration::from_millis(100);
+/// After a longer pause between two questions, the window would include time without load.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The part of a core that must be idle.
+const SPARE_MIN: f64 = 0.6;
 
 #[derive(Default)]
 pub(super) struct SpareCore {
+    asked_at: Option<Instant>,
     /// The start of the window, and the idle time up to then.
-    last: Option<(Instant, Duration)>,
+    window: Option<(Instant, Option<Duration>)>,
 }
 
 impl SpareCore {
-    /// Whether half a core was idle since a recent call. Also true if `idle_time` is unknown.
-    pub fn exists(&mut self, now: Instant, idle_time: impl FnOnce() -> Option<Duration>) -> bool {
-        if self.last.is_some_and(|(at, _)| now < at + WINDOW_MIN) {
-            return false;
+    /// Whether most of a core was idle while the caller kept asking. Also true if `idle_time` is unknown. Answers only at
+    /// the end of a window.
+    pub fn exists(
+        &mut self,
+        now: Instant,
+        idle_time: impl FnOnce() -> Option<Duration>,
+    ) -> Option<bool> {
+        if (self.asked_at.replace(now)).is_some_and(|at| now > at + PAUSE_MAX) {
+            self.window = None;
         }
-        let Some(idle) = idle_time() else { return true };
-        self.last.replace((now, idle)).is_some_and(|(at, before)| {
-            now - at <= WINDOW_MAX && 2 * idle.saturating_sub(before) >= now - at
-        })
+        if self.window.is_some_and(|(at, _)| now < at + WINDOW) {
+            return None;
+        }
+        let idle = idle_time();
+        let (at, before) = self.window.replace((now, idle))?;
+        let idle = idle
+            .zip(before)
+            .map(|(idle, before)| idle.saturating_sub(before));
+        Some(idle.is_none_or(|idle| idle >= (now - at).mul_f64(SPARE_MIN)))
     }
 }
 
 /// The idle time of all cores since the machine has started.
-pub(super) fn idle_time() -> Option<Duration> {
+pub(crate) fn idle_time() -> Option<Duration> {
     parse(&std::fs::read_to_string("/proc/uptime").ok()?)
 }
 
@@ -42,22 +55,29 @@ fn parse(uptime: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_half_an_idle_core_in_a_recent_window_counts() {
-        let (mut spare, begun, ms) = (SpareCore::default(), Instant::now(), Duration::from_millis);
-        let readings = [(0, 900), (10, 910), (50, 920), (100, 950), (900, 1_750)];
-        let answers = readings.map(|(at, idle)| spare.exists(begun + ms(at), || Some(ms(idle))));
-        assert_eq!(answers, [false, false, false, true, false]);
+    /// The answers to questions at these milliseconds, on a machine where a part of a core is `idle`.
+    fn answers(times: &[u64], idle: Option<f64>) -> Vec<Option<bool>> {
+        let (mut spare, begun) = (SpareCore::default(), Instant::now());
+        let times = times.iter().map(|ms| Duration::from_millis(*ms));
+        let ask = |at: Duration| spare.exists(begun + at, || Some(at.mul_f64(idle?)));
+        times.map(ask).collect()
     }
 
     #[test]
-    fn a_machine_that_reports_no_idle_time_has_a_spare_core() {
+    fn only_most_of_an_idle_core_during_a_whole_window_of_load_counts() {
+        for (idle, exists) in [(Some(0.5), false), (Some(0.7), true), (None, true)] {
+            let expected = [None, None, Some(exists), None];
+            assert_eq!(answers(&[0, 50, 100, 110], idle), expected);
+        }
+        assert_eq!(answers(&[0, 60, 110], Some(1.0)), [None; 3]);
+    }
+
+    #[test]
+    fn the_idle_time_of_a_sandbox_is_unknown() {
         assert_eq!(
             parse("350.25 612.50\n"),
             Some(Duration::from_millis(612_500))
         );
-        for uptime in ["350.25 0.00\n", ""] {
-            assert!(SpareCore::default().exists(Instant::now(), || parse(uptime)));
-        }
+        assert_eq!(["350.25 0.00\n", ""].map(parse), [None; 2]);
     }
 }

@@ -26,7 +26,7 @@ struct Running {
 impl Running {
     /// `prepare` adds tasks before the first one runs.
     fn start(threads: usize, prepare: impl FnOnce(&[Tasks; 2])) -> Running {
-        let pool = Arc::new(Pool::new(2).expect("a pool"));
+        let pool = Arc::new(Pool::new(2, || None).expect("a pool"));
         let shards = [0, 1].map(|shard| pool.tasks(shard).clone());
         prepare(&shards);
         let threads = std::iter::repeat_n(pool, threads);

@@ -45,7 +45,7 @@ pub fn start(
     let (mut threads, mut listen_sockets) = (Vec::new(), listen_sockets.into_iter());
     for first in (0..count).step_by(SHARDS_OF_POOL) {
         let indexes = first..count.min(first + SHARDS_OF_POOL);
-        let pool = Arc::new(Pool::new(indexes.len())?);
+        let pool = Arc::new(Pool::new(indexes.len(), scheduler::idle_time)?);
         let (tasks, mut ended) = (pool.tasks(0).clone(), engine.ended.clone());
         pool.tasks(0).spawn(async move {
             let _ = ended.wait_for(|end| *end).await;
