@@ -3,6 +3,8 @@
 //! One thread looks up the topic of a PUBLISH in a hash map and appends the message to the buffer of each subscriber. It
 //! writes each buffer once a turn. It has no sessions, wildcards, access rules or storage, so no broker can be much cheaper
 //! on the same machine. It speaks MQTT 3.1.1. It exchanges all packets of QoS 1 and 2, but remembers no packet identifier.
+//!
+//! A server that [follows](WireLimit::follow) another one shows the cost of a second hop.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -12,7 +14,7 @@ use std::net::SocketAddr;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 
-use crate::packet::{Packet, Publish, Version, acknowledge, kind, packet};
+use crate::packet::{Packet, Publish, Version, acknowledge, connect, kind, packet};
 
 const LISTENER: Token = Token(usize::MAX - 1);
 const READ_BYTES: usize = 256 * 1_024;
@@ -47,6 +49,8 @@ pub struct WireLimit {
     subscriptions: HashMap<Vec<u8>, Vec<Subscription>>,
     /// Clients with bytes to be written at the end of the turn.
     unsent: Vec<usize>,
+    /// The client that is the connection to the followed server.
+    followed: Option<usize>,
 }
 
 impl WireLimit {
@@ -67,7 +71,20 @@ impl WireLimit {
             last_serial: 0,
             subscriptions: HashMap::new(),
             unsent: Vec::new(),
+            followed: None,
         })
+    }
+
+    /// Repeats each SUBSCRIBE at another server, and so passes on the messages of that one.
+    ///
+    /// # Errors
+    /// When that server cannot be reached.
+    pub fn follow(&mut self, server: SocketAddr) -> io::Result<()> {
+        let mut socket = std::net::TcpStream::connect(server)?;
+        socket.write_all(&connect(Version::V3, "wirelimit", false))?;
+        socket.set_nonblocking(true)?;
+        self.followed = Some(self.add(TcpStream::from_std(socket))?);
+        Ok(())
     }
 
     /// The address on which the server listens.
@@ -113,27 +130,32 @@ impl WireLimit {
 
     fn accept(&mut self) -> io::Result<()> {
         // A client may disconnect before it is accepted, so an accept error is not fatal.
-        while let Ok((mut socket, _)) = self.listener.accept() {
-            socket.set_nodelay(true)?;
-            let index = self.free.pop().unwrap_or_else(|| {
-                self.clients.push(None);
-                self.clients.len() - 1
-            });
-            self.poll
-                .registry()
-                .register(&mut socket, Token(index), Interest::READABLE)?;
-            self.last_serial = self.last_serial.wrapping_add(1);
-            self.clients[index] = Some(Client {
-                socket,
-                serial: self.last_serial,
-                incoming: Vec::new(),
-                outgoing: Vec::new(),
-                next_id: 0,
-                is_unsent: false,
-                awaits_writable: false,
-            });
+        while let Ok((socket, _)) = self.listener.accept() {
+            self.add(socket)?;
         }
         Ok(())
+    }
+
+    fn add(&mut self, mut socket: TcpStream) -> io::Result<usize> {
+        socket.set_nodelay(true)?;
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.clients.push(None);
+            self.clients.len() - 1
+        });
+        self.poll
+            .registry()
+            .register(&mut socket, Token(index), Interest::READABLE)?;
+        self.last_serial = self.last_serial.wrapping_add(1);
+        self.clients[index] = Some(Client {
+            socket,
+            serial: self.last_serial,
+            incoming: Vec::new(),
+            outgoing: Vec::new(),
+            next_id: 0,
+            is_unsent: false,
+            awaits_writable: false,
+        });
+        Ok(index)
     }
 
     fn disconnect(&mut self, index: usize) {
@@ -226,6 +248,9 @@ impl WireLimit {
     }
 
     fn subscribe(&mut self, index: usize, subscribe: Packet<'_>) -> Option<()> {
+        if let Some(followed) = self.followed {
+            self.answer(followed, &packet(kind::SUBSCRIBE << 4 | 2, subscribe.body));
+        }
         let mut suback = subscribe.id()?.to_vec();
         let mut rest = &subscribe.body[2..];
         let serial = self.clients[index].as_ref()?.serial;
@@ -356,6 +381,21 @@ pub(crate) mod tests {
         exchange(&subscriber, b"\x50\x02\0\x01", b"\x62\x02\0\x01");
         // PUBCOMP has no answer, so PINGRESP is next.
         exchange(&subscriber, b"\x70\x02\0\x01\xC0\0", b"\xD0\0");
+    }
+
+    #[test]
+    fn a_follower_passes_on_the_messages_of_the_followed_server() {
+        let first = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let mut follower = WireLimit::bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let followed = follower.follow(first.local_addr().expect("an address"));
+        followed.expect("a connection");
+        let address = follower.address().expect("an address");
+        std::thread::spawn(|| follower.run());
+        let (link, subscriber) = (first.accept().expect("the follower").0, subscriber(address));
+        exchange(&link, b"", &connect(Version::V3, "wirelimit", false));
+        exchange(&link, b"", &subscribe(Version::V3, 1, &["t".into()], 2));
+        exchange(&link, b"\x32\x06\0\x01t\0\x07x", b"\x40\x02\0\x07");
+        exchange(&subscriber, b"", b"\x32\x06\0\x01t\0\x01x");
     }
 
     #[test]

@@ -27,8 +27,8 @@ const POLL: Duration = Duration::from_millis(20);
 /// A broker that can be started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Broker {
-    /// `wirelimit`.
-    WireLimit(PathBuf),
+    /// `wirelimit` with the given number of processes. The others follow the first.
+    WireLimit(PathBuf, u16),
     /// RaftMQ with the given number of nodes.
     RaftMq(PathBuf, u16),
     /// A mosquitto.
@@ -39,7 +39,7 @@ impl Broker {
     /// All single-node brokers.
     pub(super) fn single(programs: &Programs) -> Vec<Self> {
         let mut brokers = vec![
-            Self::WireLimit(programs.wirelimit.clone()),
+            Self::WireLimit(programs.wirelimit.clone(), 1),
             Self::RaftMq(programs.raftmq.clone(), 1),
         ];
         brokers.extend(programs.mosquitto.iter().cloned().map(Self::Mosquitto));
@@ -48,7 +48,8 @@ impl Broker {
 
     pub(super) fn name(&self) -> String {
         match self {
-            Self::WireLimit(_) => WIRE_LIMIT.into(),
+            Self::WireLimit(_, 1) => WIRE_LIMIT.into(),
+            Self::WireLimit(_, nodes) => format!("{WIRE_LIMIT}, {nodes} processes"),
             Self::RaftMq(_, 1) => "RaftMQ".into(),
             Self::RaftMq(_, nodes) => format!("RaftMQ, {nodes} nodes"),
             Self::Mosquitto(mosquitto) => format!("mosquitto {}", mosquitto.version),
@@ -64,11 +65,14 @@ impl Broker {
         };
         let mqtt = running.address.port(MQTT_PORT);
         match self {
-            Self::WireLimit(program) => {
-                let mut command = Command::new(program);
-                command.arg(mqtt.to_string());
-                running.start(command)?;
-                running.accepts().await?;
+            Self::WireLimit(program, nodes) => {
+                for node in 0..*nodes {
+                    let mut command = Command::new(program);
+                    command.arg(running.address.port(MQTT_PORT + node).to_string());
+                    command.args((node > 0).then(|| mqtt.to_string()));
+                    running.start(command)?;
+                    running.accepts().await?;
+                }
             }
             Self::Mosquitto(mosquitto) => {
                 let file = running.folder.path().join("mosquitto.conf");
@@ -196,9 +200,9 @@ impl Running {
         command
     }
 
-    /// Waits until the only node accepts connections.
+    /// Waits until the latest node accepts connections.
     async fn accepts(&mut self) -> Result<(), Failure> {
-        let address = self.address.port(MQTT_PORT);
+        let address = self.mqtt().pop().ok_or("no node was started")?;
         self.until(async || {
             TcpStream::connect(address).await?;
             Ok(())

@@ -21,7 +21,7 @@ const LATENCY: &Figures = &[
 pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<(), Failure> {
     let (single, cluster) = (bench.single_node(), bench.cluster());
     compare(bench, ONE_NODE, &single, Broker::single(&bench.programs)).await?;
-    let brokers = vec![bench.wire_limit(), cluster.clone()];
+    let brokers = vec![bench.wire_limit(), bench.wire_limits(), cluster.clone()];
     compare(bench, ACROSS_NODES, &cluster, brokers).await
 }
 

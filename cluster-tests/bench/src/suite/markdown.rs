@@ -95,7 +95,8 @@ fn latency(report: &Report) -> String {
     format!(
         "## Latency\n\n    scripts/bench --only latency\n\n\
          Time from publisher to subscriber, µs. 10 → 10, QoS 1, at {:.0} % of the rate that RaftMQ reached in the same run. All brokers of a table\n\
-         get the same rate. The factors compare with `wirelimit`, which is always one process.\n{tables}",
+         get the same rate. The factors compare with `wirelimit`, one process. Three of them, joined by sockets, show the cost of the\n\
+         second hop alone.\n{tables}",
         LIGHT_LOAD * 100.0
     )
 }

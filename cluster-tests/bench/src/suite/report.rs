@@ -192,7 +192,11 @@ impl Report {
         let mut brokers = distinct(self.of(part).map(|found| found.broker.as_str()));
         brokers.sort_by_key(|broker| {
             let is_other = !broker.starts_with("RaftMQ");
-            (is_other && *broker != WIRE_LIMIT, !is_other, *broker)
+            (
+                is_other && !broker.starts_with(WIRE_LIMIT),
+                !is_other,
+                *broker,
+            )
         });
         brokers
     }

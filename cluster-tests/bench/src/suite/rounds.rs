@@ -148,7 +148,12 @@ impl<'a> Bench<'a> {
 
     /// The baseline.
     pub(super) fn wire_limit(&self) -> Broker {
-        Broker::WireLimit(self.programs.wirelimit.clone())
+        Broker::WireLimit(self.programs.wirelimit.clone(), 1)
+    }
+
+    /// The baseline with as many processes and hops as the cluster.
+    pub(super) fn wire_limits(&self) -> Broker {
+        Broker::WireLimit(self.programs.wirelimit.clone(), CLUSTER_NODES)
     }
 
     /// A single node of RaftMQ.
