@@ -37,6 +37,7 @@ struct Form {
 }
 
 impl Form {
+    #[inline(always)]
     fn index(self) -> usize {
         usize::from(self.version == Version::V5) * 2 + usize::from(self.has_packet_id)
     }
@@ -87,10 +88,10 @@ impl<'p, 's> Fanout<'p, 's> {
     }
 
     /// The state of a delivery with QoS 1 or 2 after its PUBLISH.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn state_when_sent(&mut self, delivery: Delivery<'_>) -> InflightState {
         match self.keeps_sent_copies {
-            true => InflightState::Published(Waiting::new(self.stored(), 0, delivery)),
+            true => InflightState::Published(Waiting::new(self.stored(), 0, delivery).into()),
             false => InflightState::Unkept(delivery.qos, self.publication.origin),
         }
     }
@@ -110,6 +111,7 @@ impl<'p, 's> Fanout<'p, 's> {
     }
 
     /// Whether the packet respects the client's Maximum Packet Size [MQTT-3.1.2-24].
+    #[inline(always)]
     pub fn fits(&self, wire: &Wire<'_>, delivery: Delivery<'_>) -> bool {
         wire.max_packet_size >= crate::codec::PACKET_SIZE_MAX
             || self.packet(delivery).encoded_len(wire.version) <= wire.max_packet_size as usize
@@ -117,6 +119,7 @@ impl<'p, 's> Fanout<'p, 's> {
 
     /// Appends the PUBLISH, which [`Fanout::fits`], and returns where it begins. `packet_id` is 0
     /// with QoS 0.
+    #[inline(always)]
     pub fn append_to(
         &mut self,
         wire: &mut Wire<'_>,
@@ -134,8 +137,7 @@ impl<'p, 's> Fanout<'p, 's> {
         };
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
         if (form.version == Version::V5 && is_own) || wire.mount_bytes > 0 {
-            let packet = self.own_packet(wire, delivery, packet_id);
-            encode(&packet, wire.version, wire.out);
+            self.append_own(wire, delivery, packet_id);
             return at;
         }
         if !self.uses_templates {
@@ -145,7 +147,10 @@ impl<'p, 's> Fanout<'p, 's> {
             encode(&packet, form.version, wire.out);
             return at;
         }
-        let template = self.template(form, delivery);
+        if self.encoded & (1 << form.index()) == 0 {
+            self.encode_template(form, delivery.qos);
+        }
+        let template = &self.scratch.templates[form.index()];
         wire.out.extend_from_slice(&template.bytes);
         wire.out[at] = FIRST_BYTE | (delivery.qos.number() << 1) | u8::from(delivery.retain);
         if form.has_packet_id {
@@ -153,6 +158,12 @@ impl<'p, 's> Fanout<'p, 's> {
             wire.out[id_at..id_at + 2].copy_from_slice(&packet_id.to_be_bytes());
         }
         at
+    }
+
+    #[inline(never)]
+    fn append_own(&self, wire: &mut Wire<'_>, delivery: Delivery<'_>, packet_id: u16) {
+        let packet = self.own_packet(wire, delivery, packet_id);
+        encode(&packet, wire.version, wire.out);
     }
 
     /// Appends a PUBLISH with QoS 0, which [`Fanout::fits`], up to its payload.
@@ -184,30 +195,24 @@ impl<'p, 's> Fanout<'p, 's> {
         packet
     }
 
-    fn template(&mut self, form: Form, delivery: Delivery<'_>) -> &Template {
-        let index = form.index();
-        if self.encoded & (1 << index) == 0 {
-            self.encoded |= 1 << index;
-            let mut packet = self.packet(Delivery {
-                subscription_ids: &[],
-                ..delivery
-            });
-            packet.packet_id = PacketId::new(1);
-            let template = &mut self.scratch.templates[index];
-            template.bytes.clear();
-            encode(&packet, form.version, &mut template.bytes);
-            // After the fixed header: two bytes of length, the topic name, the identifier.
-            let fixed_header = 1
-                + template.bytes[1..]
-                    .iter()
-                    .take_while(|b| **b & 0x80 != 0)
-                    .count()
-                + 1;
-            template.packet_id_at = fixed_header + 2 + self.publication.topic.len();
-        }
-        &self.scratch.templates[index]
+    fn encode_template(&mut self, form: Form, qos: QoS) {
+        self.encoded |= 1 << form.index();
+        let mut packet = self.packet(Delivery {
+            qos,
+            retain: false,
+            subscription_ids: &[],
+        });
+        packet.packet_id = PacketId::new(1);
+        let template = &mut self.scratch.templates[form.index()];
+        template.bytes.clear();
+        encode(&packet, form.version, &mut template.bytes);
+        // After the fixed header: two bytes of length, the topic name, the identifier.
+        let continued = template.bytes[1..].iter().take_while(|b| **b & 0x80 != 0);
+        let fixed_header = 1 + continued.count() + 1;
+        template.packet_id_at = fixed_header + 2 + self.publication.topic.len();
     }
 
+    #[inline(always)]
     fn packet<'a>(&self, delivery: Delivery<'a>) -> OutgoingPublish<'a>
     where
         'p: 'a,

@@ -209,9 +209,8 @@ impl Draft<'_> {
 
     /// Stages the record for the proposal of this turn.
     pub fn stage(mut self, source: Source, at_ms: u64) {
-        let mut staged = std::mem::take(&mut self.buffer.staged);
-        self.append_to(&mut staged, source, at_ms);
-        (self.buffer.staged, self.buffer.urgency) = (staged, Urgency::Awaited);
+        self.append_to(None, source, at_ms);
+        self.buffer.urgency = Urgency::Awaited;
     }
 
     /// Like `stage`, but discards a record without targets. Returns whether it was staged.
@@ -227,15 +226,17 @@ impl Draft<'_> {
     /// The record, for a later [`RecordBuffer::append`].
     pub fn into_record(mut self, source: Source, at_ms: u64) -> Records {
         let mut record = Records::default();
-        self.append_to(&mut record, source, at_ms);
+        self.append_to(Some(&mut record), source, at_ms);
         record
     }
 
+    /// Appends the record to `records`, or else to the staged ones.
     #[inline(always)]
-    fn append_to(&mut self, records: &mut Records, source: Source, at_ms: u64) {
+    fn append_to(&mut self, records: Option<&mut Records>, source: Source, at_ms: u64) {
         if self.has_targets() {
             self.publication.append_to(&mut self.buffer.frame);
         }
+        let records = records.unwrap_or(&mut self.buffer.staged);
         records.push(&Record::Published {
             source,
             at_ms,

@@ -35,7 +35,7 @@ impl Inflight {
     /// Sent, and not acknowledged.
     pub(super) fn published(packet_id: u16, waiting: Waiting) -> Inflight {
         let number = waiting.number;
-        Inflight::new(packet_id, number, InflightState::Published(waiting))
+        Inflight::new(packet_id, number, InflightState::Published(waiting.into()))
     }
 
     /// Retransmits the PUBLISH [MQTT-3.3.1-1] or the PUBREL. Returns `false` if the delivery ends because the packet is

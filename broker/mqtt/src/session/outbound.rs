@@ -113,6 +113,7 @@ impl Outbound {
 
     /// Delivers `message` now if it can be, else queues it.
     /// [MQTT-3.3.1-3], [MQTT-4.3.1-1], [MQTT-4.3.2-2], [MQTT-4.3.3-2]
+    #[inline(always)]
     pub fn offer(
         &mut self,
         wire: Option<&mut Wire<'_>>,
@@ -171,6 +172,7 @@ impl Outbound {
 
     /// Whether the acknowledgement is invalid in the delivery's state, which is a Protocol Error (MQTT 5 §4.3,
     /// §4.13.1). An identifier that is not in flight is not an error: the client may have acknowledged it before.
+    #[inline]
     pub fn is_out_of_order(&self, answer: AckType, packet_id: u16) -> bool {
         let Some(at) = self.find(packet_id) else {
             return false;
@@ -184,6 +186,7 @@ impl Outbound {
 
     /// PUBACK: the delivery is done, and returned. `None`: no such QoS 1 delivery.
     /// [MQTT-4.4.0-2]
+    #[inline]
     pub fn puback(&mut self, packet_id: u16) -> Option<Acknowledged> {
         let at = self.find(packet_id)?;
         match self.is_first(at, QoS::AtLeastOnce) {
@@ -379,7 +382,7 @@ impl Outbound {
         self.inflight
             .iter()
             .filter_map(|delivery| match &delivery.state {
-                InflightState::Published(waiting) => Some(waiting),
+                InflightState::Published(waiting) => Some(&**waiting),
                 InflightState::Unkept(..) | InflightState::Released => None,
             })
     }
@@ -390,6 +393,7 @@ impl Outbound {
     }
 
     /// Queues a message, even if it could be sent.
+    #[inline(always)]
     pub fn enqueue(&mut self, message: Stored, delivery: Delivery<'_>) -> Offer {
         self.queue.push(Waiting::new(message, 0, delivery))
     }
@@ -408,6 +412,7 @@ impl Outbound {
     /// The next free identifier, `None` while the window is full. A client that never acknowledges one message
     /// still gets the others.
     /// [MQTT-2.2.1-4], [MQTT-4.3.2-1], [MQTT-4.3.3-1], [MQTT-4.9.0-1], [MQTT-4.9.0-2]
+    #[inline]
     fn next_packet_id(&mut self, window: u16) -> Option<u16> {
         // A window that is not full leaves a free identifier, so the search below ends.
         if self.inflight.len() >= usize::from(window) {
@@ -437,6 +442,7 @@ impl Outbound {
     }
 
     /// Acknowledgements usually arrive in order, so guess the index before searching.
+    #[inline]
     fn find(&self, packet_id: u16) -> Option<usize> {
         let front = self.inflight.front()?.packet_id;
         let guess = usize::from(distance(front, packet_id));
@@ -451,6 +457,7 @@ impl Outbound {
     }
 
     /// Returns the delivery unless it was acknowledged before.
+    #[inline]
     fn remove(&mut self, at: usize) -> Option<Acknowledged> {
         let removed = match at {
             0 => self.inflight.pop_front(),

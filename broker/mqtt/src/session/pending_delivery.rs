@@ -10,8 +10,9 @@ use crate::{
 #[derive(Clone, Debug)]
 pub enum InflightState {
     /// PUBLISH sent, not acknowledged: repeated after a reconnect [MQTT-4.4.0-1].
+    /// Boxed, because most deliveries are not kept, and a small state costs fewer cache misses.
     /// [MQTT-4.3.2-3]
-    Published(Waiting),
+    Published(Box<Waiting>),
     /// PUBLISH sent, not acknowledged, and not needed again by this connection.
     Unkept(QoS, Origin),
     /// PUBREC received: PUBREL is repeated after a reconnect.
@@ -43,7 +44,7 @@ impl InflightState {
 #[derive(Debug)]
 pub enum Acknowledged {
     /// The session had a copy of the message.
-    Kept(Waiting),
+    Kept(Box<Waiting>),
     /// The session knew only the number of the delivery, and the source of the message.
     Unkept(u64, Origin),
 }

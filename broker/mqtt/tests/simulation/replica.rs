@@ -31,14 +31,17 @@ impl Replica {
         }
         self.last_packet_id = packet_id;
         self.last_number += 1;
-        let state = InflightState::Published(Waiting::new(message, self.last_number, delivery));
+        let state =
+            InflightState::Published(Waiting::new(message, self.last_number, delivery).into());
         self.deliveries.insert(self.last_number, (packet_id, state));
     }
 
     /// The first delivery that no connection has read.
     pub fn unread(&self) -> Option<(u16, Waiting)> {
         match self.deliveries.range(self.read_upto + 1..).next()?.1 {
-            (packet_id, InflightState::Published(waiting)) => Some((*packet_id, waiting.clone())),
+            (packet_id, InflightState::Published(waiting)) => {
+                Some((*packet_id, Waiting::clone(waiting)))
+            }
             (packet_id, other) => panic!("{packet_id} was never sent, but is {other:?}"),
         }
     }

@@ -224,7 +224,7 @@ async fn win_session(
     let authorized = authorize::authorize(shard, request, peer, connect_stream).await?;
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
-    if !old_connection::await_earlier(shard, &request.client_id, arrival).await {
+    if !old_connection::finish_old_connection(shard, &request.client_id, arrival).await {
         return Err(Refusal::new(
             ReasonCode::ServerUnavailable,
             "the client opened another connection meanwhile",

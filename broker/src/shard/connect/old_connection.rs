@@ -73,7 +73,7 @@ impl Arrivals {
 /// Waits until the packets of the client's old connection, on any node, have taken effect. Returns `false` if a later
 /// CONNECT of the client has reached this node meanwhile. The caller must not claim then, or the older CONNECT could
 /// take over from the newer one.
-pub(super) async fn await_earlier(shard: &ShardRef, client_id: &str, arrival: u64) -> bool {
+pub(super) async fn finish_old_connection(shard: &ShardRef, client_id: &str, arrival: u64) -> bool {
     shard.lock().arrivals.waits(client_id, arrival);
     wait_for_old_connection(shard, client_id).await;
     let mut shard = shard.lock();

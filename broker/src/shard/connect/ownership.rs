@@ -90,7 +90,7 @@ impl Claimant<'_> {
         if self.own(claim, request, won, settings).is_none() {
             return;
         }
-        self.deliverer.end_exchanges(key);
+        self.deliverer.record_connection_end(key);
         let is_unused =
             |entry: &SessionEntry| entry.expiry_seconds == 0 && !entry.ownership.is_claiming();
         if self.deliverer.sessions.get(key).is_some_and(is_unused) {

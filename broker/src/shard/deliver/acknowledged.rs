@@ -45,6 +45,7 @@ impl Deliverer<'_> {
         self.window_opened(key);
     }
 
+    #[inline(always)]
     fn acked(&mut self, key: SessionKey, packet_id: u16, acked: Option<Acknowledged>) {
         let Some(acked) = acked else { return };
         self.counters.add(counters::acked(acked.origin()), 1);

@@ -32,6 +32,7 @@ pub(in crate::shard) enum Enqueued {
 }
 
 /// Offers a message to one session. Increments `delivered` if the message is sent.
+#[inline(always)]
 pub(in crate::shard) fn offer(
     entry: &mut SessionEntry,
     message: &mut Fanout<'_, '_>,

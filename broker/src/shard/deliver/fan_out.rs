@@ -58,14 +58,6 @@ impl DeliveryCounts {
         self.details.get_or_insert_default()
     }
 
-    fn offered(&mut self, key: SessionKey, offered: Enqueued, reporting: Reporting) {
-        match offered {
-            Enqueued::Dirty | Enqueued::Taken | Enqueued::Proposed => {}
-            Enqueued::Displaced(waiting) => self.details().displaced.push((key, waiting)),
-            Enqueued::Dropped(reason) => self.dropped(key, reason, reporting),
-        }
-    }
-
     /// Collects a queued copy, if its subscriber is offline.
     fn keep_offline(&mut self, key: SessionKey, entry: &SessionEntry, delivery: Delivery<'_>) {
         if entry.connection.is_none() {
@@ -164,11 +156,12 @@ impl Deliverer<'_> {
             }
             match offered {
                 Enqueued::Dirty => self.output.add(key),
+                Enqueued::Taken | Enqueued::Proposed => {}
+                Enqueued::Displaced(waiting) => counts.details().displaced.push((key, waiting)),
                 Enqueued::Dropped(reason) => {
                     self.reports.count_lost(&entry.client_id, reason, 1);
                     counts.dropped(key, reason, reporting);
                 }
-                other => counts.offered(key, other, reporting),
             }
             if reporting.delivered && counts.delivered > before {
                 counts.details().sent.push(sent_copy(key, entry, delivery));
@@ -275,7 +268,8 @@ impl Deliverer<'_> {
                 self.reports.count_lost(&entry.client_id, reason, 1);
                 counts.dropped(key, reason, reporting);
             }
-            other => counts.offered(key, other, reporting),
+            Enqueued::Taken => {}
+            Enqueued::Displaced(waiting) => counts.details().displaced.push((key, waiting)),
         }
         if reporting.delivered && counts.delivered > 0 {
             counts.details().sent.push(sent_copy(key, entry, delivery));

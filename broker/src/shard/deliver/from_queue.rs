@@ -66,7 +66,7 @@ impl Deliverer<'_> {
     }
 
     /// Forgets the packets in flight of a connection that has ended. A persistent session records how far it came.
-    pub(in crate::shard) fn end_exchanges(&mut self, key: SessionKey) {
+    pub(in crate::shard) fn record_connection_end(&mut self, key: SessionKey) {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
@@ -165,7 +165,7 @@ impl Reading<'_> {
         let has_expired =
             expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none());
         if delivery.stage == Stage::Sent || !has_expired {
-            return Some(InflightState::Published(waiting));
+            return Some(InflightState::Published(waiting.into()));
         }
         let (pumped, state) = match waiting.qos() {
             QoS::ExactlyOnce => (

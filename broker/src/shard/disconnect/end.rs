@@ -157,7 +157,7 @@ impl Disconnector<'_> {
                 (false, None, why.to_owned())
             }
         };
-        self.deliverer.end_exchanges(key);
+        self.deliverer.record_connection_end(key);
         let Some(entry) = self.deliverer.sessions.get_mut(key) else {
             return;
         };
@@ -281,7 +281,7 @@ impl Disconnector<'_> {
             Some(reason),
         );
         self.send_disconnect(*connection, reason);
-        self.deliverer.end_exchanges(key);
+        self.deliverer.record_connection_end(key);
     }
 
     /// Closes the connection from the broker's side, with a reason.

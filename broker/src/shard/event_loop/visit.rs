@@ -87,6 +87,10 @@ impl Door {
     pub fn lead_to(&self, shard: &ShardRef, tasks: Tasks) {
         let _ = self.0.set((Arc::downgrade(shard), tasks));
     }
+
+    fn has_ready_tasks(&self) -> bool {
+        self.0.get().is_some_and(|(_, tasks)| tasks.are_ready())
+    }
 }
 
 impl Mailbox {
@@ -180,10 +184,13 @@ impl Mailbox {
         self.enter(|turn, flusher| {
             let result = work(turn, budget);
             let dirty = turn.output.dirty_count();
-            // Only the flusher comes back for acknowledgements that wait.
+            // Only the flusher comes back for acknowledgements that wait. A shard with work of its own will have a turn,
+            // whose writes this visit can share.
             match flusher {
                 Some(flusher)
-                    if turn.output.answers.is_empty() && take(&mut budget.writes, dirty) =>
+                    if turn.output.answers.is_empty()
+                        && !self.door.has_ready_tasks()
+                        && take(&mut budget.writes, dirty) =>
                 {
                     turn.end_turn(&flusher);
                 }
@@ -207,10 +214,6 @@ impl Mailbox {
         // A task needs the lock, so the lock orders this second look.
         if tasks.are_running() || !self.is_all_opened() || locked.extensions.is_stale() {
             return None;
-        }
-        // A shard with work of its own will have a turn, whose writes this visit can share.
-        if tasks.are_ready() {
-            locked.output.wake();
         }
         // Without its waker, the flusher sleeps through this turn.
         let flusher = locked.output.take_flusher();

@@ -33,8 +33,16 @@ fn resumed(window: u16) -> Peer {
     let mut peer = Peer::with_window(window);
     let outbound = &mut peer.session.outbound;
     outbound.restore(65_535, 1, InflightState::Released);
-    outbound.restore(4, 2, InflightState::Published(waiting(2, ExactlyOnce)));
-    outbound.restore(5, 3, InflightState::Published(waiting(3, AtLeastOnce)));
+    outbound.restore(
+        4,
+        2,
+        InflightState::Published(waiting(2, ExactlyOnce).into()),
+    );
+    outbound.restore(
+        5,
+        3,
+        InflightState::Published(waiting(3, AtLeastOnce).into()),
+    );
     peer.resume();
     peer
 }
