@@ -59,6 +59,8 @@ pub(super) struct Observer {
     news: Vec<Option<Box<News>>>,
     /// The sessions that `news` lists as sendable.
     listed: FxHashSet<SessionId>,
+    /// The last of them. Consecutive messages are often for one session.
+    last_listed: Option<SessionId>,
     /// The nodes that are up, ascending. Read at most once for an entry.
     up: Option<Vec<u64>>,
 }
@@ -74,6 +76,7 @@ impl Observer {
             mailboxes: engine.mailboxes.clone(),
             news: engine.mailboxes.iter().map(|_| None).collect(),
             listed: FxHashSet::default(),
+            last_listed: None,
             up: None,
         }
     }
@@ -137,7 +140,10 @@ impl Effects for Observer {
     }
 
     fn sendable(&mut self, session: SessionId, queue: &Queue) {
-        if queue.node() == self.node_id && self.listed.insert(session) {
+        if queue.node() == self.node_id
+            && self.last_listed.replace(session) != Some(session)
+            && self.listed.insert(session)
+        {
             let client_id = queue.client_id();
             self.news_for(client_id).sendable.push(client_id.clone());
         }
@@ -175,7 +181,7 @@ impl QueueObserver for Observer {
     fn applied(&mut self) {
         self.offline.update();
         self.listed.clear();
-        self.up = None;
+        (self.last_listed, self.up) = (None, None);
         let mut budget = Budget::default();
         for (mailbox, news) in self.mailboxes.iter().zip(&mut self.news) {
             if let Some(mut news) = news.take() {

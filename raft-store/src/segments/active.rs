@@ -71,10 +71,7 @@ impl ActiveSegment {
             true => self.extension(growth, bytes.len()),
             false => 0,
         };
-        let blocks = self.blocks.holding(filled + zeros);
-        blocks[..self.tail.len()].copy_from_slice(&self.tail);
-        blocks[self.tail.len()..filled].copy_from_slice(bytes);
-        blocks[filled..].fill(0);
+        let blocks = self.blocks.filled_with([&self.tail, bytes], zeros);
         files::write_through(&self.file, &self.path, at, blocks)?;
         self.file_length = self.file_length.max(at + blocks.len() as u64);
         self.length += bytes.len() as u64;

@@ -10,22 +10,45 @@ const KEPT_BYTES_MAX: usize = 4 << 20;
 
 /// A reusable buffer that begins at a multiple of [`BLOCK_BYTES`].
 #[derive(Debug, Default)]
-pub(super) struct Blocks(Vec<u8>);
+pub(super) struct Blocks {
+    buffer: Vec<u8>,
+    /// The blocks have only zeros behind this many bytes.
+    used_bytes: usize,
+}
 
 impl Blocks {
     /// The fewest blocks that hold `bytes`, with any content.
     pub fn holding(&mut self, bytes: usize) -> &mut [u8] {
         let bytes = bytes.next_multiple_of(BLOCK_BYTES);
-        if self.0.len() < bytes + BLOCK_BYTES {
-            self.0 = vec![0; bytes + BLOCK_BYTES];
+        self.used_bytes = self.used_bytes.max(bytes);
+        &mut self.aligned(bytes)[..bytes]
+    }
+
+    /// The fewest blocks that hold both parts and then `zeros`. Clears only the bytes of the previous use, because
+    /// writing all zeros again would empty the processor's cache.
+    pub fn filled_with(&mut self, [first, second]: [&[u8]; 2], zeros: usize) -> &[u8] {
+        let filled = first.len() + second.len();
+        let bytes = (filled + zeros).next_multiple_of(BLOCK_BYTES);
+        let used = std::mem::replace(&mut self.used_bytes, filled).max(filled);
+        let blocks = self.aligned(bytes.max(used));
+        blocks[..first.len()].copy_from_slice(first);
+        blocks[first.len()..filled].copy_from_slice(second);
+        blocks[filled..used].fill(0);
+        &blocks[..bytes]
+    }
+
+    /// At least `bytes`.
+    fn aligned(&mut self, bytes: usize) -> &mut [u8] {
+        if self.buffer.len() < bytes + BLOCK_BYTES {
+            self.buffer = vec![0; bytes + BLOCK_BYTES];
         }
-        let start = self.0.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
-        &mut self.0[start..start + bytes]
+        let start = self.buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+        &mut self.buffer[start..]
     }
 
     pub fn free_if_large(&mut self) {
-        if self.0.len() > KEPT_BYTES_MAX {
-            self.0 = Vec::new();
+        if self.buffer.len() > KEPT_BYTES_MAX {
+            *self = Blocks::default();
         }
     }
 }
@@ -69,5 +92,17 @@ mod tests {
             assert_eq!(read(at, length).expect("read"), content[at..at + length]);
         }
         assert!(read(9_999, 2).is_err());
+    }
+
+    #[test]
+    fn no_byte_of_an_earlier_use_follows_the_content() {
+        let mut blocks = Blocks::default();
+        blocks.holding(20_000).fill(9);
+        for (bytes, zeros) in [(9_000, 0), (10, 0), (5, 30_000), (40_000, 1), (0, 50_000)] {
+            let filled = blocks.filled_with([&[1], &vec![2; bytes]], zeros);
+            let mut expected = [vec![1], vec![2; bytes]].concat();
+            expected.resize((1 + bytes + zeros).next_multiple_of(BLOCK_BYTES), 0);
+            assert!(filled == expected, "{bytes} bytes");
+        }
     }
 }
