@@ -186,6 +186,12 @@ impl Shard {
     #[inline(always)]
     fn begin_turn(mut shard: MutexGuard<'_, Shard>) -> Turn<'_> {
         shard.clock.tick();
+        Shard::continue_turn(shard)
+    }
+
+    /// Like `begin_turn`, for a clock that the caller has set a moment ago.
+    #[inline(always)]
+    fn continue_turn(mut shard: MutexGuard<'_, Shard>) -> Turn<'_> {
         if shard.extensions.is_stale() {
             // Collected notices go to the old set of plugins, which asked for them.
             shard.reporter().hand_over_notices();

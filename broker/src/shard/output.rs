@@ -5,7 +5,10 @@ mod answers;
 
 use super::{
     connection::state::Connection,
-    event_loop::{mailbox::Mailbox, visit::Budget},
+    event_loop::{
+        mailbox::Mailbox,
+        visit::{Budget, Handing},
+    },
     sessions::{SessionKey, Sessions},
 };
 use crate::{
@@ -216,9 +219,18 @@ impl Output {
         }
         self.begin_staging(routed_at);
         let staged = &mut self.shards[shard.index()];
+        let handing = match staged.has_handed {
+            true => Handing::Further,
+            false => Handing::First,
+        };
         let is_handed = publication.payload.len() >= VISITING_PAYLOAD_BYTES
             && staged.frames.bytes.is_empty()
-            && self.mailboxes[shard.index()].hand(publication, routed_at, &mut self.budget);
+            && self.mailboxes[shard.index()].hand(
+                publication,
+                routed_at,
+                handing,
+                &mut self.budget,
+            );
         match is_handed {
             true => staged.has_handed = true,
             false => staged.frames.append(publication),

@@ -17,7 +17,7 @@ use crate::{
     scheduler::Tasks,
     shard::{Shard, ShardRef, Turn},
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use raftmq_mqtt::publication::Publication;
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -79,6 +79,14 @@ fn take(left: &mut usize, amount: usize) -> bool {
     left.checked_sub(amount).map(|rest| *left = rest).is_some()
 }
 
+/// Whether the sender has handed the shard another publication in its current turn.
+#[derive(Clone, Copy)]
+pub(in crate::shard) enum Handing {
+    First,
+    /// The shard's clock is as recent as the sender's.
+    Further,
+}
+
 /// The way into a shard for visitors.
 #[derive(Default)]
 pub(super) struct Door(OnceLock<(Weak<Mutex<Shard>>, Tasks)>);
@@ -127,9 +135,14 @@ impl Mailbox {
         &self,
         publication: &Publication<'_>,
         routed_at: u64,
+        handing: Handing,
         budget: &mut Budget,
     ) -> bool {
-        let delivered = self.enter(|turn, flusher| {
+        let begin = match handing {
+            Handing::First => Shard::begin_turn,
+            Handing::Further => Shard::continue_turn,
+        };
+        let delivered = self.enter(begin, |turn, flusher| {
             let is_delivered = turn
                 .forwarded()
                 .deliver_paid(publication, routed_at, budget);
@@ -181,7 +194,7 @@ impl Mailbox {
         budget: &mut Budget,
         work: impl FnOnce(&mut Turn<'_>, &mut Budget) -> T,
     ) -> Option<T> {
-        self.enter(|turn, flusher| {
+        self.enter(Shard::begin_turn, |turn, flusher| {
             let result = work(turn, budget);
             let dirty = turn.output.dirty_count();
             // Only the flusher comes back for acknowledgements that wait. A shard with work of its own will have a turn,
@@ -203,7 +216,11 @@ impl Mailbox {
 
     /// Begins a turn on this thread. `work` gets the flusher's waker unless the flusher is scheduled, and must register
     /// or wake it.
-    fn enter<T>(&self, work: impl FnOnce(&mut Turn<'_>, Option<Waker>) -> T) -> Option<T> {
+    fn enter<T>(
+        &self,
+        begin: fn(MutexGuard<'_, Shard>) -> Turn<'_>,
+        work: impl FnOnce(&mut Turn<'_>, Option<Waker>) -> T,
+    ) -> Option<T> {
         let (shard, tasks) = self
             .door
             .0
@@ -218,7 +235,7 @@ impl Mailbox {
         // Without its waker, the flusher sleeps through this turn.
         let flusher = locked.output.take_flusher();
         // New tasks, such as the release of a broken connection, belong to the shard.
-        Some(tasks.enter(|| work(&mut Shard::begin_turn(locked), flusher)))
+        Some(tasks.enter(|| work(&mut begin(locked), flusher)))
     }
 }
 

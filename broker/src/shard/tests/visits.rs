@@ -7,7 +7,10 @@ use crate::{
     scheduler,
     shard::{
         Turn,
-        event_loop::{mailbox::Mail, visit::Budget},
+        event_loop::{
+            mailbox::Mail,
+            visit::{Budget, Handing},
+        },
         testing::publication,
     },
 };
@@ -75,7 +78,7 @@ fn handed_messages_are_written_when_the_visitor_ends_the_turn_or_asks_for_that()
             payload,
             ..publication(QoS::AtMostOnce)
         };
-        while !mailbox.hand(&message, ROUTED_AT, &mut Budget::default()) {
+        while !mailbox.hand(&message, ROUTED_AT, Handing::First, &mut Budget::default()) {
             visit(&rig, |_, _| ());
         }
     };
