@@ -2,9 +2,9 @@
 //!
 //! openraft's own timers are disabled. They wait twice the configured time, and implement none of these rules:
 //!
-//! - A node stands only if it can win: a majority of the voters answers it and has not heard from a leader either
-//!   (Raft's pre-vote, thesis §9.6, which openraft 0.9 lacks). Otherwise a partitioned node would raise its term with
-//!   every failed election, and depose the leader when the partition heals.
+//! - A node stands only if it can win: a majority of the voters answers it, has no later log, and has not heard from a
+//!   leader either (Raft's pre-vote, thesis §9.6, which openraft 0.9 lacks). Each failed election raises the term. That
+//!   would depose the leader after a partition, and keep the term of a better candidate behind a slow link too low.
 //! - The leader is probed, too. If its process has ended, the election timeout is `election_min`. A leader that does
 //!   not answer may be paused or waiting for its disk, so the timeout is `election_max`.
 //! - Raft sends nothing while it waits for its disk. A leader that says so restarts the timeout.
@@ -100,14 +100,14 @@ struct Round {
 }
 
 impl Round {
-    /// Whether a majority of every voter set would consider a vote request.
+    /// Whether a majority of every voter set would grant its vote.
     fn can_win(&self) -> bool {
-        let listens =
-            |id: &u64| *id == self.own || matches!(self.answers.get(id), Some(Answer::Listens(_)));
-        let is_won = |voters: &BTreeSet<u64>| {
-            let listening = voters.iter().filter(|id| listens(id)).count();
-            listening > voters.len() / 2
+        let grants = |id: &&u64| match self.answers.get(id) {
+            Some(Answer::Listens(log_end)) => *log_end <= self.log_end,
+            _ => **id == self.own,
         };
+        let is_won =
+            |voters: &BTreeSet<u64>| voters.iter().filter(grants).count() > voters.len() / 2;
         self.is_voter() && self.voters.iter().all(is_won)
     }
 
@@ -411,12 +411,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_can_win_when_a_majority_would_consider_its_vote_request() {
+    fn a_node_can_win_when_a_majority_would_grant_its_vote() {
         assert!(!round(&[]).can_win());
         assert!(!round(&[(2, Answer::Silent), (3, Answer::Ended)]).can_win());
         assert!(!round(&[(2, Answer::HearsLeader(SOON))]).can_win());
         assert!(!round(&[(2, Answer::Stands(SOON))]).can_win());
-        assert!(round(&[(2, Answer::Listens(None))]).can_win());
+        let ends = [None, log(1, 20), log(2, 10), log(2, 11), log(3, 1)];
+        let wins = ends.map(|end| round(&[(2, Answer::Listens(end))]).can_win());
+        assert_eq!(wins, [true, true, true, false, false]);
         let mut changing = round(&[(2, Answer::Listens(None))]);
         changing.voters.push(BTreeSet::from([2, 4, 5]));
         assert!(!changing.can_win(), "in every set of voters");

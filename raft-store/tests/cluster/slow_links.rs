@@ -71,6 +71,24 @@ async fn a_follower_that_the_quorum_needs_takes_its_snapshot() -> TestResult {
     Ok(())
 }
 
+/// Each hopeless candidacy would raise the term. Behind a slow link, the node that can win would always ask with an old one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_does_not_stand_if_it_needs_the_vote_of_a_longer_log() -> TestResult {
+    let mut cluster = Cluster::serving(3).await?;
+    let leader = cluster.leader().await?;
+    let (away, last) = (1 + leader % 3, 1 + (leader + 1) % 3);
+    cluster.kill(away).await?;
+    propose_until_done(cluster.store(leader), &note("a", "1")).await?;
+    cluster.kill(last).await?;
+    cluster.set_all(|(from, to)| from == leader && to == away, Condition::Cut);
+    cluster.start(away).await?;
+    tokio::time::sleep(5 * cluster.timing.election_max).await;
+    let terms = [away, leader].map(|id| cluster.store(id).status().term);
+    assert!(terms[0] <= terms[1], "{terms:?}");
+    cluster.heal_all();
+    cluster.all_serve().await
+}
+
 /// Leases rely on this: as long as a quorum follows the leader, no voter of that quorum elects another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_quorum_votes_for_no_other_node() -> TestResult {
