@@ -18,7 +18,8 @@ pub(crate) trait Replicated: Send + Sync + 'static {
     /// because skipping the command would make the replicas diverge.
     fn apply(&self, index: u64, command: Bytes) -> io::Result<()>;
 
-    /// Called when all entries up to `index` have been applied, including entries without a command.
+    /// Called when all entries up to `index` have been applied, including entries without a command. It follows each
+    /// series of calls of `apply`, before any other call.
     fn applied_up_to(&self, index: u64);
 
     fn freeze(&self) -> Self::Frozen;

@@ -99,6 +99,12 @@ impl<M: Replicated> StateMachine<M> {
         self.applied.map(|id| id.index)
     }
 
+    fn report_applied(&self) {
+        if let Some(index) = self.applied_index() {
+            self.state.applied_up_to(index);
+        }
+    }
+
     fn apply_entry(&mut self, entry: LogEntry) -> Result<(), StorageError> {
         let log_id = entry.log_id;
         match entry.payload {
@@ -160,15 +166,14 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
         let mut working_since = Instant::now();
         for entry in entries {
             if working_since.elapsed() > APPLY_SLICE {
+                self.report_applied();
                 tokio::task::yield_now().await;
                 working_since = Instant::now();
             }
             self.apply_entry(entry)?;
             answers.push(());
         }
-        if let Some(applied) = self.applied {
-            self.state.applied_up_to(applied.index);
-        }
+        self.report_applied();
         Ok(answers)
     }
 

@@ -7,7 +7,7 @@ use raftmq_api::counters::Stat;
 use raftmq_store::queues::{Counts, Queues};
 use std::sync::{Arc, Weak};
 
-/// Updates the gauges after each log entry that changes them, so that they record peaks.
+/// Updates the gauges after each commit that changes them, so that they record peaks.
 pub(super) struct OfflineWatch {
     /// The engine's store owns this value.
     engine: Weak<Engine>,

@@ -1,4 +1,4 @@
-//! Sorts the effects of applied records by shard. Each shard hears once of a whole log entry.
+//! Sorts the effects of applied records by shard. Each shard hears once of all entries that are applied together.
 
 use super::{Duties, gauges::OfflineWatch};
 use crate::{
@@ -61,7 +61,7 @@ pub(super) struct Observer {
     listed: FxHashSet<SessionId>,
     /// The last of them. Consecutive messages are often for one session.
     last_listed: Option<SessionId>,
-    /// The nodes that are up, ascending. Read at most once for an entry.
+    /// The nodes that are up, ascending. Read at most once for each `news`.
     up: Option<Vec<u64>>,
 }
 

@@ -1,4 +1,6 @@
 //! Applies the log on this node: first to the state, then the observer is notified, then proposals are answered.
+//!
+//! Entries that are committed together share the last two steps, and so the writes to their subscribers.
 
 use std::io::{self, BufReader, Read, Write};
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use crate::applied::Followers;
 use crate::checkpoints::Checkpoints;
 use crate::lease::Lease;
 use crate::local::LocalNode;
-use crate::queues::{Effects, Queues};
+use crate::queues::{BatchId, Claim, Effects, Queues};
 use crate::replicated::Replicated;
 
 /// The estimated size of an empty queue in a snapshot.
@@ -25,8 +27,17 @@ const QUEUE_BYTES: u64 = 128;
 /// Receives the effects of the records, in log order, on a thread of the store. The queues are locked during the calls
 /// of [`Effects`]. No call may wait, or work for long.
 pub trait QueueObserver: Effects + Send + 'static {
-    /// An entry was applied, and its proposals are not answered yet. The observer may read the queues, and propose.
+    /// One or more entries were applied, and their proposals are not answered yet. The observer may read the queues, and
+    /// propose.
     fn applied(&mut self);
+}
+
+/// The work that the applied entries leave for [`Replicated::applied_up_to`].
+#[derive(Default)]
+struct Untold {
+    has_effects: bool,
+    /// The last batch of this node, its index, and its stale claims. An earlier one cannot be in flight.
+    own: Option<(BatchId, u64, Vec<Vec<Claim>>)>,
 }
 
 pub(crate) struct Replica {
@@ -36,6 +47,7 @@ pub(crate) struct Replica {
     local: Arc<LocalNode>,
     lease: Lease,
     state: RwLock<State>,
+    untold: Mutex<Untold>,
     applied: watch::Sender<u64>,
     bytes: AtomicU64,
     sessions: AtomicU64,
@@ -51,6 +63,7 @@ impl Replica {
             local: Arc::clone(&table.local),
             lease: table.lease.clone(),
             state: RwLock::default(),
+            untold: Mutex::default(),
             applied: watch::Sender::new(0),
             bytes: AtomicU64::new(0),
             sessions: AtomicU64::new(0),
@@ -103,7 +116,8 @@ impl Replicated for Replica {
         let (mut observer, mut state) = (self.observer.lock(), self.state.write());
         let is_up = self.proposals.is_up();
         let mut observer = observer.as_deref_mut().filter(|_| is_up);
-        let mut own = None;
+        let mut untold = self.untold.lock();
+        untold.has_effects |= observer.is_some();
         for batch in batches {
             let id = id_of(&batch);
             let applied = match observer.as_deref_mut() {
@@ -113,25 +127,26 @@ impl Replicated for Replica {
             if let Some(stale) = applied.map_err(io::Error::other)?
                 && id.node == self.local.node_id
             {
-                own = Some((id, stale));
+                untold.own = Some((id, index, stale));
             }
         }
         self.measure(&state.queues);
         drop(state);
-        if let Some(observer) = observer {
-            observer.applied();
-        }
         if is_checkpoint && is_up {
             let frozen = self.state.read().clone();
             self.checkpoints.compute(index, move || frozen.hash());
-        }
-        if let Some((id, stale)) = own {
-            self.proposals.applied(id, index, stale);
         }
         Ok(())
     }
 
     fn applied_up_to(&self, index: u64) {
+        let Untold { has_effects, own } = std::mem::take(&mut *self.untold.lock());
+        if has_effects && let Some(observer) = &mut *self.observer.lock() {
+            observer.applied();
+        }
+        if let Some((id, index, stale)) = own {
+            self.proposals.applied(id, index, stale);
+        }
         self.applied.send_replace(index);
     }
 

@@ -104,7 +104,7 @@ async fn one_node_leads_both_groups(cluster: &Cluster) -> TestResult {
     .await
 }
 
-/// Counts queued messages, and shows the count at the end of each entry.
+/// Counts queued messages, and shows the count when the entries are applied.
 struct Counter(u64, Arc<AtomicU64>);
 
 impl Effects for Counter {
@@ -210,6 +210,42 @@ async fn a_replica_that_is_behind_keeps_its_lease_and_can_become_the_leader() ->
     enqueue(cluster.store(slow), 10..20).await?;
     one_node_leads_both_groups(&cluster).await?;
     all_hold(&cluster, 20).await
+}
+
+/// Counts the calls of `applied` that follow a new message.
+struct Turns(bool, Arc<AtomicU64>);
+
+impl Effects for Turns {
+    fn queued(&mut self, _queue: &Queue, _message: &Message, _options: Options<'_>) {
+        self.0 = true;
+    }
+}
+
+impl QueueObserver for Turns {
+    fn applied(&mut self) {
+        let has_news = std::mem::take(&mut self.0);
+        self.1.fetch_add(u64::from(has_news), Ordering::SeqCst);
+    }
+}
+
+/// Each call costs a write to every subscriber.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_observer_hears_once_of_entries_that_arrive_together() -> TestResult {
+    let cluster = Cluster::serving(3).await?;
+    one_node_leads_both_groups(&cluster).await?;
+    let leader = cluster.leader().await?;
+    let (slow, turns) = (1 + leader % 3, Arc::new(AtomicU64::new(0)));
+    let observer = Turns(false, Arc::clone(&turns));
+    cluster.store(slow).queues().observe(Box::new(observer));
+    cluster.set_all(|ends| ends == (leader, slow), Condition::Choked);
+    for number in 0..30 {
+        applied(propose(cluster.store(leader), number..number + 1, 10_000)).await?;
+    }
+    cluster.heal_all();
+    all_hold(&cluster, 30).await?;
+    let turns = turns.load(Ordering::SeqCst);
+    assert!(turns < 30, "{turns}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

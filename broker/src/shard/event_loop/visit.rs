@@ -172,7 +172,7 @@ impl Mailbox {
         }
     }
 
-    /// Passes on the effects of a log entry, by a visit or by mail. The queues must be unlocked.
+    /// Passes on the effects of log entries, by a visit or by mail. The queues must be unlocked.
     pub(crate) fn tell(&self, news: Box<News>, budget: &mut Budget) {
         let (count, bytes) = news.queued;
         let has_only_deliveries =
