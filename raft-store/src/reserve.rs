@@ -2,12 +2,18 @@
 //! with all acknowledged data intact.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// A disk with this much space beyond the reserve is not measured again for `AMPLE_TIME`, in which no writer can fill it.
+const AMPLE_BYTES: u64 = 1 << 30;
+const AMPLE_TIME: Duration = Duration::from_millis(10);
 
 /// The disk of one data directory, and how much of it has to stay free.
 #[derive(Clone, Debug)]
 pub(crate) struct Reserve {
     data_dir: PathBuf,
     bytes: u64,
+    ample_until: Option<Instant>,
 }
 
 impl Reserve {
@@ -15,6 +21,7 @@ impl Reserve {
         Self {
             data_dir: data_dir.to_owned(),
             bytes,
+            ample_until: None,
         }
     }
 
@@ -39,7 +46,25 @@ impl Reserve {
     /// Fails with a message for the operator if less than the reserve is free. Succeeds if the free space is unknown:
     /// the write itself will then report a full disk.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let free = self.free_bytes();
+        self.judge(self.free_bytes())
+    }
+
+    /// Like [`Reserve::check`], for a caller that checks before each flush.
+    pub(crate) fn check_often(&mut self, now: Instant) -> Result<(), String> {
+        self.check_with(now, Self::free_bytes)
+    }
+
+    fn check_with(&mut self, now: Instant, measure: impl Fn(&Self) -> u64) -> Result<(), String> {
+        if self.ample_until.is_some_and(|end| now < end) {
+            return Ok(());
+        }
+        let free = measure(self);
+        let is_ample = free.saturating_sub(self.bytes) >= AMPLE_BYTES;
+        self.ample_until = is_ample.then(|| now + AMPLE_TIME);
+        self.judge(free)
+    }
+
+    fn judge(&self, free: u64) -> Result<(), String> {
         if free >= self.bytes {
             return Ok(());
         }
@@ -61,5 +86,14 @@ mod tests {
         assert_eq!(Reserve::new(dir.path(), 0).check(), Ok(()));
         let full = Reserve::new(dir.path(), u64::MAX).check();
         assert!(full.is_err_and(|reason| reason.contains("is full")));
+    }
+
+    #[test]
+    fn only_ample_space_spares_the_next_measurements() {
+        let (mut reserve, now) = (Reserve::new(Path::new("data"), 100), Instant::now());
+        let mut passes = |after, free| reserve.check_with(now + after, |_| free).is_ok();
+        assert!(passes(Duration::ZERO, 99 + AMPLE_BYTES) && !passes(Duration::ZERO, 99));
+        assert!(passes(Duration::ZERO, 100 + AMPLE_BYTES) && passes(AMPLE_TIME / 2, 99));
+        assert!(!passes(AMPLE_TIME, 99));
     }
 }

@@ -227,7 +227,8 @@ impl Writer {
         }
         self.stage_committed();
         let written = self.guarded(|writer| {
-            writer.reserve.check().map_err(io::Error::other)?;
+            let space = writer.reserve.check_often(Instant::now());
+            space.map_err(io::Error::other)?;
             let begun = Instant::now();
             writer.commit()?;
             let now = Instant::now();
