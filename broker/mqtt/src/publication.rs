@@ -172,6 +172,14 @@ impl<'a> Publication<'a> {
     /// # Errors
     /// [`FrameError`] when the bytes are not a complete frame.
     pub fn parse(bytes: &'a [u8]) -> Result<(Publication<'a>, &'a [u8]), FrameError> {
+        FrameSeries::default().parse(bytes)
+    }
+
+    #[inline]
+    fn parse_in(
+        series: &mut FrameSeries<'a>,
+        bytes: &'a [u8],
+    ) -> Result<(Publication<'a>, &'a [u8]), FrameError> {
         let mut outer = Reader(bytes);
         let length = outer.u32()? as usize;
         let mut frame = Reader(outer.take(length)?);
@@ -188,8 +196,8 @@ impl<'a> Publication<'a> {
             _ => Some(Target::read(&mut frame)?),
         };
         let qos = QoS::from_number(flags & FLAG_QOS).ok_or(FrameError::UnknownFlags)?;
-        let publisher = frame.text()?;
-        let topic = frame.text()?;
+        let publisher = frame.text_like(&mut series.publisher)?;
+        let topic = frame.text_like(&mut series.topic)?;
         let properties_len = frame.u32()? as usize;
         let properties = frame.take(properties_len)?;
         let publication = Publication {
@@ -218,6 +226,23 @@ impl<'a> Publication<'a> {
             flags |= FLAG_TARGET;
         }
         flags
+    }
+}
+
+/// Reads consecutive frames. They often repeat a publisher and a topic, and comparing those costs less than checking their UTF-8.
+#[derive(Debug, Default)]
+pub struct FrameSeries<'a> {
+    publisher: &'a str,
+    topic: &'a str,
+}
+
+impl<'a> FrameSeries<'a> {
+    /// Has the result of [`Publication::parse`].
+    ///
+    /// # Errors
+    /// [`FrameError`] when the bytes are not a complete frame.
+    pub fn parse(&mut self, bytes: &'a [u8]) -> Result<(Publication<'a>, &'a [u8]), FrameError> {
+        Publication::parse_in(self, bytes)
     }
 }
 
@@ -260,6 +285,17 @@ impl<'a> Reader<'a> {
     fn text(&mut self) -> Result<&'a str, FrameError> {
         let len = u16::from_le_bytes(self.array()?);
         self.utf8(len.into())
+    }
+
+    /// Reads a text, and remembers it as `last`.
+    #[inline]
+    fn text_like(&mut self, last: &mut &'a str) -> Result<&'a str, FrameError> {
+        let len = usize::from(u16::from_le_bytes(self.array()?));
+        let bytes = self.take(len)?;
+        if bytes != last.as_bytes() {
+            *last = std::str::from_utf8(bytes).map_err(|_| FrameError::NotUtf8)?;
+        }
+        Ok(last)
     }
 
     fn utf8(&mut self, len: usize) -> Result<&'a str, FrameError> {
@@ -329,6 +365,31 @@ mod tests {
             assert_eq!(stored.kept_at_ms(), now_ms);
             assert!(buffer.capacity() < 5_000, "a large frame stays behind");
         }
+    }
+
+    #[test]
+    fn a_frame_in_a_series_has_its_own_texts_and_they_are_checked() {
+        let topics = ["a/b", "a/b", "a/c", "a/", "a/c/d", "", "a/b"];
+        let mut bytes = vec![];
+        for (topic, publisher) in topics.into_iter().zip(topics.into_iter().rev()) {
+            let publication = sample(topic, b"x", None);
+            Publication {
+                publisher,
+                ..publication
+            }
+            .append_to(&mut bytes);
+        }
+        let mut damaged = vec![];
+        sample("a/b", b"x", None).append_to(&mut damaged);
+        let at = damaged.windows(3).position(|text| text == b"a/b");
+        damaged[at.expect("the topic")] = 0xff;
+        let (mut series, mut rest) = (FrameSeries::default(), &bytes[..]);
+        for expected in topics.into_iter().zip(topics.into_iter().rev()) {
+            let (publication, behind) = series.parse(rest).expect("a frame");
+            assert_eq!((publication.topic, publication.publisher), expected);
+            rest = behind;
+        }
+        assert_eq!(series.parse(&damaged), Err(FrameError::NotUtf8));
     }
 
     #[test]

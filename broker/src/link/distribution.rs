@@ -9,7 +9,7 @@ use crate::{
 };
 use raftmq_mqtt::{
     codec::QoS,
-    publication::{FrameError, Publication},
+    publication::{FrameError, FrameSeries},
 };
 use raftmq_proto::v1;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl Distribution {
     /// Appends each frame to the parts of its shards, and returns the highest QoS. All frames have `total_bytes`.
     fn sort(&mut self, mut rest: &[u8], total_bytes: usize) -> Result<QoS, FrameError> {
         let (shards, resolver) = (self.parts.len(), self.engine.resolver());
-        let mut qos = QoS::AtMostOnce;
+        let (mut qos, mut series) = (QoS::AtMostOnce, FrameSeries::default());
         let mut append = |shard: ShardId, frame: &[u8]| {
             let part = &mut self.parts[shard.index()];
             if part.is_empty() {
@@ -74,7 +74,7 @@ impl Distribution {
             part.extend_from_slice(frame);
         };
         while !rest.is_empty() {
-            let (publication, behind) = Publication::parse(rest)?;
+            let (publication, behind) = series.parse(rest)?;
             let frame = &rest[..rest.len() - behind.len()];
             (rest, qos) = (behind, qos.max(publication.qos));
             if let Some(target) = publication.target {

@@ -9,7 +9,7 @@ use crate::{
         event_loop::visit::Budget,
     },
 };
-use raftmq_mqtt::publication::{Origin, Publication};
+use raftmq_mqtt::publication::{FrameSeries, Origin, Publication};
 use raftmq_proto::v1;
 use raftmq_store::table::Epoch;
 
@@ -28,9 +28,9 @@ impl Forwarded<'_> {
         routed_at: u64,
         budget: &mut Budget,
     ) -> usize {
-        let mut left = frames;
+        let (mut left, mut series) = (frames, FrameSeries::default());
         while !left.is_empty() {
-            let (publication, rest) = match Publication::parse(left) {
+            let (publication, rest) = match series.parse(left) {
                 Ok(parsed) => parsed,
                 Err(error) => {
                     // Frames are checked where they enter the node.
