@@ -10,7 +10,7 @@
 use crate::{
     codec::{OutgoingPublish, PacketId, QoS, Version},
     publication::{Publication, Stored},
-    session::{Delivery, InflightState, Waiting, Wire},
+    session::{Delivery, Wire},
     topic_alias::{ALIAS_BYTES_MAX, OutboundAliases},
 };
 
@@ -87,13 +87,10 @@ impl<'p, 's> Fanout<'p, 's> {
         self.keeps_sent_copies = false;
     }
 
-    /// The state of a delivery with QoS 1 or 2 after its PUBLISH.
+    /// Whether a session stores a delivery with QoS 1 or 2 after its PUBLISH.
     #[inline(always)]
-    pub(crate) fn state_when_sent(&mut self, delivery: Delivery<'_>) -> InflightState {
-        match self.keeps_sent_copies {
-            true => InflightState::Published(Waiting::new(self.stored(), 0, delivery).into()),
-            false => InflightState::Unkept(delivery.qos, self.publication.origin),
-        }
+    pub(crate) fn keeps_sent_copies(&self) -> bool {
+        self.keeps_sent_copies
     }
 
     /// The publication being delivered.
@@ -137,7 +134,7 @@ impl<'p, 's> Fanout<'p, 's> {
         };
         let is_own = !delivery.subscription_ids.is_empty() || wire.aliases.is_some();
         if (form.version == Version::V5 && is_own) || wire.mount_bytes > 0 {
-            self.append_own(wire, delivery, packet_id);
+            append_own(self.packet(delivery), packet_id, wire);
             return at;
         }
         if !self.uses_templates {
@@ -160,39 +157,11 @@ impl<'p, 's> Fanout<'p, 's> {
         at
     }
 
-    #[inline(never)]
-    fn append_own(&self, wire: &mut Wire<'_>, delivery: Delivery<'_>, packet_id: u16) {
-        let packet = self.own_packet(wire, delivery, packet_id);
-        encode(&packet, wire.version, wire.out);
-    }
-
     /// Appends a PUBLISH with QoS 0, which [`Fanout::fits`], up to its payload.
     pub(crate) fn append_head_to(&self, wire: &mut Wire<'_>, delivery: Delivery<'_>) {
-        let packet = self.own_packet(wire, delivery, 0);
+        let packet = own_packet(self.packet(delivery), 0, wire);
         let written = packet.encode_head(wire.version, u32::MAX, wire.out);
         debug_assert!(written.is_ok(), "{written:?}");
-    }
-
-    /// A copy that no other subscriber can share.
-    fn own_packet<'a>(
-        &self,
-        wire: &mut Wire<'_>,
-        delivery: Delivery<'a>,
-        packet_id: u16,
-    ) -> OutgoingPublish<'a>
-    where
-        'p: 'a,
-    {
-        let mut packet = self.packet(delivery);
-        packet.packet_id = PacketId::new(packet_id);
-        let below_mount = packet.topic.get(usize::from(wire.mount_bytes)..);
-        packet.topic = below_mount
-            .filter(|topic| !topic.is_empty())
-            .unwrap_or(packet.topic);
-        if let Some(aliases) = wire.aliases.as_deref_mut() {
-            alias(&mut packet, aliases, wire.max_packet_size);
-        }
-        packet
     }
 
     fn encode_template(&mut self, form: Form, qos: QoS) {
@@ -225,6 +194,28 @@ impl<'p, 's> Fanout<'p, 's> {
         packet.subscription_identifiers = delivery.subscription_ids;
         packet
     }
+}
+
+#[inline(never)]
+fn append_own(packet: OutgoingPublish<'_>, packet_id: u16, wire: &mut Wire<'_>) {
+    encode(&own_packet(packet, packet_id, wire), wire.version, wire.out);
+}
+
+/// A copy that no other subscriber can share.
+fn own_packet<'a>(
+    mut packet: OutgoingPublish<'a>,
+    packet_id: u16,
+    wire: &mut Wire<'_>,
+) -> OutgoingPublish<'a> {
+    packet.packet_id = PacketId::new(packet_id);
+    let below_mount = packet.topic.get(usize::from(wire.mount_bytes)..);
+    packet.topic = below_mount
+        .filter(|topic| !topic.is_empty())
+        .unwrap_or(packet.topic);
+    if let Some(aliases) = wire.aliases.as_deref_mut() {
+        alias(&mut packet, aliases, wire.max_packet_size);
+    }
+    packet
 }
 
 /// Replaces the topic name with an alias. The first use of an alias carries both, so the packet grows, and it must

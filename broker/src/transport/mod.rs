@@ -22,6 +22,10 @@ mod websocket;
 
 use bytes::BufMut;
 use layered::{Layered, Layers};
+use rustix::{
+    io::Errno,
+    net::{SendFlags, send},
+};
 use rustls::ServerConnection;
 use short_read::ShortRead;
 use std::{
@@ -140,7 +144,11 @@ impl Transport {
     /// `WouldBlock` if no bytes can be accepted now. Otherwise the socket failed.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Transport::Tcp(socket) => socket.try_write(bytes),
+            // The runtime's record of the socket would be a cache miss. It needs to hear only of a full socket.
+            Transport::Tcp(socket) => match send(socket, bytes, SendFlags::NOSIGNAL) {
+                Err(Errno::AGAIN) => socket.try_write(bytes),
+                sent => Ok(sent?),
+            },
             Transport::Unix(socket) => socket.try_write(bytes),
             Transport::Layered(layered) => layered.try_write(bytes),
         }

@@ -54,6 +54,19 @@ impl<'a> Ack<'a> {
         }
     }
 
+    /// Reads a PUBACK without a reason code, which is the same in all versions, and most of what subscribers send. Returns
+    /// its identifier and its length, or `None` if `bytes` begin with anything else.
+    #[inline]
+    pub fn read_plain_puback(bytes: &[u8]) -> Option<(PacketId, usize)> {
+        const FIRST_BYTE: u8 = PacketType::PubAck.first_byte();
+        match *bytes {
+            [FIRST_BYTE, 2, high, low, ..] => {
+                Some((PacketId::new(u16::from_be_bytes([high, low]))?, 4))
+            }
+            _ => None,
+        }
+    }
+
     /// MQTT 5 leaves out the property length if there are no properties, and the reason code too if
     /// it is 0x00 (§3.4.2.1, §3.4.2.2.1).
     #[inline]

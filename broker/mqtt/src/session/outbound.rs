@@ -15,7 +15,7 @@ use super::{
 use crate::{
     codec::{AckType, QoS, ReasonCode, SubscriptionIdentifier},
     fanout::Fanout,
-    publication::Stored,
+    publication::{Origin, Stored},
 };
 use std::collections::VecDeque;
 
@@ -147,8 +147,10 @@ impl Outbound {
             return self.enqueue(message.stored(), delivery);
         };
         message.append_to(wire, delivery, packet_id);
-        let state = message.state_when_sent(delivery);
-        self.inflight.push_back(Inflight::new(packet_id, 0, state));
+        match message.keeps_sent_copies() {
+            true => self.sent(packet_id, Waiting::new(message.stored(), 0, delivery)),
+            false => self.sent_unkept(packet_id, 0, delivery.qos, message.publication().origin),
+        }
         Offer::Sent
     }
 
@@ -286,6 +288,15 @@ impl Outbound {
             self.inflight
                 .push_back(Inflight::published(packet_id, delivery));
         }
+    }
+
+    /// Not inlined, so that the fields go from registers into the window. A copy from the stack would wait for the cache
+    /// misses of the PUBLISH before it.
+    #[inline(never)]
+    pub(super) fn sent_unkept(&mut self, packet_id: u16, number: u64, qos: QoS, origin: Origin) {
+        let state = InflightState::Unkept(qos, origin);
+        self.inflight
+            .push_back(Inflight::new(packet_id, number, state));
     }
 
     /// Resumes the session on a new connection. Retransmits the deliveries in flight in order [MQTT-4.4.0-1]. The

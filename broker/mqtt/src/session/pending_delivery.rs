@@ -79,6 +79,7 @@ pub struct Waiting {
 
 impl Waiting {
     /// A delivery of `message`; see [`Waiting::number`].
+    #[inline(always)]
     pub fn new(message: Stored, number: u64, delivery: Delivery<'_>) -> Waiting {
         let ids = delivery.subscription_ids;
         Waiting {

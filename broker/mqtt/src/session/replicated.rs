@@ -71,8 +71,7 @@ impl Outbound {
             return write_borrowed(message, 0, Repeat::First, wire, now_ms, scratch);
         }
         write_borrowed(message, packet_id, Repeat::First, wire, now_ms, scratch)?;
-        let sent = Inflight::new(packet_id, number, InflightState::Unkept(qos, origin));
-        self.inflight.push_back(sent);
+        self.sent_unkept(packet_id, number, qos, origin);
         Ok(())
     }
 

@@ -3,7 +3,9 @@
 use super::{Reader, back_pressure::is_any_mailbox_full, state::ConnectionId};
 use crate::shard::{publish::packet::NotPublished, report::reasons, sessions::SessionKey};
 use raftmq_api::counters::Metric;
-use raftmq_mqtt::codec::{self, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode};
+use raftmq_mqtt::codec::{
+    self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode,
+};
 use std::sync::Arc;
 
 /// The read loop's next step after a packet.
@@ -57,6 +59,14 @@ impl Reader<'_> {
         }
         let (mut used, mut client_id) = (0, None);
         loop {
+            if let Some((packet_id, length)) = Ack::read_plain_puback(&bytes[used..]) {
+                used += length;
+                match self.puback(key, packet_id.get()) {
+                    Next::More if self.connection_of(key, id).is_some() => continue,
+                    Next::More => return (bytes.len(), Next::More),
+                    end => return (used, end),
+                }
+            }
             let frame = match codec::frame(&bytes[used..], max_packet_size) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return (used, Next::More),

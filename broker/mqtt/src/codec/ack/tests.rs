@@ -161,3 +161,22 @@ fn nothing_follows_the_properties() {
     let bytes = [0x40, 5, 0, 1, 0, 0, 0];
     assert_eq!(refusal(Version::V5, &bytes), DecodeError::TrailingBytes);
 }
+
+#[test]
+fn the_shortcut_for_puback_accepts_only_what_all_versions_decode_alike() {
+    let mut accepted = 0;
+    for first_byte in 0..=u8::MAX {
+        for rest in [&[2, 1, 7][..], &[2, 0, 0], &[2, 1], &[3, 1, 7, 0x80]] {
+            let bytes = [&[first_byte], rest].concat();
+            let Some((packet_id, length)) = Ack::read_plain_puback(&bytes) else {
+                continue;
+            };
+            let expected = Packet::PubAck(Ack::new(packet_id, ReasonCode::Success));
+            for version in [Version::V3, Version::V4, Version::V5] {
+                assert_eq!(read(version, &bytes[..length]), Ok(expected));
+            }
+            accepted += 1;
+        }
+    }
+    assert_eq!(accepted, 1);
+}
