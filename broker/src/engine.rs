@@ -30,7 +30,7 @@ use std::{
 use tokio::sync::{Notify, Semaphore, watch};
 
 /// How long a command waits for a proposal permit.
-const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One node's MQTT engine.
 pub struct Engine {
@@ -147,8 +147,8 @@ impl Engine {
     /// # Errors
     /// The store's errors, or `Overloaded` if no permit is available in time.
     pub async fn propose(&self, op: v1::Op) -> Result<Outcome, ProposeError> {
-        let turn = tokio::time::timeout(TURN_TIMEOUT, self.proposals.acquire()).await;
-        let Ok(Ok(_turn)) = turn else {
+        let permit = tokio::time::timeout(PERMIT_TIMEOUT, self.proposals.acquire()).await;
+        let Ok(Ok(_permit)) = permit else {
             return Err(ProposeError::Overloaded);
         };
         let order = Order::of(&op);
@@ -164,12 +164,12 @@ impl Engine {
         let (mut outcomes, mut ops) = (Vec::with_capacity(ops.len()), ops.into_iter());
         loop {
             let some: Vec<_> = ops.by_ref().take(self.proposals_max).collect();
-            let Ok(turns @ 1..) = u32::try_from(some.len()) else {
+            let Ok(count @ 1..) = u32::try_from(some.len()) else {
                 return outcomes;
             };
-            let turn = self.proposals.acquire_many(turns);
-            let turn = tokio::time::timeout(TURN_TIMEOUT, turn).await;
-            let Ok(Ok(_turn)) = turn else {
+            let permit = self.proposals.acquire_many(count);
+            let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
+            let Ok(Ok(_permit)) = permit else {
                 let refused = some.iter().map(|_| Err(ProposeError::Overloaded));
                 outcomes.extend(refused);
                 continue;

@@ -24,7 +24,7 @@ use std::{
 };
 
 /// How long a CONNECT waits for the import of its session.
-const CONNECT_WAIT: Duration = Duration::from_secs(4);
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time after which the log names the nodes that sessions wait for.
 const FIRST_REMINDER: Duration = Duration::from_secs(2);
 /// Sessions that are examined under one lock.
@@ -43,7 +43,7 @@ pub async fn admit(engine: &Engine, client_id: &str, clean_start: bool) -> Resul
     if clean_start || !is_inherited(&engine.store.table().read()) {
         return Ok(());
     }
-    let deadline = Instant::now() + CONNECT_WAIT;
+    let deadline = Instant::now() + IMPORT_TIMEOUT;
     while let Some(node) = awaited_on(engine, client_id) {
         if Instant::now() >= deadline {
             return Err(format!(

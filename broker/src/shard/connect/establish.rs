@@ -233,7 +233,7 @@ async fn win_session(
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
     check_disk_space(&engine, request, listener)?;
-    queue_claim::check(&engine, request, &listener.settings).await?;
+    queue_claim::require_queue(&engine, request, &listener.settings).await?;
     let mut op = claim::claim_op(request, listener, engine.node_id, stream, peer);
     claim::set_superuser(&mut op, authorized.identity.superuser);
     let limits = engine.settings.outbound_limits_of(&request.client_id);

@@ -1,4 +1,4 @@
-//! The steps between the table's claim and CONNACK that concern the replicated queues.
+//! The steps between CONNECT and CONNACK that concern the replicated queues.
 //!
 //! When this node has applied `Claimed`, its replica has every record of the session's earlier connections, and a
 //! later record that names their claim is refused. So the client can come from any node, dead or alive.
@@ -23,13 +23,14 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// How long a CONNECT waits for the queues. An election takes less.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
+const QUEUE_CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a CONNECT waits for the will of the client's previous connection.
 const WILL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Refuses a CONNECT that this node cannot serve now, before its claim ends another connection.
-pub(super) async fn check(
+/// Refuses a CONNECT whose queue is behind on this node, or is not imported in time. Call it before the claim, which ends
+/// another connection.
+pub(super) async fn require_queue(
     engine: &Engine,
     request: &ConnectRequest,
     settings: &EngineSettings,
@@ -74,7 +75,7 @@ pub(super) async fn claim_queue(
         }));
         shard.records_applied()
     };
-    match timeout(CLAIM_TIMEOUT, applied).await {
+    match timeout(QUEUE_CLAIM_TIMEOUT, applied).await {
         Ok(Ok(())) => Ok(()),
         _ => Err(Refusal::try_again(
             "the queues of persistent sessions do not answer",

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The most CONNECTs that may wait on one node. Further connections are closed at once.
 pub(crate) const HELD_MAX: usize = 1_000;
 /// The longest wait, unless `mqtt.connect_timeout` is shorter. `deploy/haproxy.cfg` needs 2 s to see `/ready` fail.
-const HOLD: Duration = Duration::from_secs(4);
+const SERVING_TIMEOUT: Duration = Duration::from_secs(4);
 /// The polling interval of a waiting CONNECT.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -29,7 +29,7 @@ impl ServingWait {
     /// Begins when CONNECT has been read.
     pub fn new(engine: &Engine) -> ServingWait {
         ServingWait {
-            until: Instant::now() + HOLD.min(engine.settings.connect_timeout),
+            until: Instant::now() + SERVING_TIMEOUT.min(engine.settings.connect_timeout),
         }
     }
 

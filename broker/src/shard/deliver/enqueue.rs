@@ -42,7 +42,7 @@ pub(in crate::shard) fn offer(
     delivered: &mut u64,
 ) -> Enqueued {
     let offered = match &entry.cursor {
-        Some(_) if needs_replicated_queue(entry, delivery.qos) => {
+        Some(_) if is_proposed_by_owner(entry, delivery.qos) => {
             if entry.connection.is_none() && are_queues_busy(engine) {
                 return Enqueued::Dropped(DropReason::QueueFull);
             }
@@ -120,7 +120,7 @@ fn are_queues_busy(engine: &Engine) -> bool {
 ///
 /// With `mqtt.queue_qos0`, a QoS 0 message for an offline client enters the replicated queue. For a client that is
 /// connecting it waits in this shard, so that later ones cannot overtake it. Without the setting both are dropped.
-fn needs_replicated_queue(entry: &SessionEntry, qos: QoS) -> bool {
+fn is_proposed_by_owner(entry: &SessionEntry, qos: QoS) -> bool {
     let is_offline = entry.connection.is_none() && !entry.ownership.is_claiming();
     qos != QoS::AtMostOnce
         || (is_offline && entry.session.outbound.queued_qos_0() == QueuedQos0::Kept)
