@@ -155,20 +155,25 @@ mod tests {
 
     const GROUP: u32 = 7;
 
-    /// A state machine that concatenates all commands.
+    /// A state machine that concatenates all commands, and lists the reported indexes.
     #[derive(Default)]
-    struct Text(Mutex<Vec<u8>>);
+    struct Text(Mutex<Vec<u8>>, Mutex<Vec<u64>>);
 
     impl Replicated for Text {
         type Frozen = Vec<u8>;
         type Restored = Vec<u8>;
 
         fn apply(&self, _index: u64, command: Bytes) -> io::Result<()> {
+            if command == "slow" {
+                std::thread::sleep(Duration::from_millis(10));
+            }
             self.0.lock().extend_from_slice(&command);
             Ok(())
         }
 
-        fn applied_up_to(&self, _index: u64) {}
+        fn applied_up_to(&self, index: u64) {
+            self.1.lock().push(index);
+        }
 
         fn freeze(&self) -> Vec<u8> {
             self.0.lock().clone()
@@ -290,6 +295,24 @@ mod tests {
         say(&opened, "three").await?;
         assert_eq!(*opened.text.0.lock(), b"one two three");
         close(opened).await
+    }
+
+    #[tokio::test]
+    async fn a_long_series_of_entries_is_reported_in_parts() -> TestResult {
+        use openraft::storage::RaftStateMachine;
+        let (dir, text) = (tempfile::tempdir()?, Arc::new(Text::default()));
+        let (path, durable) = (dir.path().to_owned(), DurableSnapshot::default());
+        let mut machine = StateMachine::open(path, GROUP, durable, text.clone(), Failure::new())?;
+        let entry = |index| openraft::Entry {
+            log_id: openraft::LogId::new(openraft::CommittedLeaderId::new(1, 1), index),
+            payload: openraft::EntryPayload::Normal(Command {
+                only_in_term: 0,
+                entry: Bytes::from_static(b"slow"),
+            }),
+        };
+        machine.apply([1, 2, 3].map(entry)).await?;
+        assert_eq!(*text.1.lock(), [1, 2, 3]);
+        Ok(())
     }
 
     #[test]
