@@ -15,7 +15,7 @@ use raftmq_store::PeerChannel;
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -83,7 +83,9 @@ pub struct Link {
     way: Mutex<Option<(String, PeerChannel)>>,
     /// The peer is not a member (any more).
     rests: AtomicBool,
-    numbered_since: OnceLock<u64>,
+    /// Names this process's sequence numbers, which continue through all its lives. An incarnation would not do: a new
+    /// data directory repeats those of the old one, and the peer would drop its batches as duplicates.
+    pub(super) numbering: u64,
     window_bytes: usize,
     queues: Mutex<Queues>,
     /// Bytes waiting or not acknowledged.
@@ -111,7 +113,7 @@ impl Link {
             peer,
             way: Mutex::default(),
             rests: AtomicBool::new(false),
-            numbered_since: OnceLock::new(),
+            numbering: rand::random(),
             window_bytes,
             queues: Mutex::default(),
             held_bytes: AtomicUsize::new(0),
@@ -355,12 +357,6 @@ impl Link {
             }
         }
         latest.map(|sent_at| sent_at.elapsed())
-    }
-
-    /// The incarnation of this node in which the sequence numbers began; `incarnation` is the current one. A node that
-    /// was declared down while it was running resends its unacknowledged batches under the same numbers.
-    pub(super) fn numbered_since(&self, incarnation: u64) -> u64 {
-        *self.numbered_since.get_or_init(|| incarnation)
     }
 
     /// Marks the peer as down after the log entry `index`, and drops its pending publications. Their subscribers have

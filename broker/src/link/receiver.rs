@@ -22,6 +22,9 @@ use tonic::{Code, Request, Response, Status};
 /// A peer's node id and incarnation.
 type Sender = (u64, u64);
 
+/// A peer's node id, and the name of its sequence numbers.
+type Numbering = (u64, u64);
+
 /// The node id used for a request that does not name its sender.
 const UNNAMED: u64 = 0;
 
@@ -35,7 +38,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct LinkService {
     engine: Arc<Engine>,
     /// The receive progress for each peer's current process.
-    progress: Arc<Mutex<HashMap<Sender, Arc<Progress>>>>,
+    progress: Arc<Mutex<HashMap<Numbering, Arc<Progress>>>>,
 }
 
 impl LinkService {
@@ -152,11 +155,11 @@ impl LinkService {
         }
     }
 
-    fn progress_of(&self, sender: Sender) -> Arc<Progress> {
+    fn progress_of(&self, numbering: Numbering) -> Arc<Progress> {
         let mut progress = self.progress.lock();
-        progress.retain(|(node, incarnation), _| *node != sender.0 || *incarnation == sender.1);
+        progress.retain(|known, _| known.0 != numbering.0 || *known == numbering);
         progress
-            .entry(sender)
+            .entry(numbering)
             .or_insert_with(|| Arc::new(Progress::new()))
             .clone()
     }

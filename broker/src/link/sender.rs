@@ -110,7 +110,7 @@ async fn open(
         to_node_id: link.peer(),
         frame_version: FRAME_VERSION,
         first_seq: link.first_seq(),
-        numbered_since: link.numbered_since(identity.incarnation),
+        numbered_since: link.numbering,
     };
     let (mut reader, mut bytes) = (Incoming::new(reader), LINK_PREFACE.to_vec());
     framing::put(&hello, &mut bytes);

@@ -161,6 +161,36 @@ async fn a_fourth_node_joins_under_load_and_the_membership_persists() {
     assert!(resident.session_present());
 }
 
+/// Node 1 remembers how many batches it has got from the old process. Until the new one has caught up, both have the same
+/// incarnation.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_messages_of_a_new_data_directory_are_not_taken_for_duplicates() {
+    let mut cluster = Setup::nodes(3).start().await;
+    let mut subscriber = cluster.connect(1, "subscriber").open().await;
+    subscriber.subscribed("t", 1).await;
+    let mut exchange = async |publisher: Client| {
+        for number in 0..50 {
+            assert_eq!(publisher.publish("t", 1, numbered(number)).await, Ok(0));
+            assert_eq!(number_of(&subscriber.next_message(SOON).await), number);
+        }
+    };
+    exchange(cluster.connect(3, "old").open().await).await;
+    // With a long queue, the new node opens its links while it catches up.
+    let offline = cluster.connect(1, "offline").persistent().open().await;
+    offline.subscribed("large", 1).await;
+    offline.disconnect().await;
+    let filler = cluster.connect(1, "filler").open().await;
+    for _ in 0..60 {
+        assert_eq!(filler.publish("large", 1, vec![7; 900_000]).await, Ok(0));
+    }
+    cluster.node_mut(3).kill9();
+    cluster.node_mut(3).wipe();
+    cluster.node_mut(3).start();
+    join(&cluster, 1, 3).await;
+    members_become(&cluster, &[1, 2, 3], &[1, 2, 3]).await;
+    exchange(cluster.connect(3, "new").open().await).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_node_is_removed_and_another_one_joins_under_its_id() {
     let mut cluster = three_and_a_newcomer().await;
