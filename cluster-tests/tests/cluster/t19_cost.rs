@@ -88,10 +88,9 @@ async fn clients_of_one_node() {
             subscribers: 2,
             payload_bytes: 256 << 10,
             burst: 1,
-            rounds: 8,
-            // A piece of a message and the PINGREQ behind it wake the node once or twice. Twice costs 9 % more
-            // instructions, so the file must hold the counts of such a run.
-            worse_max_percent: [5.0, 40.0],
+            // A sweep of the node's connections falls into the count, or does not. Many rounds make that matter little.
+            rounds: 32,
+            worse_max_percent: [5.0, 10.0],
             ..PAIRS
         },
     ];

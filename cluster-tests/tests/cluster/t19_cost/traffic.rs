@@ -109,7 +109,9 @@ impl Topic {
             while let Some(piece) = pieces.next() {
                 publisher.send(piece).await;
                 if pieces.peek().is_some() {
-                    // The node reads the piece before a PINGREQ that arrives later.
+                    // The node reads the piece before a PINGREQ that arrives later. Without the pause, one
+                    // wake-up would sometimes find both, and cost less.
+                    tokio::time::sleep(Duration::from_millis(2)).await;
                     read_through(&mut self.subscribers[0], Vec::new()).await;
                 }
             }
