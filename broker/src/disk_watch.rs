@@ -1,6 +1,7 @@
 //! Monitors the free space of this node's disk. The node refuses requests that need more space before the Raft log runs
 //! out of it.
 
+pub use raftmq_store::free_bytes;
 use std::{
     path::Path,
     sync::atomic::{AtomicBool, Ordering},
@@ -11,11 +12,6 @@ use tokio::sync::watch;
 /// Free space required to accept new data. The Raft log has a separate reserve below this one.
 pub const RESERVE_BYTES: u64 = 32 << 20;
 const POLL: Duration = Duration::from_millis(200);
-
-/// The free space of the disk that holds `dir`. Unlimited if the file system does not report it.
-pub fn free_bytes(dir: &Path) -> u64 {
-    rustix::fs::statvfs(dir).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
-}
 
 /// The result of the latest check of free space.
 #[derive(Default)]

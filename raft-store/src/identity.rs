@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// Version 1 stores the Raft log in a database, version 2 in segments. Version 3 has the queues in that log.
 /// ARCHITECTURE.md lists all formats.
-const FORMAT_VERSION: u32 = 3;
+pub(crate) const FORMAT_VERSION: u32 = 3;
 /// The oldest format that can be migrated.
 const OLDEST_FORMAT_VERSION: u32 = 1;
 
@@ -98,6 +98,9 @@ pub enum IdentityError {
 /// Names that may be in a directory that no node has used: a crash between creating the directory and writing the
 /// identity leaves the lock and perhaps the temporary file; a volume may come with `lost+found`.
 const OF_AN_UNUSED_DIRECTORY: [&str; 3] = ["lock", "identity.new", "lost+found"];
+/// The first characters of the directories that file systems and storage servers put into a new volume, such as
+/// `.snapshot`, `~snapshot`, `.zfs`, `.trashcan`, `#recycle` and `@eaDir`.
+const OF_A_VOLUME: [char; 4] = ['.', '~', '#', '@'];
 
 impl Identity {
     /// Reads the identity without changing or locking the directory. `None` if the directory is missing or unused.
@@ -221,7 +224,7 @@ fn lock(path: &Path) -> Result<File, IdentityError> {
     }
 }
 
-fn read(path: &Path) -> Result<Option<Identity>, IdentityError> {
+pub(crate) fn read(path: &Path) -> Result<Option<Identity>, IdentityError> {
     let file = path.join("identity");
     let text = match fs::read(&file) {
         Ok(text) => text,
@@ -281,15 +284,18 @@ fn check_unused(path: &Path) -> Result<(), IdentityError> {
         source,
     };
     for entry in fs::read_dir(path).map_err(io_error)? {
-        let name = entry.map_err(io_error)?.file_name();
-        if !OF_AN_UNUSED_DIRECTORY.iter().any(|ours| name == *ours) {
+        let entry = entry.map_err(io_error)?;
+        let name = entry.file_name();
+        let is_of_volume = name.to_string_lossy().starts_with(OF_A_VOLUME)
+            && entry.file_type().map_err(io_error)?.is_dir();
+        if !is_of_volume && !OF_AN_UNUSED_DIRECTORY.iter().any(|ours| name == *ours) {
             return Err(IdentityError::Foreign(path.to_owned()));
         }
     }
     Ok(())
 }
 
-fn write(path: &Path, identity: &Identity) -> io::Result<()> {
+pub(crate) fn write(path: &Path, identity: &Identity) -> io::Result<()> {
     let text = serde_json::to_vec_pretty(identity).map_err(io::Error::other)?;
     let new = path.join("identity.new");
     let mut file = File::create(&new)?;
@@ -372,6 +378,26 @@ mod tests {
         assert!(matches!(foreign, Err(IdentityError::Foreign(_))));
         let file = Identity::look(&own.join("identity"), 1);
         assert!(matches!(file, Err(IdentityError::Io { .. })));
+        Ok(())
+    }
+
+    #[test]
+    fn the_directories_of_a_new_volume_are_accepted_but_a_hidden_file_is_not() -> TestResult {
+        let dir = tempfile::tempdir()?;
+        for name in [
+            "lost+found",
+            ".snapshot",
+            "~snapshot",
+            ".zfs",
+            "#recycle",
+            "@eaDir",
+        ] {
+            fs::create_dir(dir.path().join(name))?;
+        }
+        assert!(Identity::look(dir.path(), 1)?.is_none());
+        fs::write(dir.path().join(".profile"), "")?;
+        let home = Identity::look(dir.path(), 1);
+        assert!(matches!(home, Err(IdentityError::Foreign(_))));
         Ok(())
     }
 

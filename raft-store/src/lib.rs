@@ -71,6 +71,7 @@ pub use network::service::RaftService;
 pub use queue_log::{
     Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
 };
+pub use reserve::free_bytes;
 pub use settled::Pledge;
 pub use status::{ClusterStatus, MemberStatus, Readiness, Role};
 pub use store::Store;

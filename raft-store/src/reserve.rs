@@ -8,6 +8,15 @@ use std::time::{Duration, Instant};
 const AMPLE_BYTES: u64 = 1 << 30;
 const AMPLE_TIME: Duration = Duration::from_millis(10);
 
+/// The free space of the disk that holds `dir`. `u64::MAX` if it is unknown: a file system without a size, such as
+/// ramfs and some of FUSE, reports no blocks at all.
+pub fn free_bytes(dir: &Path) -> u64 {
+    let disk = rustix::fs::statvfs(dir)
+        .ok()
+        .filter(|disk| disk.f_blocks > 0);
+    disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
 /// The disk of one data directory, and how much of it has to stay free.
 #[derive(Clone, Debug)]
 pub(crate) struct Reserve {
@@ -25,10 +34,8 @@ impl Reserve {
         }
     }
 
-    /// `u64::MAX` if the free space is unknown.
     fn free_bytes(&self) -> u64 {
-        let disk = rustix::fs::statvfs(&self.data_dir);
-        disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+        free_bytes(&self.data_dir)
     }
 
     /// The space for new messages; negative if some is missing. They must leave space for a snapshot, without which the
@@ -95,5 +102,11 @@ mod tests {
         assert!(passes(Duration::ZERO, 99 + AMPLE_BYTES) && !passes(Duration::ZERO, 99));
         assert!(passes(Duration::ZERO, 100 + AMPLE_BYTES) && passes(AMPLE_TIME / 2, 99));
         assert!(!passes(AMPLE_TIME, 99));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_file_system_without_a_size_is_never_full() {
+        assert_eq!(Reserve::new(Path::new("/proc"), 1 << 20).check(), Ok(()));
     }
 }

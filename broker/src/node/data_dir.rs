@@ -111,6 +111,22 @@ pub(super) fn create(data_dir: &Path) -> Result<(), Unusable> {
     }
 }
 
+/// Warns if the directory is on tmpfs or ramfs, where a flush stores nothing.
+pub(super) fn warn_if_in_memory(data_dir: &Path) {
+    if is_in_memory(data_dir) {
+        tracing::warn!(
+            data_dir = ?data_dir,
+            "the data directory is in memory (tmpfs): this node loses its data when its machine or container restarts. Set node.data_dir to a directory on a disk"
+        );
+    }
+}
+
+fn is_in_memory(path: &Path) -> bool {
+    /// `TMPFS_MAGIC` and `RAMFS_MAGIC` of statfs(2). They have 32 bits, although the field's type differs by platform.
+    const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+    rustix::fs::statfs(path).is_ok_and(|disk| IN_MEMORY.contains(&(disk.f_type as u32)))
+}
+
 /// Checks that this process can access the directory and the node's files in it.
 ///
 /// # Errors
@@ -243,5 +259,10 @@ mod tests {
         );
         let full = refusal("/data/mq", io::ErrorKind::StorageFull);
         assert!(full.contains("Make room"), "{full}");
+    }
+
+    #[test]
+    fn another_file_system_without_a_disk_is_not_taken_for_tmpfs() {
+        assert!(!is_in_memory(Path::new("/proc")));
     }
 }

@@ -60,3 +60,21 @@ async fn a_node_whose_disk_is_full_exits_and_restarts_with_all_acknowledged_data
     found.sort();
     assert_eq!(found, ["kept/before", "kept/meanwhile"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_volume_in_memory_without_a_size_serves_with_a_warning() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 0) else {
+        return;
+    };
+    std::fs::create_dir(disk.path().join(".snapshot")).expect("a folder");
+    let mut cluster = Setup::nodes(1).build();
+    cluster.node_mut(1).set_data_dir(disk.path());
+    cluster.start_all();
+    cluster.all_ready().await;
+    let session = cluster.connect(1, "session").persistent().open().await;
+    session.subscribed("t", 1).await;
+    assert_eq!(session.publish_retained("t", 1, "kept").await, Ok(0));
+    let log = cluster.node(1).log_text();
+    assert!(log.contains("the data directory is in memory"), "{log}");
+}
