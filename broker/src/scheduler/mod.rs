@@ -22,5 +22,5 @@ mod tasks;
 mod tests;
 
 pub(crate) use pool::Pool;
-pub(crate) use spare_core::idle_time;
+pub(crate) use spare_core::processor_times;
 pub(crate) use tasks::{Tasks, give_way, spawn, spawn_bounded, wake_after_poll, yield_now};

@@ -2,7 +2,7 @@
 
 use super::{
     schedule::{Cores, Schedule, Step},
-    spare_core::SpareCore,
+    spare_core::{ProcessorTimes, SpareCore},
     tasks::{Futures, Ready, Tasks},
 };
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -26,7 +26,7 @@ pub(crate) struct Pool {
     shards: Vec<(Tasks, Mutex<Futures>)>,
     shared: Arc<Shared>,
     spare_core: Mutex<SpareCore>,
-    idle_time: fn() -> Option<Duration>,
+    processor_times: fn() -> Option<ProcessorTimes>,
     /// `None` only while the pool is dropped.
     runtime: Option<Runtime>,
 }
@@ -69,11 +69,11 @@ fn wake(sleeper: Option<Waker>, schedule: MutexGuard<'_, Schedule<Ready>>) {
 }
 
 impl Pool {
-    /// `idle_time` reads the [idle time](super::idle_time) of the machine.
+    /// `processor_times` is usually [`processor_times`](super::processor_times).
     ///
     /// # Errors
     /// The operating system cannot create a poller.
-    pub fn new(shards: usize, idle_time: fn() -> Option<Duration>) -> io::Result<Pool> {
+    pub fn new(shards: usize, processor_times: fn() -> Option<ProcessorTimes>) -> io::Result<Pool> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let shared = Arc::new(Shared {
             schedule: Mutex::new(Schedule::new(shards, Instant::now())),
@@ -89,7 +89,7 @@ impl Pool {
             shards: tasks.map(|tasks| (tasks, Mutex::default())).collect(),
             shared,
             spare_core: Mutex::default(),
-            idle_time,
+            processor_times,
             runtime: Some(runtime),
         })
     }
@@ -168,7 +168,7 @@ impl Pool {
     }
 
     fn cores(&self, now: Instant) -> Option<Cores> {
-        match self.spare_core.lock().exists(now, self.idle_time)? {
+        match self.spare_core.lock().exists(now, self.processor_times)? {
             true => Some(Cores::Spare),
             false => Some(Cores::Busy),
         }
