@@ -21,6 +21,7 @@ mod drain;
 mod engine;
 mod engine_settings;
 mod events;
+mod fatal;
 pub mod health;
 mod ids;
 mod link;

@@ -1,14 +1,13 @@
 //! Sets up the log: its output, format and filter.
 //!
 //! The log goes to standard error, one event per line. The process supervisor (systemd, docker, a shell) stores and
-//! rotates it. Panics are logged as events too, so that a log collector sees them in the same format.
+//! rotates it. A panic is logged as an event too, so that a log collector sees it in the same format.
 
 mod escaped;
 mod live_filter;
 mod renamed;
 
 use std::io::{self, IsTerminal};
-use std::panic::PanicHookInfo;
 use std::sync::Arc;
 
 use tracing::level_filters::LevelFilter;
@@ -33,7 +32,7 @@ pub enum StartError {
     Started,
 }
 
-/// Starts the log of the process and sends panics there. Once per process.
+/// Starts the log of the process. From then on a panic is logged there, and ends the process. Once per process.
 ///
 /// # Errors
 ///
@@ -51,7 +50,7 @@ pub fn start(config: &LogConfig) -> Result<(), StartError> {
         )
         .try_init()
         .map_err(|_| StartError::Started)?;
-    std::panic::set_hook(Box::new(log_panic));
+    crate::fatal::end_at_panic();
     Ok(())
 }
 
@@ -82,26 +81,6 @@ fn lines(config: &LogConfig, output: Output, has_colours: bool) -> Lines {
 fn colours_wanted() -> bool {
     let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     !refused && std::io::stderr().is_terminal()
-}
-
-fn log_panic(panic: &PanicHookInfo<'_>) {
-    let payload = panic.payload();
-    let message = payload
-        .downcast_ref::<&str>()
-        .copied()
-        .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("a panic without a message");
-    let location = panic.location().map(ToString::to_string);
-    let backtrace = std::backtrace::Backtrace::capture();
-    let backtrace = (backtrace.status() == std::backtrace::BacktraceStatus::Captured)
-        .then(|| backtrace.to_string());
-    tracing::error!(
-        panic = message,
-        location = location.as_deref().unwrap_or("unknown"),
-        thread = std::thread::current().name().unwrap_or("unnamed"),
-        backtrace = backtrace.as_deref(),
-        "this thread panicked: a bug in raftmq"
-    );
 }
 
 /// Checks the directives of a filter: `level` or `target=level`, separated by commas.

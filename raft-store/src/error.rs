@@ -49,7 +49,7 @@ pub enum OpenError {
 }
 
 /// Advice for the operator of a member whose data is unusable.
-const REPLACE: &str = "The other nodes go on without this one. Start it with an empty data directory, and let it take \
+pub(crate) const REPLACE: &str = "The other nodes go on without this one. Start it with an empty data directory, and let it take \
                        the place of the lost one: raftmq ctl join NODE HOST:PORT. If this node was the only member, \
                        restore the data directory from a backup";
 

@@ -4,6 +4,7 @@
 //! first one lost), so nothing is retried. Raft stops, the lease is revoked, and the reason stays set until the process
 //! restarts.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -36,6 +37,12 @@ impl Failure {
                 "the storage of this node failed; it stops serving and has to be restarted"
             );
         }
+    }
+
+    /// Records that the Raft of a group has ended by itself. `error` is missing if it has reported none.
+    pub(crate) fn raft_stopped(&self, group: &str, error: Option<impl Display>) {
+        let error = error.map_or_else(String::new, |error| format!(": {error}"));
+        self.set(&format!("Raft has stopped for the {group}{error}"));
     }
 
     pub(crate) fn reason(&self) -> Option<Arc<str>> {

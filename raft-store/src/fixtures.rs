@@ -23,7 +23,8 @@ use crate::snapshot::DurableSnapshot;
 use crate::state_machine::StateMachine;
 use crate::table::{SharedTable, TableEvent};
 
-struct Deaf;
+/// An observer that ignores everything.
+pub(crate) struct Deaf;
 
 impl Observer for Deaf {
     fn applied(&mut self, _index: u64, _events: &[TableEvent], _phase: Phase) {}

@@ -271,6 +271,12 @@ impl LeaderLink {
         let mut metrics = self.raft.server_metrics();
         // Mark the current value as seen: a new receiver would report it as a change.
         metrics.borrow_and_update();
-        let _ = tokio::time::timeout(wait, metrics.changed()).await;
+        let changed = async {
+            // After Raft has stopped, a caller that retries must still pause.
+            if metrics.changed().await.is_err() {
+                std::future::pending().await
+            }
+        };
+        let _ = tokio::time::timeout(wait, changed).await;
     }
 }

@@ -60,7 +60,7 @@ pub use config::{Limits, Peer, StoreConfig, Timing};
 pub use error::{OpenError, ProposeError, ReadError};
 pub use identity::{Identity, IdentityError};
 pub use lease::Lease;
-pub use log::{FlushTimes, LogOpenError};
+pub use log::{FlushTimes, LogOpenError, is_panic_handled};
 pub use membership::{MembershipChange, MembershipError, Mode};
 pub use network::cause::{NAME_UNRESOLVED, cause};
 pub use network::dialer::{Dialer, RawReader, RawWriter};

@@ -19,6 +19,7 @@ use crate::{
     drain::{self, Draining},
     engine::Engine,
     engine_settings::EngineSettings,
+    fatal::permanent,
     link::{
         self, CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, Links,
         STREAM_WINDOW,
@@ -38,6 +39,7 @@ use crate::{
     transport::quic,
     upgrade,
 };
+use futures::FutureExt;
 use raftmq_api::{Identity, Phase};
 use raftmq_store::Store;
 use std::{
@@ -116,6 +118,7 @@ impl Node {
             extensions: ExtensionsView::new(extensions.clone()),
         };
         data_dir::create(&config.node.data_dir)?;
+        data_dir::warn_if_in_memory(&config.node.data_dir);
         let store = store_config(config, addresses.rpc, cluster_port.dialer());
         let cluster = ClusterThreads::start(mailboxes.len()).map_err(StartError::Thread)?;
         let store = cluster.run(Store::open(store, observer)).await?;
@@ -355,7 +358,7 @@ fn servers(
         ));
     let mut ended = engine.ended.clone();
     let served_engine = engine.clone();
-    let mut servers = vec![cluster.spawn(async move {
+    let for_nodes = async move {
         let port = &served_engine.cluster_port;
         let serving = port.serve(router, move |stream| links.accept(stream), rpc);
         let following = port.follow(|| served_engine.store.members());
@@ -366,18 +369,32 @@ fn servers(
             () = following => {}
             _ = ended.wait_for(|end| *end) => {}
         }
-    })];
+    };
+    let stopping = &engine.stopping;
+    let mut servers = vec![cluster.spawn(permanent("the other nodes", stopping, for_nodes))];
     let (listeners, ended) = (engine.listeners.clone(), engine.ended.clone());
     servers.push(tokio::spawn(listener::follow_certificates(
         listeners, ended,
     )));
-    servers.push(tokio::spawn(sampler.run()));
-    servers.push(tokio::spawn(super::memory::give_back(engine.ended.clone())));
-    servers.push(tokio::spawn(watch_disk(config, engine)));
-    servers.push(tokio::spawn(drain::run(engine.clone())));
-    servers.push(tokio::spawn(delayed::run(engine.clone())));
-    servers.push(tokio::spawn(cluster_watch::tell_leader(engine.clone())));
-    servers.push(tokio::spawn(history::sample(node, engine.ended.clone())));
+    let periodic = [
+        ("gauges", sampler.run().boxed()),
+        (
+            "free memory",
+            super::memory::give_back(engine.ended.clone()).boxed(),
+        ),
+        ("disk space", watch_disk(config, engine).boxed()),
+        ("drains", drain::run(engine.clone()).boxed()),
+        ("delayed messages", delayed::run(engine.clone()).boxed()),
+        (
+            "leader changes",
+            cluster_watch::tell_leader(engine.clone()).boxed(),
+        ),
+        (
+            "the history",
+            history::sample(node, engine.ended.clone()).boxed(),
+        ),
+    ];
+    servers.extend(periodic.map(|(name, task)| tokio::spawn(permanent(name, stopping, task))));
     let learning = cluster_watch::learn_cluster_id(engine.clone(), identity.clone());
     let mut ended = engine.ended.clone();
     servers.push(tokio::spawn(async move {
@@ -396,8 +413,10 @@ fn servers(
         phase,
     )?;
     http.control.runs(api.clone());
-    servers.push(questions.spawn(http::serve(api, http, engine.clone())));
+    let serving = http::serve(api, http, engine.clone());
+    servers.push(questions.spawn(permanent("the HTTP API", stopping, serving)));
     engine.links.run(engine, cluster);
-    servers.push(tokio::spawn(link::follow_members(engine.clone())));
+    let following = link::follow_members(engine.clone());
+    servers.push(tokio::spawn(permanent("links", stopping, following)));
     Ok(servers)
 }

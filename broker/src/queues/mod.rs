@@ -29,7 +29,12 @@ pub fn start(engine: &Arc<Engine>) {
         .store
         .queues()
         .observe(Box::new(observer::Observer::new(engine)));
-    tokio::spawn(duties::run(engine.clone()));
+    let duties = duties::run(engine.clone());
+    tokio::spawn(crate::fatal::permanent(
+        "the leader's duties",
+        &engine.stopping,
+        duties,
+    ));
 }
 
 /// The publication of a queued message. Only nodes write frames, so a damaged one is a bug.

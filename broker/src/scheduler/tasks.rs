@@ -5,7 +5,6 @@ use futures::future::BoxFuture;
 use slab::Slab;
 use std::{
     cell::RefCell,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -184,7 +183,7 @@ pub(super) struct Futures {
 }
 
 impl Futures {
-    /// Polls one task. A panic ends only that task.
+    /// Polls one task.
     pub fn run(&mut self, ready: Ready, tasks: &Tasks) {
         let id = match ready {
             Ready::New(future, polls) => self.insert(future, polls, tasks),
@@ -201,7 +200,7 @@ impl Futures {
                 .as_mut()
                 .poll(&mut Context::from_waker(&task.waker))
         };
-        let polled = catch_unwind(AssertUnwindSafe(|| match task.signal.polls {
+        let polled = match task.signal.polls {
             // `block_on` is the only way to a new budget. It does not block here.
             Polls::Limited => tasks.pool.runtime.block_on(async {
                 let polled = poll();
@@ -211,10 +210,9 @@ impl Futures {
                 polled
             }),
             Polls::Bounded => poll(),
-        }));
-        if !matches!(polled, Ok(Poll::Pending)) {
-            let task = self.slots.remove(id.slot as usize);
-            let _ = catch_unwind(AssertUnwindSafe(|| drop(task)));
+        };
+        if polled.is_ready() {
+            self.slots.remove(id.slot as usize);
         }
     }
 

@@ -149,14 +149,6 @@ fn a_task_whose_channel_is_always_ready_soon_lets_the_other_shard_run() {
 }
 
 #[test]
-fn a_panic_ends_only_its_task() {
-    let pool = Running::start(1, |_| {});
-    let failed = result_of::<()>(&pool.shards[0], async { panic!("expected by the test") });
-    receive(&result_of(&pool.shards[0], async {}));
-    assert_eq!(failed.try_recv(), Err(TryRecvError::Disconnected));
-}
-
-#[test]
 fn the_waker_of_a_finished_task_wakes_no_other() {
     let pool = Running::idle();
     let late = receive(&result_of(

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     engine::Engine,
     events::RefusedClient,
+    fatal,
     ids::ShardId,
     listener::{Listener, Tickets},
     shard::{AcceptedSocket, event_loop::mailbox::Mail},
@@ -57,7 +58,7 @@ pub(crate) fn start(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> i
     let thread = std::thread::Builder::new().name("quic".to_owned());
     thread.spawn(move || {
         if let Err(error) = run(&engine, sockets) {
-            tracing::error!(%error, "the listeners for QUIC could not start");
+            fatal::end(&format!("the listeners for QUIC cannot start: {error}"));
         }
     })?;
     Ok(())
@@ -82,7 +83,12 @@ fn run(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()>
                 Arc::new(TokioRuntime),
             )?;
             tokio::spawn(follow(endpoint.clone(), source));
-            tokio::spawn(accept(engine.clone(), endpoint, listener));
+            let accepting = accept(engine.clone(), endpoint, listener);
+            tokio::spawn(fatal::permanent(
+                "a QUIC listener",
+                &engine.stopping,
+                accepting,
+            ));
         }
         let _ = ended.wait_for(|end| *end).await;
         Ok(())

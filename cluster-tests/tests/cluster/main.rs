@@ -23,6 +23,7 @@ mod t40_kill;
 mod t41_start_order;
 mod t42_dead_node;
 mod t43_logging;
+mod t44_fatal;
 mod t50_minority;
 mod t51_links;
 mod t52_suspended_node;

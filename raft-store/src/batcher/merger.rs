@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use openraft::error::{ClientWriteError, Fatal, RaftError};
+use openraft::error::{ClientWriteError, RaftError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -232,13 +232,8 @@ async fn write_entry(raft: &Raft, command: Command) -> Committed {
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(SubmitError::NotLeader(forward.leader_id))
         }
-        // This node is shutting down.
-        Ok(Err(RaftError::Fatal(Fatal::Stopped))) => Err(SubmitError::Busy),
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "the leader cannot write to its log; this node repeats the commands");
-            Err(SubmitError::Busy)
-        }
-        Err(_) => Err(SubmitError::Busy),
+        // Raft has stopped, which ends the store with the reason, or the write has timed out.
+        Ok(Err(_)) | Err(_) => Err(SubmitError::Busy),
     }
 }
 

@@ -256,3 +256,22 @@ fn current(queued: Queued, incarnation: u64, now: Instant) -> Option<Queued> {
     }
     Some(queued)
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::{Store, fixtures};
+
+    #[tokio::test]
+    async fn a_sender_pauses_between_attempts_after_raft_has_stopped()
+    -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let store = Store::open(fixtures::config(dir.path()), fixtures::Deaf).await?;
+        store.shutdown(Duration::ZERO).await;
+        let pause = store.inner.leader.changed_within(Duration::from_secs(600));
+        assert!(pause.now_or_never().is_none());
+        Ok(())
+    }
+}

@@ -20,6 +20,7 @@ mod memory;
 mod reader;
 mod record;
 mod sled_import;
+mod sled_panics;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -45,7 +46,9 @@ use self::disk::{LogDisk, RAFT_DIR};
 pub use self::flush_times::FlushTimes;
 use self::memory::Memory;
 use self::reader::Reader;
+pub use self::sled_panics::is_panic_handled;
 use self::writer::{Group, Job, Request, Writer};
+use crate::error::REPLACE;
 use crate::failure::Failure;
 use crate::raft_types::{LogEntry, LogId, StorageError, TypeConfig, Vote};
 use crate::reserve::Reserve;
@@ -126,6 +129,7 @@ struct Shared {
     flush_times: Arc<Mutex<FlushTimes>>,
     disk_bytes: Arc<AtomicU64>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    failure: Failure,
 }
 
 /// Parameters for opening the logs.
@@ -185,7 +189,7 @@ pub(crate) fn open(
         reader: Arc::clone(&reader),
         flush_times: Arc::clone(&flush_times),
         reserve,
-        failure,
+        failure: failure.clone(),
         waiting: Vec::new(),
     };
     let (requests, thread) = writer.start().map_err(io_error)?;
@@ -195,6 +199,7 @@ pub(crate) fn open(
         flush_times,
         disk_bytes,
         thread: Mutex::new(Some(thread)),
+        failure,
     });
     let store = |(group, memory): (u32, Arc<RwLock<Memory>>)| {
         let found = {
@@ -328,7 +333,12 @@ impl LogStore {
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound
                         && self.memory.read().purged > purged => {}
-                Err(error) => return Err(StorageIOError::read_logs(&error).into()),
+                Err(error) => {
+                    self.shared.failure.set(&format!(
+                        "the Raft log cannot be read: {error}. Start the node again. If it refuses its log, the file is damaged. {REPLACE}"
+                    ));
+                    return Err(StorageIOError::read_logs(&error).into());
+                }
             }
         }
     }

@@ -67,7 +67,11 @@ impl Reader {
             };
             // The range also contains batch headers and records of other groups.
             let length = (last.offset - first.offset + last.length) as usize;
-            let file = self.file(first.segment)?;
+            let named = |error: io::Error| {
+                let path = path_of(&self.dir, first.segment.into());
+                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+            };
+            let file = self.file(first.segment).map_err(named)?;
             read_blocks(&file, first.offset.into(), length, |bytes| {
                 for place in places {
                     let record = record::read(&bytes[(place.offset - first.offset) as usize..]);
@@ -81,7 +85,8 @@ impl Reader {
                     }
                 }
                 Ok(())
-            })?;
+            })
+            .map_err(named)?;
         }
         Ok(entries)
     }

@@ -5,13 +5,13 @@
 
 use std::fs::File;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use prost::Message;
 
 use super::LogOpenError;
+use super::sled_panics::caught;
 use crate::segments::{open_synced, sync_dir};
 
 /// Timeout and polling interval for the lock of a database that was just closed.
@@ -24,8 +24,8 @@ pub(super) const PURGED: &[u8] = b"purged";
 #[derive(Debug)]
 pub(super) struct State {
     path: PathBuf,
-    db: sled::Db,
-    values: sled::Tree,
+    /// `None` only while the state is dropped.
+    database: Option<(sled::Db, sled::Tree)>,
     /// The database's file, opened a second time for fdatasync.
     file: File,
 }
@@ -34,7 +34,7 @@ impl State {
     /// Opens the database in `path`, creating it when there is none.
     pub(super) fn open(path: &Path) -> Result<Self, LogOpenError> {
         let config = sled::Config::new().cache_capacity(1 << 20);
-        let (db, values) = open_database(path, config, "state")?;
+        let database = Some(open_database(path, config, "state")?);
         let io_error = |source| LogOpenError::Io {
             path: path.to_owned(),
             source,
@@ -43,8 +43,7 @@ impl State {
         sync_dir(path).map_err(io_error)?;
         Ok(Self {
             path: path.to_owned(),
-            db,
-            values,
+            database,
             file,
         })
     }
@@ -54,7 +53,8 @@ impl State {
         group: u32,
         name: &[u8],
     ) -> Result<Option<M>, LogOpenError> {
-        read(&self.path, &self.values, group, name)
+        let value = self.call(|_, values| Ok(read(&self.path, values, group, name)));
+        value.map_err(|error| database_error(&self.path, &error.into()))?
     }
 
     /// Writes a value; it is durable when this returns.
@@ -67,13 +67,30 @@ impl State {
     pub(super) fn set<M: Message>(&self, group: u32, name: &[u8], message: &M) -> io::Result<()> {
         let body = message.encode_to_vec();
         let value = [&crc32fast::hash(&body).to_be_bytes()[..], &body].concat();
-        self.values.insert(key(group, name), value)?;
-        Ok(())
+        self.call(|_, values| values.insert(key(group, name), value).map(drop))
     }
 
     pub(super) fn flush(&self) -> io::Result<()> {
-        self.db.flush()?;
+        self.call(|db, _| db.flush())?;
         self.file.sync_data()
+    }
+
+    fn call<T>(
+        &self,
+        call: impl FnOnce(&sled::Db, &sled::Tree) -> sled::Result<T>,
+    ) -> io::Result<T> {
+        let database = self.database.as_ref();
+        let result = database.and_then(|(db, values)| caught(|| call(db, values)));
+        let failed =
+            || io::Error::other(format!("the database {} has failed", self.path.display()));
+        Ok(result.ok_or_else(failed)??)
+    }
+}
+
+impl Drop for State {
+    /// sled flushes once more, and panics if the disk has failed. Every value that matters was flushed before.
+    fn drop(&mut self) {
+        caught(|| drop(self.database.take()));
     }
 }
 
@@ -142,10 +159,10 @@ pub(super) fn open_database(
         let tree = db.open_tree(tree)?;
         Ok((db, tree))
     };
-    match catch_unwind(AssertUnwindSafe(open)) {
-        Ok(Ok(opened)) => Ok(opened),
-        Ok(Err(error)) => Err(database_error(path, &error)),
-        Err(_) => Err(LogOpenError::Database {
+    match caught(open) {
+        Some(Ok(opened)) => Ok(opened),
+        Some(Err(error)) => Err(database_error(path, &error)),
+        None => Err(LogOpenError::Database {
             path: path.to_owned(),
             reason: "its content is damaged".into(),
         }),

@@ -10,7 +10,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
@@ -286,14 +285,12 @@ impl Writer {
         }
     }
 
-    /// Runs one step on the disk, unless an earlier one failed. An error, and also a panic inside
-    /// sled, is final.
+    /// Runs one step on the disk, unless an earlier one failed. An error is final.
     fn guarded<T>(&mut self, step: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
         if let Some(reason) = self.failure.reason() {
             return Err(io::Error::other(&*reason));
         }
-        let result = catch_unwind(AssertUnwindSafe(|| step(self)))
-            .unwrap_or_else(|_| Err(io::Error::other("the database panicked")));
+        let result = step(self);
         if let Err(error) = &result {
             self.failure
                 .set(&format!("the Raft log cannot be written: {error}"));

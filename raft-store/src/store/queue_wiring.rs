@@ -75,7 +75,7 @@ pub(super) async fn stop_on_failure(queues: QueueLog, failure: Failure) {
     }
     if !link.local.is_leaving() {
         let reason = queues.group.metrics().running_state.err();
-        failure.set(&format!("Raft has stopped for the queues: {reason:?}"));
+        failure.raft_stopped("queues", reason);
     }
     queues.stop().await;
 }

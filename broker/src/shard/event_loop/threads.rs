@@ -3,6 +3,7 @@
 use super::{flusher, mailbox, queue_events, timers};
 use crate::{
     engine::Engine,
+    fatal::{self, permanent},
     ids::ShardId,
     listener::open::ListenSocket,
     scheduler::{self, Pool, Tasks},
@@ -23,9 +24,8 @@ impl ShardThreads {
     /// Waits until all shards have ended.
     pub fn join(self) {
         for thread in self.threads {
-            if thread.join().is_err() {
-                tracing::error!("the thread of a shard panicked: restart this node");
-            }
+            // A panic has ended the process before this returns.
+            let _ = thread.join();
         }
     }
 }
@@ -45,7 +45,7 @@ pub fn start(
     let (mut threads, mut listen_sockets) = (Vec::new(), listen_sockets.into_iter());
     for first in (0..count).step_by(SHARDS_OF_POOL) {
         let indexes = first..count.min(first + SHARDS_OF_POOL);
-        let pool = Arc::new(Pool::new(indexes.len(), scheduler::idle_time)?);
+        let pool = Arc::new(Pool::new(indexes.len(), scheduler::processor_times)?);
         let (tasks, mut ended) = (pool.tasks(0).clone(), engine.ended.clone());
         pool.tasks(0).spawn(async move {
             let _ = ended.wait_for(|end| *end).await;
@@ -65,18 +65,41 @@ pub fn start(
 /// Builds a shard, and starts its tasks.
 async fn begin(id: ShardId, engine: Arc<Engine>, tasks: Tasks, listen_sockets: ListenSockets) {
     let mailbox = engine.mailboxes[id.index()].clone();
-    let listeners = engine.listeners.clone();
+    let (listeners, stopping) = (engine.listeners.clone(), engine.stopping.clone());
     let shard: ShardRef =
         Arc::new_cyclic(|me| Mutex::new(Shard::new(id, engine, Handle::new(me.clone()))));
     mailbox.door.lead_to(&shard, tasks);
     for (place, listen_socket) in listen_sockets {
         if let Err(error) = accept::start(&shard, listen_socket, listeners[place].clone()) {
-            tracing::error!(%error, shard = id.0, "a shard cannot accept connections, so some clients cannot connect: restart this node");
+            fatal::end(&format!(
+                "shard {} cannot accept connections: {error}",
+                id.0
+            ));
         }
     }
-    scheduler::spawn(mailbox::receive_mail(shard.clone(), mailbox));
-    scheduler::spawn_bounded(flusher::flusher(shard.clone()));
-    scheduler::spawn(queue_events::await_outcomes(shard.clone()));
-    scheduler::spawn(timers::sweeper(shard.clone()));
-    scheduler::spawn(timers::resumer(shard));
+    scheduler::spawn(permanent(
+        "a shard's mail",
+        &stopping,
+        mailbox::receive_mail(shard.clone(), mailbox),
+    ));
+    scheduler::spawn_bounded(permanent(
+        "a shard's output",
+        &stopping,
+        flusher::flusher(shard.clone()),
+    ));
+    scheduler::spawn(permanent(
+        "a shard's records",
+        &stopping,
+        queue_events::await_outcomes(shard.clone()),
+    ));
+    scheduler::spawn(permanent(
+        "a shard's timers",
+        &stopping,
+        timers::sweeper(shard.clone()),
+    ));
+    scheduler::spawn(permanent(
+        "a shard's paused connections",
+        &stopping,
+        timers::resumer(shard),
+    ));
 }
