@@ -62,6 +62,14 @@ impl AckedFile {
     }
 }
 
+/// The name of a group's file in the data directory.
+pub(super) fn file_name(group: u32) -> String {
+    match group {
+        0 => "acked".to_owned(),
+        _ => format!("acked-{group}"),
+    }
+}
+
 fn encode(acked: Acked) -> [u8; LENGTH] {
     let vote = acked.vote.unwrap_or_default();
     let flags = u64::from(acked.vote.is_some()) | (u64::from(vote.committed) << 1);

@@ -10,17 +10,17 @@ use std::path::Path;
 use raftmq_proto::v1 as proto;
 
 use super::LogOpenError;
-use super::acked::{Acked, AckedFile};
+use super::acked::{self, Acked, AckedFile};
 use super::memory::{Memory, Written};
 use super::record::{self, Record};
 use super::state::{PURGED, State, VOTE};
 use crate::raft_types::{LogEntry, LogId, TABLE_GROUP, Vote};
-use crate::segments::{Format, Found, Growth, Owner, SegmentError, SegmentLog, recover};
+use crate::segments::{Format, Found, Growth, Owner, SegmentError, SegmentLog, path_of, recover};
 use crate::wire::{ToRaft, ToWire};
 
 /// Relative to the data directory.
 pub(super) const RAFT_DIR: &str = "raft";
-const FORMAT: Format = Format {
+pub(super) const FORMAT: Format = Format {
     magic: *b"RMQL",
     version: 1,
 };
@@ -83,6 +83,9 @@ impl LogDisk {
             replay(found, &mut memories, &mut spans)
         });
         let recovered = recovered.map_err(|error| unusable(path, error))?;
+        for memory in memories.values() {
+            check_beginning(path, memory)?;
+        }
         // A damaged tail looks like an unfinished write. Detect it here, before the segments are modified.
         let mut opened = BTreeMap::new();
         for (group, memory) in &memories {
@@ -272,10 +275,7 @@ impl Group {
         group: u32,
         memory: &Memory,
     ) -> Result<Self, LogOpenError> {
-        let file = match group {
-            0 => "acked".to_owned(),
-            _ => format!("acked-{group}"),
-        };
+        let file = acked::file_name(group);
         let io_error = |source| LogOpenError::Io {
             path: acked_dir.to_owned(),
             source,
@@ -302,7 +302,7 @@ impl Group {
     }
 }
 
-fn unusable(path: &Path, error: SegmentError) -> LogOpenError {
+pub(super) fn unusable(path: &Path, error: SegmentError) -> LogOpenError {
     match error {
         SegmentError::Io { path, error } => LogOpenError::Io {
             path,
@@ -345,7 +345,9 @@ fn replay(
                     continue;
                 }
                 let next = memory.next_index();
-                if log_id.index != next {
+                // The oldest segment can begin amid entries that a later record truncates: see `check_beginning`.
+                let is_first = memory.last() == memory.purged;
+                if log_id.index != next && !is_first {
                     return Err(format!("has entry {} where {next} is due", log_id.index));
                 }
                 let at = Written::new(found.place.segment, offset, length);
@@ -356,6 +358,24 @@ fn replay(
         }
     }
     Ok(())
+}
+
+/// Refuses a replayed log whose first entry does not follow the purged ones.
+///
+/// Only the end of the replay can tell. A segment is removed when its remaining entries are purged, even if it has the
+/// first part of a truncated suffix. The next segment then begins with the rest of that suffix, behind a gap.
+fn check_beginning(path: &Path, memory: &Memory) -> Result<(), LogOpenError> {
+    let due = memory.purged.map_or(0, |purged| purged.index + 1);
+    match memory.first_index().zip(memory.first_segment()) {
+        Some((first, segment)) if first != due => Err(LogOpenError::Damaged {
+            path: path.to_owned(),
+            reason: format!(
+                "{} has entry {first} where {due} is due",
+                path_of(path, segment).display()
+            ),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// Returns an error that names any acknowledged entry or vote that the recovered log lacks.

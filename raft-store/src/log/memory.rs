@@ -239,6 +239,11 @@ impl Memory {
         behind.map(|known| u64::from(known.bytes)).sum()
     }
 
+    /// The index of the oldest entry.
+    pub(super) fn first_index(&self) -> Option<u64> {
+        self.known.front().map(|_| self.first)
+    }
+
     /// The segment of the oldest entry.
     pub(super) fn first_segment(&self) -> Option<u64> {
         self.known.front()?.written.segment()

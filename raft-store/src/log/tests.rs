@@ -1,3 +1,5 @@
+mod histories;
+
 use std::io::{self, BufRead};
 use std::path::Path;
 use std::process::{Command as Process, Stdio};
@@ -183,6 +185,25 @@ async fn a_missing_segment_and_a_gap_are_errors() -> TestResult {
     assert!(log.limited_get_log_entries(0, 20).await.is_err());
     assert_eq!(log.try_get_log_entries(19..).await?.len(), 1);
     assert!(log.blocking_append([entry(1, 25, 10)]).await.is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_damaged_entry_fails_the_running_node_with_file_and_remedy() -> TestResult {
+    let (dir, failure) = (tempfile::tempdir()?, Failure::new());
+    let reserve = Reserve::new(dir.path(), 0);
+    let mut log = open_on(dir.path(), &everything(), reserve, failure.clone())?;
+    for index in 0..8 {
+        log.blocking_append([entry(1, index, 100 << 10)]).await?;
+    }
+    let segment = path_of(&dir.path().join(RAFT_DIR), 1);
+    let file = std::fs::File::options().write(true).open(&segment)?;
+    std::os::unix::fs::FileExt::write_all_at(&file, b"rot", 50 << 10)?;
+    file.sync_all()?;
+    assert!(log.limited_get_log_entries(0, 8).await.is_err());
+    let reason = failure.reason().ok_or("the log has not failed")?;
+    assert!(reason.contains(&*segment.to_string_lossy()), "{reason}");
+    assert!(reason.contains("raftmq ctl join"), "{reason}");
     Ok(())
 }
 
