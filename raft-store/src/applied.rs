@@ -126,6 +126,19 @@ impl Followers {
         self.nodes_may_have_changed();
     }
 
+    /// A node that gets a snapshot has missed events for its clients, and closes their connections. Only the end of its
+    /// life releases their sessions and publishes their wills. So it stops renewing its lease, and is declared down.
+    fn give_up_life(&self) {
+        if self.local.is_up() {
+            tracing::warn!(
+                "this node fell too far behind the log of the table; it closes its connections and starts to serve again"
+            );
+            self.local.give_up(self.local.incarnation());
+            self.lease.revoke();
+            self.queue_proposals.end_life();
+        }
+    }
+
     /// Updates the state that depends on the table's list of nodes.
     pub(crate) fn nodes_may_have_changed(&self) {
         let in_use = self.table.read().protocol_in_use();
@@ -249,6 +262,7 @@ impl Replicated for Followers {
         if !is_start {
             // Freeing millions of subscriptions would delay heartbeats.
             tokio::task::spawn_blocking(move || drop(outdated));
+            self.give_up_life();
             self.table_replaced();
         }
     }

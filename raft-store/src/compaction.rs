@@ -157,7 +157,8 @@ impl Compaction {
         let vacates = policy.has_space && snapshot < vacated && vacated <= applied;
         let has_grown = group.log.bytes() > policy.growth_bytes
             && group.log.bytes_after(snapshot) > policy.growth_bytes;
-        if vacates || (has_grown && snapshot < applied) {
+        let repairs = policy.has_space && group.snapshot.is_damaged();
+        if vacates || repairs || (has_grown && snapshot < applied) {
             let _ = group.leader.raft.trigger().snapshot().await;
         }
     }

@@ -87,7 +87,7 @@ impl<M: Replicated> StateMachine<M> {
             this.applied = meta.last_log_id;
             this.membership = meta.last_membership.clone();
             this.place.durable.reaches(this.applied_index());
-            this.place.durable.set_bytes(file.length_bytes);
+            this.place.durable.set_file(&file);
             this.state.applied_up_to(this.applied_index().unwrap_or(0));
             *this.place.current.lock() = Some((meta, file));
         }
@@ -285,7 +285,7 @@ impl Place {
         }
         let kept = file.keep(&self.dir, self.group, meta)?;
         self.durable.reaches(meta.last_log_id.map(|id| id.index));
-        self.durable.set_bytes(kept.length_bytes);
+        self.durable.set_file(&kept);
         snapshot::remove_others(&self.dir, self.group, Some(&kept.path))?;
         *current = Some((meta.clone(), kept));
         Ok(())

@@ -3,6 +3,10 @@
 //! The receiver writes to a temporary file and passes it to Raft only when length and checksum match and the file is on
 //! disk. There is an idle timeout, but no limit on the duration of the whole transfer.
 //!
+//! Both sides also check the file against the checksum that it has itself, because Raft ends when it cannot install a
+//! snapshot. The sender breaks off at a damaged file, which [compaction](crate::compaction) then replaces. The receiver's
+//! check covers senders before protocol 6.
+//!
 //! openraft 0.9 sends no heartbeats to a node that is receiving a snapshot. So each part counts as a heartbeat, and so
 //! does the installation. Otherwise the receiver would stand for election, raise its term, and have to refuse the
 //! snapshot.
@@ -11,8 +15,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::Stream;
@@ -24,9 +28,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use super::refusal_log::RefusalLog;
 use crate::groups::Group;
 use crate::raft_types::{Raft, Snapshot, Vote};
-use crate::snapshot::SnapshotFile;
+use crate::snapshot::{self, FileCheck, SnapshotFile};
 use crate::wire::{ToRaft, ToWire};
 
 const CHUNK_BYTES: usize = 512 << 10;
@@ -40,6 +45,8 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 const INSTALL_SIGN: Duration = Duration::from_millis(50);
 /// Waiting for a part stops counting as a heartbeat after this time.
 const SLOW_PART: Duration = Duration::from_secs(3);
+/// The pause before a transfer fails for a damaged file. Raft repeats it at once, and each attempt writes a log line.
+const DAMAGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The sender's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +65,13 @@ pub(crate) async fn send(
     snapshot: Snapshot,
 ) -> Result<Vote, String> {
     let file = *snapshot.snapshot;
+    if file.is_damaged() {
+        tokio::time::sleep(DAMAGE_PAUSE).await;
+        return Err(format!(
+            "{} is damaged, and was not written anew yet",
+            file.path.display()
+        ));
+    }
     let begin = proto::SnapshotBegin {
         header,
         vote: Some(vote.to_wire()),
@@ -94,7 +108,7 @@ async fn silence(mut sent: watch::Receiver<Sent>, idle: Duration, install: Durat
     }
 }
 
-/// Reads the file in a thread of its own, a few chunks ahead. A file that cannot be read ends the
+/// Reads the file in a thread of its own, a few chunks ahead. A file that is damaged ends the
 /// stream early, and the receiver discards what it has.
 fn parts(
     begin: proto::SnapshotBegin,
@@ -104,7 +118,7 @@ fn parts(
     let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
     tokio::task::spawn_blocking(move || {
         if let Err(error) = read_parts(begin, &file, &sender, &progress) {
-            tracing::error!(path = %file.path.display(), %error, "a snapshot cannot be read");
+            file.set_damaged(&error);
         }
     });
     ReceiverStream::new(receiver)
@@ -121,7 +135,7 @@ fn read_parts(
             .blocking_send(proto::SnapshotPart { part: Some(part) })
             .is_err()
     };
-    let mut crc = crc32fast::Hasher::new();
+    let mut check = FileCheck::new(file.length_bytes);
     if gone(Part::Begin(begin)) {
         return Ok(());
     }
@@ -132,15 +146,18 @@ fn read_parts(
             .min(CHUNK_BYTES);
         let mut chunk = vec![0; length];
         file.file.read_exact_at(&mut chunk, offset)?;
-        crc.update(&chunk);
+        check.update(&chunk);
         offset += length as u64;
         if gone(Part::Chunk(chunk.into())) {
             return Ok(());
         }
         progress.send_replace(Sent::Bytes(offset));
     }
+    if !check.is_intact() {
+        return Err(io::Error::other("the checksum does not match"));
+    }
     gone(Part::End(proto::SnapshotEnd {
-        crc: crc.finalize(),
+        crc: check.crc_of_all(),
     }));
     progress.send_replace(Sent::All);
     Ok(())
@@ -179,8 +196,8 @@ pub(crate) async fn receive(
             Ok(())
         }
     };
-    let file = match fill(file, begin.length_bytes, parts, sign).await {
-        Ok(file) => file,
+    let (file, check) = match fill(file, begin.length_bytes, parts, sign).await {
+        Ok(filled) => filled,
         // The sender is no longer the leader. Reply now, before it sends the rest.
         Err(Ended::Outvoted(own)) => return Ok(own),
         Err(Ended::Failed(status)) => return Err(status),
@@ -189,6 +206,18 @@ pub(crate) async fn receive(
     if !(group.knows_snapshot)(&file.path).map_err(internal)? {
         let why = "this node does not know the format of the snapshot: upgrade it";
         return Err(Status::failed_precondition(why));
+    }
+    if !check.is_intact() {
+        let why = format!(
+            "the leader's file snapshots/{} is damaged. Let another node lead: raftmq ctl drain LEADER",
+            snapshot::name(group.leader.group, &meta)
+        );
+        static REFUSALS: LazyLock<RefusalLog> = LazyLock::new(RefusalLog::default);
+        if REFUSALS.admits(vote.leader_id.node_id, Instant::now()) {
+            tracing::warn!(why, "a snapshot was refused");
+        }
+        tokio::time::sleep(DAMAGE_PAUSE).await;
+        return Err(Status::data_loss(why));
     }
     let snapshot = Snapshot {
         meta,
@@ -229,27 +258,27 @@ impl From<Status> for Ended {
 }
 
 async fn fill(
-    file: SnapshotFile,
+    mut file: SnapshotFile,
     length_bytes: u64,
     mut parts: Streaming<proto::SnapshotPart>,
     sign: impl Fn() -> Result<(), Vote>,
-) -> Result<SnapshotFile, Ended> {
-    let mut crc = crc32fast::Hasher::new();
+) -> Result<(SnapshotFile, FileCheck), Ended> {
+    let mut check = FileCheck::new(length_bytes);
     let mut offset = 0;
     loop {
         let part = next_part(&mut parts, &sign).await?;
         match part.and_then(|part| part.part) {
             Some(Part::Chunk(chunk)) => {
-                crc.update(&chunk);
                 let length = chunk.len() as u64;
                 if offset + length > length_bytes {
                     let longer = "the snapshot is longer than announced";
                     return Err(Status::invalid_argument(longer).into());
                 }
+                check.update(&chunk);
                 write_chunk(&file.file, chunk, offset).await?;
                 offset += length;
             }
-            Some(Part::End(end)) if offset == length_bytes && end.crc == crc.clone().finalize() => {
+            Some(Part::End(end)) if offset == length_bytes && end.crc == check.crc_of_all() => {
                 break;
             }
             Some(Part::End(_)) => {
@@ -261,10 +290,8 @@ async fn fill(
             }
         }
     }
-    Ok(SnapshotFile {
-        length_bytes,
-        ..file
-    })
+    file.length_bytes = length_bytes;
+    Ok((file, check))
 }
 
 /// The next part. On a slow link it takes a while, in which the sender still counts as the leader.
@@ -304,8 +331,6 @@ fn internal(error: io::Error) -> Status {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use super::*;
 
     /// A transfer may take arbitrarily long while it makes progress.

@@ -7,11 +7,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+
+use super::SnapshotFile;
+
 /// One more than the last index that a snapshot on the disk contains; 0: there is none. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DurableSnapshot {
     next_index: Arc<AtomicU64>,
-    bytes: Arc<AtomicU64>,
+    file: Arc<Mutex<Option<SnapshotFile>>>,
 }
 
 impl DurableSnapshot {
@@ -21,13 +25,24 @@ impl DurableSnapshot {
         self.next_index.fetch_max(next, Ordering::Release);
     }
 
-    pub(crate) fn set_bytes(&self, bytes: u64) {
-        self.bytes.store(bytes, Ordering::Relaxed);
+    pub(crate) fn set_file(&self, file: &SnapshotFile) {
+        *self.file.lock() = Some(file.clone());
     }
 
     /// The length of the snapshot's file.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+        self.file
+            .lock()
+            .as_ref()
+            .map_or(0, |file| file.length_bytes)
+    }
+
+    /// See [`SnapshotFile::is_damaged`].
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.file
+            .lock()
+            .as_ref()
+            .is_some_and(SnapshotFile::is_damaged)
     }
 
     /// Whether the entry is in a snapshot on the disk.

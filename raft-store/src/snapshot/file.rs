@@ -130,6 +130,43 @@ fn read_meta(input: &mut impl Read) -> Result<SnapshotMeta, SnapshotReadError> {
     meta.to_raft().map_err(|error| damaged(&error))
 }
 
+/// Checks a file against the checksum at its end, while the file passes by in chunks.
+pub(crate) struct FileCheck {
+    body_bytes_left: u64,
+    crc: crc32fast::Hasher,
+    stored: Vec<u8>,
+}
+
+impl FileCheck {
+    pub(crate) fn new(length_bytes: u64) -> Self {
+        Self {
+            body_bytes_left: length_bytes.saturating_sub(CRC_BYTES),
+            crc: crc32fast::Hasher::new(),
+            stored: Vec::new(),
+        }
+    }
+
+    /// Takes the next bytes of the file.
+    pub(crate) fn update(&mut self, chunk: &[u8]) {
+        let body_bytes = self.body_bytes_left.min(chunk.len() as u64);
+        let (body, stored) = chunk.split_at(body_bytes as usize);
+        self.body_bytes_left -= body_bytes;
+        self.crc.update(body);
+        self.stored.extend_from_slice(stored);
+    }
+
+    pub(crate) fn is_intact(&self) -> bool {
+        self.stored == self.crc.clone().finalize().to_be_bytes()
+    }
+
+    /// The CRC-32 of all bytes, including the stored checksum.
+    pub(crate) fn crc_of_all(&self) -> u32 {
+        let mut crc = self.crc.clone();
+        crc.update(&self.stored);
+        crc.finalize()
+    }
+}
+
 struct CrcWriter<W> {
     inner: W,
     crc: crc32fast::Hasher,
@@ -157,5 +194,31 @@ impl<R: Read> Read for CrcReader<R> {
         let read = self.inner.read(bytes)?;
         self.crc.update(&bytes[..read]);
         Ok(read)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flipped_bit_is_found_wherever_the_chunks_end() {
+        let body = b"the state of a group";
+        let whole = [&body[..], &crc32fast::hash(body).to_be_bytes()].concat();
+        for chunk_bytes in 1..=whole.len() {
+            let is_intact = |file: &[u8]| {
+                let mut check = FileCheck::new(file.len() as u64);
+                file.chunks(chunk_bytes)
+                    .for_each(|chunk| check.update(chunk));
+                assert_eq!(check.crc_of_all(), crc32fast::hash(file));
+                check.is_intact()
+            };
+            assert!(is_intact(&whole) && !is_intact(&[]));
+            for at in 0..whole.len() {
+                let mut damaged = whole.clone();
+                damaged[at] ^= 1;
+                assert!(!is_intact(&damaged), "byte {at}, chunks of {chunk_bytes}");
+            }
+        }
     }
 }

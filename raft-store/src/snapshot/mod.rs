@@ -11,9 +11,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use self::durable::DurableSnapshot;
-pub(crate) use self::file::{is_of_known_format, read, write};
+pub(crate) use self::file::{FileCheck, is_of_known_format, read, write};
 use crate::raft_types::SnapshotMeta;
 
 /// A snapshot on disk. The open descriptor keeps it readable when a newer one replaces it.
@@ -22,6 +23,8 @@ pub(crate) struct SnapshotFile {
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<File>,
     pub(crate) length_bytes: u64,
+    /// Clones share it.
+    is_damaged: Arc<AtomicBool>,
 }
 
 impl SnapshotFile {
@@ -32,6 +35,7 @@ impl SnapshotFile {
             path,
             file: Arc::new(file),
             length_bytes,
+            is_damaged: Arc::default(),
         })
     }
 
@@ -47,7 +51,24 @@ impl SnapshotFile {
             path,
             file: Arc::new(file),
             length_bytes: 0,
+            is_damaged: Arc::default(),
         })
+    }
+
+    /// Whether a reader has found the file damaged. Compaction then writes a new snapshot from the state in memory.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
+    }
+
+    /// Records and logs that the file cannot be read, or fails its checksum.
+    pub(crate) fn set_damaged(&self, error: &io::Error) {
+        if !self.is_damaged.swap(true, Ordering::Relaxed) {
+            tracing::error!(
+                path = %self.path.display(),
+                %error,
+                "a snapshot file is damaged; this node writes it anew when its disk has the space. Check that disk"
+            );
+        }
     }
 
     /// Durably renames the file to its final name in `dir`.
@@ -61,7 +82,7 @@ impl SnapshotFile {
 }
 
 /// Ordered by term and index, so that the greatest name is the latest snapshot.
-fn name(group: u32, meta: &SnapshotMeta) -> String {
+pub(crate) fn name(group: u32, meta: &SnapshotMeta) -> String {
     let (term, index) = meta
         .last_log_id
         .map_or((0, 0), |id| (id.leader_id.term, id.index));

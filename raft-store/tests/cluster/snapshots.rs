@@ -6,7 +6,10 @@ use prost::Message;
 use raftmq_proto::v1::{self as proto, raft_client::RaftClient, snapshot_part::Part};
 use raftmq_store::{Limits, OpenError, Store};
 
-use crate::harness::{Cluster, TestResult, Witness, note, noted, propose_until_done, until};
+use crate::harness::{
+    Cluster, Condition, TestResult, Witness, note, noted, propose_until_done, until,
+};
+use crate::queues::{all_hold, enqueue, log_bytes};
 
 fn small() -> Limits {
     Limits {
@@ -177,6 +180,20 @@ fn begin(header: proto::RaftHeader, length_bytes: usize) -> proto::SnapshotBegin
     }
 }
 
+/// The parts of a complete transfer of a file that ends with `state`.
+fn transfer(header: proto::RaftHeader, magic: &[u8], state: &[u8]) -> [proto::SnapshotPart; 3] {
+    let meta = begin(header.clone(), 0).meta.unwrap_or_default();
+    let meta_bytes = (meta.encoded_len() as u32).to_be_bytes();
+    let file = [magic, &meta_bytes, &meta.encode_to_vec(), state].concat();
+    let crc = crc32fast::hash(&file);
+    let parts = [
+        Part::Begin(begin(header, file.len())),
+        Part::Chunk(file.into()),
+        Part::End(proto::SnapshotEnd { crc }),
+    ];
+    parts.map(|part| proto::SnapshotPart { part: Some(part) })
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_of_a_later_format_is_refused_and_the_follower_goes_on() -> TestResult {
     let cluster = Cluster::serving(3).await?;
@@ -194,20 +211,124 @@ async fn a_snapshot_of_a_later_format_is_refused_and_the_follower_goes_on() -> T
             group_id,
             ..cluster.header(leader, follower)?
         };
-        let meta = begin(header.clone(), 0).meta.unwrap_or_default();
-        let meta_bytes = (meta.encoded_len() as u32).to_be_bytes();
-        let file = [magic, &meta_bytes, &meta.encode_to_vec(), state].concat();
-        let crc = crc32fast::hash(&file);
-        let parts = [
-            Part::Begin(begin(header, file.len())),
-            Part::Chunk(file.into()),
-            Part::End(proto::SnapshotEnd { crc }),
-        ];
-        let parts = parts.map(|part| proto::SnapshotPart { part: Some(part) });
+        let parts = transfer(header, magic, state);
         let reply = client.install_snapshot(stream::iter(parts)).await;
         let refusal = reply.err().ok_or("the snapshot was accepted")?;
         assert!(refusal.message().contains("upgrade it"), "{refusal}");
     }
     propose_until_done(cluster.store(follower), &note("t", "it goes on")).await?;
+    cluster.tables_agree().await
+}
+
+/// Flips a bit in place, so that the node's open descriptor sees it. `None`: the group has no snapshot.
+fn damage_snapshot(cluster: &Cluster, id: u64, group: u32) -> Option<()> {
+    let files = std::fs::read_dir(cluster.data_dir(id).join("snapshots")).ok()?;
+    let prefix = format!("snapshot-{group:08x}-");
+    let mut files = files.flatten();
+    let path = files
+        .find(|file| file.file_name().to_string_lossy().starts_with(&prefix))?
+        .path();
+    let bytes = std::fs::read(&path).ok()?;
+    let (file, at) = (
+        std::fs::File::options().write(true).open(path).ok()?,
+        bytes.len() - 10,
+    );
+    std::os::unix::fs::FileExt::write_all_at(&file, &[bytes[at] ^ 1], at as u64).ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_writes_its_damaged_snapshots_anew_and_the_follower_catches_up() -> TestResult {
+    let mut cluster = Cluster::serving_with(3, small()).await?;
+    let leader = cluster.leader().await?;
+    let away = 1 + leader % 3;
+    cluster.stop(away).await?;
+    enqueue(cluster.store(leader), 0..10).await?;
+    log_bytes(cluster.store(leader), 400 << 10).await?;
+    for round in 0..3 {
+        write(cluster.store(leader), round).await?;
+    }
+    until("the logs are purged", || async {
+        let is_short = |id| {
+            let store = cluster.store(id);
+            store
+                .status()
+                .log_bytes
+                .max(store.queues().status().log_bytes)
+                < 120 << 10
+        };
+        cluster.running().into_iter().all(is_short).then_some(())
+    })
+    .await?;
+    for id in cluster.running() {
+        for group in [0, 1] {
+            until("a snapshot", || async {
+                damage_snapshot(&cluster, id, group)
+            })
+            .await?;
+        }
+    }
+    cluster.start(away).await?;
+    cluster.all_serve().await?;
+    cluster.tables_agree().await?;
+    all_hold(&cluster, 10).await?;
+    // A node refuses to start with a damaged file.
+    let leader = cluster.leader().await?;
+    cluster.stop(leader).await?;
+    cluster.start(leader).await
+}
+
+/// A node before protocol 6 sends its file unchecked, with a valid checksum of the transfer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_snapshot_of_an_older_leader_is_refused_and_the_follower_goes_on() -> TestResult {
+    let cluster = Cluster::serving(3).await?;
+    cluster.tables_agree().await?;
+    let leader = cluster.leader().await?;
+    let follower = 1 + leader % 3;
+    let mut client = RaftClient::connect(format!("http://{}", cluster.address(follower))).await?;
+    let states: [&[u8]; 2] = [
+        b"RAFTMQTB\x03\0\0\0",
+        b"\0\0\0\0\0\0\0\0\x03\0\0\0\x01\x01\0",
+    ];
+    for (group_id, state) in (0..).zip(states) {
+        let header = proto::RaftHeader {
+            group_id,
+            ..cluster.header(leader, follower)?
+        };
+        let parts = transfer(header, b"RMQSNAP\x01", &[state, b"rotten bytes"].concat());
+        let reply = client.install_snapshot(stream::iter(parts)).await;
+        let refusal = reply.err().ok_or("the snapshot was accepted")?;
+        let file = format!("snapshots/snapshot-{group_id:08x}-");
+        assert!(refusal.message().contains(&file), "{refusal}");
+    }
+    propose_until_done(cluster.store(follower), &note("t", "it goes on")).await?;
+    cluster.tables_agree().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_of_the_table_ends_the_life_of_a_node_that_is_up() -> TestResult {
+    let mut cluster = Cluster::with_limits(3, small()).await?;
+    // The follower must still be up when the leader has purged its log.
+    cluster.timing.down_after = Duration::from_secs(5);
+    for id in 1..=3 {
+        cluster.start(id).await?;
+    }
+    cluster.all_serve().await?;
+    let leader = cluster.leader().await?;
+    let (late, store) = (1 + leader % 3, cluster.store(leader));
+    let life = cluster.store(late).incarnation();
+    cluster.set_all(|(from, to)| from == late || to == late, Condition::Cut);
+    // The answers would wait for the follower.
+    let notes = (0..40).map(|n| store.propose(note(&n.to_string(), &"x".repeat(8_000))));
+    let _unanswered: Vec<_> = notes.collect();
+    until("the log is purged", || async {
+        (noted(store, "39").is_some() && store.status().log_bytes < 120 << 10).then_some(())
+    })
+    .await?;
+    cluster.heal_all();
+    until("a new life", || async {
+        (cluster.store(late).incarnation() > life).then_some(())
+    })
+    .await?;
+    cluster.all_serve().await?;
     cluster.tables_agree().await
 }
