@@ -12,7 +12,7 @@ groups:
           description: The others serve on. With a majority of the nodes down nobody does.
 
       - alert: RaftmqNoLeader
-        # A node that does not answer has no say here; that is RaftmqNodeDown.
+        # A node reports a leader only while that leader reaches a majority. If no node answers, RaftmqNodeDown fires.
         expr: sum(raftmq_has_leader) == 0
         for: 30s
         labels:

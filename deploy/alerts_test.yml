@@ -49,6 +49,35 @@ tests:
               summary: The cluster has no leader
               description: No CONNECT and no SUBSCRIBE is answered. Are a majority of the nodes up, and do they reach each other on port 5363?
 
+  - name: two of three nodes die, and the survivor's replica of the queues counts as behind
+    interval: 1m
+    input_series:
+      - series: up{job="raftmq", instance="m1:6060"}
+        values: 1x10
+      - series: up{job="raftmq", instance="m2:6060"}
+        values: 1x4 0x5
+      - series: up{job="raftmq", instance="m3:6060"}
+        values: 1x4 0x5
+      - series: raftmq_has_leader{instance="m1:6060"}
+        values: 1x4 0x5
+      - series: raftmq_has_leader{instance="m2:6060"}
+        values: 1x4 stale
+      - series: raftmq_has_leader{instance="m3:6060"}
+        values: 1x4 stale
+      - series: raftmq_ready{instance="m1:6060"}
+        values: 1x4 0x5
+      - series: raftmq_draining{instance="m1:6060"}
+        values: 0x10
+      - series: raftmq_queues_behind{instance="m1:6060"}
+        values: 0x4 1x5
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="RaftmqNodeDown"}', value: 2 }
+          - { labels: '{alertname="RaftmqNoLeader"}', value: 1 }
+          - { labels: '{alertname="RaftmqNotReady"}', value: 1 }
+
   - name: one node knows no leader, the others do
     interval: 1m
     input_series:

@@ -3,6 +3,8 @@
 //! openraft confirms its leadership with a round of heartbeats for each request. This module keeps one round in flight
 //! at a time; requests that arrive meanwhile share the next round.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::error::{CheckIsLeaderError, RaftError};
@@ -27,6 +29,7 @@ type Reply = oneshot::Sender<Result<u64, NoIndex>>;
 #[derive(Clone, Debug)]
 pub(crate) struct ReadIndex {
     questions: mpsc::Sender<(Scope, Reply)>,
+    is_failing: Arc<AtomicBool>,
 }
 
 /// Which node may supply the index.
@@ -42,7 +45,15 @@ impl ReadIndex {
     pub(crate) fn start(leader: LeaderLink, log: LogStore) -> Self {
         let (questions, receiver) = mpsc::channel(WAITING_MAX);
         tokio::spawn(answer(leader, log, receiver));
-        Self { questions }
+        Self {
+            questions,
+            is_failing: Arc::default(),
+        }
+    }
+
+    /// Whether the last question to the cluster got no index.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
     }
 
     /// The leader's committed index at some time after this call began. A follower of the queues can be ahead of it.
@@ -51,7 +62,11 @@ impl ReadIndex {
         self.questions
             .try_send((scope, reply))
             .map_err(|_| NoIndex)?;
-        index.await.unwrap_or(Err(NoIndex))
+        let index = index.await.unwrap_or(Err(NoIndex));
+        if scope == Scope::Cluster {
+            self.is_failing.store(index.is_err(), Ordering::Relaxed);
+        }
+        index
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub enum Role {
     /// Not a voter (yet).
     Learner,
-    /// Follows a leader, or waits for one.
+    /// Follows a leader, or waits for one. So does a leader that has lost its majority.
     Follower,
     /// Stands for election.
     Candidate,
@@ -43,7 +43,7 @@ pub struct MemberStatus {
 pub struct ClusterStatus {
     /// `None` until the node is part of a cluster.
     pub cluster_id: Option<String>,
-    /// Node id of the leader, if one is known.
+    /// Node id of the leader, if one is known and has recently reached a majority.
     pub leader: Option<u64>,
     /// Raft's term.
     pub term: u64,

@@ -204,12 +204,12 @@ fn tell_vitals(exposition: &mut Exposition, id: u64, vitals: &VitalsReply) {
         ),
         (
             "raftmq_has_leader",
-            "Whether the node knows a leader of the cluster (1) or not (0).",
+            "Whether the node is in contact with a leader that has a majority (1) or not (0).",
             u64::from(vitals.leader_id.is_some()),
         ),
         (
             "raftmq_is_leader",
-            "Whether the node takes itself for the leader (1) or not (0).",
+            "Whether the node leads a majority (1) or not (0).",
             u64::from(vitals.leader_id == Some(id)),
         ),
         ("raftmq_raft_term", "Raft's term.", vitals.term),

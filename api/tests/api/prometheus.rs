@@ -207,6 +207,9 @@ fn the_dashboard_is_json_whose_panels_do_not_overlap() {
         }
         let targets = panel["targets"].as_array().unwrap();
         assert!(targets.iter().all(|target| target["expr"].is_string()));
+        // Over a range, a single figure would keep the last value from before an outage.
+        let is_present = targets.iter().all(|target| target["instant"] == true);
+        assert!(panel["type"] != "stat" || is_present, "{}", panel["title"]);
     }
 }
 

@@ -7,8 +7,7 @@ use std::{sync::Arc, time::Duration};
 /// Polling interval for the current leader.
 const LEADER_POLL: Duration = Duration::from_millis(100);
 
-/// Logs each change of leader, which operators look for first after a failure. A restarted leader initially believes
-/// that it still leads, so a node logs itself as leader only while it holds a lease.
+/// Logs each change of leader, which operators look for first after a failure.
 pub(super) async fn tell_leader(engine: Arc<Engine>) {
     let mut ended = engine.ended.clone();
     let mut told = None;
@@ -17,7 +16,6 @@ pub(super) async fn tell_leader(engine: Arc<Engine>) {
         if let Some(leader) = status
             .leader
             .filter(|leader| told != Some((*leader, status.term)))
-            .filter(|leader| *leader != engine.node_id || engine.lease.is_held())
         {
             told = Some((leader, status.term));
             tracing::info!(leader, term = status.term, "the cluster has a leader");

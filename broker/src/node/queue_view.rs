@@ -17,7 +17,8 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
     let outbox_messages = engine.store.table().read().outbox_after(0).count() as u64;
     let unimported = log.read().offline_on(|node| node == 0).sessions;
     QueuesState {
-        leader_id: status.leader,
+        // The group has the table's voters, so it loses its majority with the table.
+        leader_id: engine.store.status().leader.and(status.leader),
         term: status.term,
         last_log_index: status.last_log_index,
         applied_index: status.applied_index,

@@ -41,6 +41,12 @@ impl Lease {
         Moment::from_nanos(self.end.load(Ordering::Acquire)) > Moment::now()
     }
 
+    /// When the lease ends or has ended. `None` before the first extension of a life, and after a revocation.
+    pub(crate) fn end(&self) -> Option<Moment> {
+        let nanos = self.end.load(Ordering::Acquire);
+        (nanos != 0).then(|| Moment::from_nanos(nanos))
+    }
+
     /// Starts to accept extensions for the life `incarnation`.
     pub(crate) fn open(&self, incarnation: u64) {
         *self.open_for.lock() = Some(incarnation);

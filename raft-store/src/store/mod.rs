@@ -1,6 +1,7 @@
 //! The store's public interface.
 
 mod diagnostics;
+mod leader_contact;
 mod open;
 mod protocol;
 mod queue_wiring;
@@ -274,8 +275,8 @@ impl Store {
         let inner = &self.inner;
         let metrics = inner.leader.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
-        let leader = metrics
-            .current_leader
+        let leader = self
+            .confirmed_leader(&metrics)
             .and_then(|id| membership.get_node(&id))
             .map(|member| member.node_id);
         let mut members: Vec<_> = membership
@@ -289,7 +290,7 @@ impl Store {
             cluster_id: inner.local.cluster_id().map(str::to_owned),
             leader,
             term: metrics.current_term,
-            role: role(&metrics),
+            role: role(&metrics, leader),
             last_log_index: metrics.last_log_index.unwrap_or(0),
             committed_index: inner.log.committed_index().unwrap_or(0),
             applied_index: inner.followers.progress.own(),
@@ -348,11 +349,12 @@ impl Store {
     }
 }
 
-fn role(metrics: &RaftMetrics) -> Role {
+fn role(metrics: &RaftMetrics, leader: Option<u64>) -> Role {
     match metrics.state {
         ServerState::Learner => Role::Learner,
         ServerState::Follower => Role::Follower,
         ServerState::Candidate => Role::Candidate,
+        ServerState::Leader if leader.is_none() => Role::Follower,
         ServerState::Leader => Role::Leader,
         ServerState::Shutdown => Role::Stopped,
     }

@@ -4,6 +4,7 @@ mod failover;
 mod fence;
 mod formation;
 mod harness;
+mod leader_status;
 mod leadership_transfer;
 mod leases;
 mod membership;

@@ -1,6 +1,6 @@
 //! Counters of a node that cannot serve.
 
-use raftmq_cluster_tests::{SOON, Setup, packet};
+use raftmq_cluster_tests::{Cluster, SOON, START, Setup, eventually, packet};
 
 use super::deltas::values;
 use super::traffic::refused;
@@ -29,4 +29,37 @@ async fn an_unavailable_node_counts_refused_clients() {
     ] {
         assert_eq!(values[name], value, "{name}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_majority_is_no_leader_for_prometheus_and_the_api() {
+    let mut cluster = Cluster::start(3).await;
+    let roles = cluster.roles().await;
+    for follower in &roles.followers {
+        cluster.node_mut(*follower).kill9();
+    }
+    let (id, http) = (roles.leader, cluster.node(roles.leader).http());
+    eventually("the gauges of an outage", START, async || {
+        let text = http
+            .get(&format!("/api/v1/metrics/prometheus/{id}"))
+            .await
+            .body;
+        let is_zero = |name| text.contains(&format!("\nraftmq_{name}{{node=\"{id}\"}} 0\n"));
+        let names = [
+            "has_leader",
+            "is_leader",
+            "queues_is_leader",
+            "ready",
+            "draining",
+            "queues_lack_disk",
+        ];
+        let wrong = names.into_iter().find(|name| !is_zero(*name));
+        wrong.map_or(Ok(()), |name| Err(format!("{name} is not 0")))
+    })
+    .await;
+    let overview = http.json("/api/v1/cluster").await;
+    assert!(overview["leader_id"].is_null(), "{overview}");
+    assert!(overview["queues"]["leader_id"].is_null(), "{overview}");
+    let mut nodes = overview["nodes"].as_array().expect("nodes").iter();
+    assert!(nodes.all(|node| node["role"] != "leader"), "{overview}");
 }
