@@ -10,9 +10,9 @@ use raftmq_proto::v1;
 use raftmq_store::ProposeError;
 use std::{net::SocketAddr, time::Duration};
 
-/// How long after its timeout a claim may still be applied. The shard checks the table at intervals of 1, 2, 4 ... s,
-/// up to this value.
+/// The shard looks for an unanswered claim in the table after pauses of 1, 2, 4 ... s, up to this value.
 const UNANSWERED_MAX: Duration = Duration::from_secs(64);
+const UNANSWERED_FIRST: Duration = Duration::from_secs(1);
 
 /// The `ClaimSession` command for a CONNECT.
 pub(super) fn claim_op(
@@ -70,31 +70,48 @@ pub(super) fn may_be_applied(error: &ProposeError) -> bool {
 /// release, the session would never expire and its will would not be published.
 pub(super) fn release_unanswered(shard: &ShardRef, client_id: &str) {
     let (shard, client_id) = (shard.clone(), client_id.to_owned());
+    let engine = shard.lock().engine.clone();
+    let life = engine.life();
     scheduler::spawn(async move {
-        let mut pause = Duration::from_secs(1);
-        while pause <= UNANSWERED_MAX {
+        let mut next = Some(UNANSWERED_FIRST);
+        while let Some(pause) = next {
             tokio::time::sleep(pause).await;
-            if shard.lock().claimant().release_if_unanswered(&client_id) {
+            // The end of a life releases all its sessions.
+            if engine.life() != life || shard.lock().claimant().release_if_unanswered(&client_id) {
                 return;
             }
-            pause *= 2;
+            next = next_pause(pause, engine.lease.is_held());
         }
     });
 }
 
+/// `None`: the claim will not be applied any more. A claim can wait in the leader's log through an outage of any length,
+/// so the pauses begin anew while the node has no lease.
+fn next_pause(pause: Duration, has_lease: bool) -> Option<Duration> {
+    match has_lease {
+        true => Some(pause * 2).filter(|next| *next <= UNANSWERED_MAX),
+        false => Some(UNANSWERED_FIRST),
+    }
+}
+
 impl Claimant<'_> {
-    /// Returns `true` if no further check is needed.
+    /// Returns `true` if it has found a session that is connected only in the table.
     fn release_if_unanswered(&mut self, client_id: &str) -> bool {
         let entry = self.deliverer.sessions.of_client(client_id);
-        // A later CONNECT has taken over the session.
-        if entry.is_some_and(|entry| entry.ownership.is_claiming() || entry.connection.is_some()) {
-            return true;
+        // Another claim or release of this client is undecided, and the table does not show its outcome yet.
+        if entry.is_some_and(|entry| entry.ownership.is_claiming())
+            || self.releases.awaited(client_id).is_some()
+        {
+            return false;
         }
+        let connected = entry.filter(|entry| entry.connection.is_some());
+        let connected_epoch = connected.map(|entry| entry.ownership.epoch());
         let unanswered = {
             let table = self.engine.store.table().read();
             let session = table.session(client_id);
             let session =
                 session.filter(|s| s.connected && u64::from(s.node) == self.engine.node_id);
+            let session = session.filter(|s| Some(s.epoch.into()) != connected_epoch);
             session.map(|s| (s.client_id.clone(), s.epoch.into()))
         };
         let Some((client_id, epoch)) = unanswered else {
@@ -111,5 +128,28 @@ impl Claimant<'_> {
         };
         self.disconnector().release(&client_id, release);
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The second of the last look, if the node has no lease until `outage_seconds`.
+    fn last_look(outage_seconds: u64) -> u64 {
+        let (mut next, mut seconds) = (Some(UNANSWERED_FIRST), 0);
+        while let Some(pause) = next {
+            seconds += pause.as_secs();
+            next = next_pause(pause, seconds >= outage_seconds);
+        }
+        seconds
+    }
+
+    #[test]
+    fn an_unanswered_claim_is_looked_for_until_two_minutes_after_any_outage() {
+        assert_eq!(
+            [0, 145, 86_400].map(last_look),
+            [127, 145 + 126, 86_400 + 126]
+        );
     }
 }
