@@ -231,11 +231,12 @@ impl Client {
 
     /// Explains a failed request to the person who typed the address.
     fn without_answer(&self, error: &hyper::Error) -> String {
-        let is_http = !error.is_parse() && !error.is_incomplete_message();
-        match (is_http, self.url().strip_prefix("http://")) {
-            (true, _) => error.to_string(),
-            (false, None) => format!("this port does not speak HTTP ({error})"),
-            (false, Some(rest)) => format!(
+        match (error.is_parse(), self.url().strip_prefix("http://")) {
+            (false, _) => format!(
+                "the connection ended without an answer ({error}). Either the node has stopped, and the request may have taken effect, or this is not the port of the HTTP API"
+            ),
+            (true, None) => format!("this port does not speak HTTP ({error})"),
+            (true, Some(rest)) => format!(
                 "this port does not speak plain HTTP ({error}). Is it the port of the HTTP API? If it speaks TLS, use https://{rest}"
             ),
         }

@@ -59,8 +59,15 @@ async fn a_protocol_mismatch_is_reported_with_the_remedy() {
     // The alert with which a TLS server answers plain text.
     let error = error_of("http", &[21, 3, 3, 0, 2, 2, 50]).await;
     assert!(error.contains("use https://ADDRESS"), "{error}");
-    let error = error_of("http", b"").await;
-    assert!(error.contains("use https://ADDRESS"), "{error}");
+}
+
+#[tokio::test]
+async fn a_node_that_dies_during_a_request_is_not_taken_for_a_tls_port() {
+    for answer in [&b""[..], b"HTTP/1.1 200 OK\r\ncontent-"] {
+        let error = error_of("http", answer).await;
+        assert!(error.contains("the node has stopped"), "{error}");
+        assert!(!error.contains("https"), "{error}");
+    }
 }
 
 #[tokio::test]
