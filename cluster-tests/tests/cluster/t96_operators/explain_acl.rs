@@ -1,6 +1,6 @@
 //! `/routes/explain` reports the verdict of the access rules and the deciding rule.
 
-use raftmq_cluster_tests::{Cluster, SOON, Setup, eventually};
+use raftmq_cluster_tests::{Cluster, HookServer, SOON, Setup, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -105,21 +105,26 @@ async fn a_denied_publish_would_reach_no_subscriber() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_auth_server_is_not_asked_about_a_publisher_that_is_not_connected() {
     let folder = tempfile::tempdir().expect("a folder");
-    // Nothing listens at this URL, so any request to it would log an error.
-    let text = "http_auth_req.url = \"http://127.0.0.1:1/\"\ndeny_if_error = false\n";
-    std::fs::write(folder.path().join("rmqtt-auth-http.toml"), text).expect("a file");
-    let cluster = Setup::nodes(1)
+    let mut cluster = Setup::nodes(1)
         .set("RAFTMQ_PLUGINS_DIR", &folder.path().display().to_string())
         .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", "rmqtt-auth-http")
-        .start()
-        .await;
+        .build();
+    let address = cluster.address().port(25_000);
+    let server = HookServer::start(address).await;
+    server.answer(500);
+    let text = format!(
+        "deny_if_error = false\n[http_auth_req]\nurl = 'http://{address}/'\nmethod = 'post'\nheaders.content-type = 'application/json'"
+    );
+    std::fs::write(folder.path().join("rmqtt-auth-http.toml"), text).expect("a file");
+    cluster.start_all();
+    cluster.all_ready().await;
     let answer = explain(&cluster, 1, "topic=a&clientid=absent").await;
     assert_eq!(acl(&answer), ("not_checked", None), "{answer}");
     let why = answer["acl_why"].as_str().unwrap_or_default();
     assert!(why.contains("a dry run does not ask it"), "{why}");
-    let log = cluster.node(1).log_text();
-    assert!(!log.contains("rmqtt-auth-http cannot be asked"), "{log}");
+    assert_eq!(server.requests(), 0);
     let client = cluster.connect(1, "present").open().await;
+    assert_eq!(server.requests(), 1, "the CONNECT");
     eventually("its own verdict", SOON, async || {
         let answer = explain(&cluster, 1, "topic=a&clientid=present").await;
         if answer["acl"] == json!("allowed") {

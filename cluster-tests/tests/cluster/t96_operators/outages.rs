@@ -297,7 +297,7 @@ async fn a_single_node_with_a_damaged_log_does_not_advise_rejoining_a_cluster() 
         "{last}"
     );
     assert!(
-        !last.contains("ctl join") && !last.contains("rest of the cluster"),
+        !last.contains("ctl join") && !last.contains("The other nodes go on"),
         "{last}"
     );
 }
