@@ -55,6 +55,8 @@ pub const VERSIONS: [Version; 5] = [
     },
 ];
 
+/// The first version with a gRPC stream for log entries.
+pub const WITH_APPEND_STREAM: u32 = 6;
 /// The version that the import of a backup needs.
 pub const WITH_RESTORE: u32 = 5;
 /// The lowest version under which a stored log can have imported a backup.

@@ -229,7 +229,6 @@ mod tests {
             pool: Arc::new(PeerPool::new(&[])),
             addresses: None,
             early_commits: Arc::default(),
-            pairing: None,
             contact: Arc::default(),
             process_exits: Default::default(),
             leader_seen: crate::leader::LeaderSeen::default(),

@@ -250,20 +250,21 @@ impl LeaderLink {
     ) -> Result<proto::ForwardReply, Status> {
         let (mut client, header) = self.client(id, member)?;
         let to = (id, self.vote().leader_id.term);
-        let open = match forwards.take().filter(|open| open.to == to) {
-            Some(open) => open,
-            None => {
-                let stream = Exchanges::open(|requests| client.forward(requests)).await?;
-                Forwards { to, stream }
-            }
-        };
         let request = proto::ForwardRequest {
             header: Some(header),
             entry: batch.entry,
             ops: batch.ops as u32,
             is_lazy: batch.urgency == Urgency::Lazy,
         };
-        forwards.insert(open).stream.ask(request).await
+        if let Some(open) = forwards.as_mut().filter(|open| open.to == to) {
+            return open.stream.ask(request).await;
+        }
+        let stream = Exchanges::open(request, |requests| client.forward(requests)).await?;
+        forwards
+            .insert(Forwards { to, stream })
+            .stream
+            .reply()
+            .await
     }
 
     /// Waits at most `wait` for Raft's role, term or leader to change.

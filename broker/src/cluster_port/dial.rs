@@ -1,10 +1,10 @@
-//! Opens TLS connections for gRPC, and the connections of links and of log entries.
+//! Opens TLS connections for gRPC, and the connections of links.
 
 use super::{
     HANDSHAKE_TIMEOUT, NODE_NAME,
     connection::Connection,
     credentials::{Credentials, tls_error},
-    link_stream::{LinkReader, LinkStream, LinkWriter},
+    link_stream::LinkStream,
 };
 use raftmq_api::node::{DialError, TcpTarget, layered_dialer};
 use raftmq_store::Dialer;
@@ -45,15 +45,6 @@ pub(super) async fn link(
         }
     }
     Ok(LinkStream::plain(target.connect().await?))
-}
-
-pub(super) async fn entries(
-    address: String,
-    tls: Option<Arc<Credentials>>,
-) -> io::Result<(LinkReader, LinkWriter)> {
-    let stream = link(&address, tls.as_deref()).await;
-    let LinkStream { reader, writer } = stream.map_err(io::Error::other)?;
-    Ok((reader, writer))
 }
 
 /// Runs a TLS handshake. Returns `None` if the caller should connect again without TLS.

@@ -1,4 +1,4 @@
-//! The connection of a link or of log entries, with or without TLS. It shares the port with gRPC, but carries no HTTP/2.
+//! The connection of a link, with or without TLS. It shares the port with gRPC, but carries no HTTP/2.
 
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -7,16 +7,14 @@ use tokio::{
 
 /// The first bytes of a link. HTTP/2 begins with `P`.
 pub const LINK_PREFACE: &[u8; 4] = b"LINK";
-// The port tells both from HTTP/2 by one byte.
-const _: () = assert!(LINK_PREFACE[0] == raftmq_store::ENTRIES_PREFACE[0]);
 /// The ALPN protocol of a link. Inside TLS the server cannot wait for the preface, because a gRPC client waits for the
 /// server's first bytes.
 pub(super) const LINK_PROTOCOL: &[u8] = b"raftmq-link";
 
 /// The reading half of a link's connection.
-pub type LinkReader = raftmq_store::RawReader;
+pub type LinkReader = Box<dyn AsyncRead + Send + Sync + Unpin>;
 /// The writing half, which any thread may use.
-pub type LinkWriter = raftmq_store::RawWriter;
+pub type LinkWriter = Box<dyn AsyncWrite + Send + Sync + Unpin>;
 
 /// Both halves of a link's connection.
 pub struct LinkStream<R = LinkReader> {

@@ -5,7 +5,7 @@
 //! | `verifier` | decides whether a certificate is that of a node |
 //! | `credentials` | this node's files, and their reload |
 //! | `accept`, `dial` | the two ends of the handshake |
-//! | `connection`, `link_stream` | the stream that results, for gRPC, or for a link or log entries |
+//! | `connection`, `link_stream` | the stream that results, for gRPC or for a link |
 //! | `remote_peers` | the warning about plain traffic between machines |
 
 mod accept;
@@ -63,11 +63,9 @@ impl ClusterPort {
         self.tls.as_ref().is_some_and(|tls| tls.is_required)
     }
 
-    /// The source of all channels to other nodes, and of the connections for log entries.
+    /// The source of all channels to other nodes.
     pub fn dialer(&self) -> Dialer {
-        let tls = self.tls.clone();
-        let channels = tls.clone().map_or_else(Dialer::default, dial::dialer);
-        channels.with_raw(move |address| dial::entries(address, tls.clone()))
+        self.tls.clone().map_or_else(Dialer::default, dial::dialer)
     }
 
     /// Opens the connection of a link to "host:port".

@@ -14,7 +14,6 @@ use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use raftmq_mqtt::publication::FRAME_VERSION;
 use raftmq_proto::v1::{self, link_reply, link_server};
-use raftmq_store::ENTRIES_PREFACE;
 use std::{collections::HashMap, convert::Infallible, io, sync::Arc, time::Duration};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tonic::{Code, Request, Response, Status};
@@ -33,7 +32,7 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(1);
 /// How long a new connection may take to send its hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Accepts links from peers, and passes their connections for log entries to the store.
+/// Accepts links from peers.
 #[derive(Clone)]
 pub struct LinkService {
     engine: Arc<Engine>,
@@ -71,7 +70,7 @@ impl LinkService {
         link_server::LinkServer::new(self)
     }
 
-    /// Serves a peer's connection without HTTP/2 in a new task: a link, or log entries for the store.
+    /// Serves a peer's connection without HTTP/2 in a new task.
     pub fn accept(&self, stream: LinkStream) {
         let (service, mut ended) = (self.clone(), self.engine.ended.clone());
         tokio::spawn(async move {
@@ -92,8 +91,8 @@ impl LinkService {
         tokio::time::timeout(HELLO_TIMEOUT, reader.read_exact(&mut preface)).await??;
         match &preface {
             LINK_PREFACE => self.serve(Incoming::new(reader), writer).await,
-            ENTRIES_PREFACE => self.engine.store.serve_entries(reader, writer).await,
-            _ => Err(io::Error::other("the connection is not that of a node")),
+            // A leader of protocol version 5 offers log entries this way, and falls back to gRPC calls.
+            _ => Err(io::Error::other("the connection is not a link")),
         }
     }
 

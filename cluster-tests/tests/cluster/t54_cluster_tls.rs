@@ -1,6 +1,5 @@
 //! Mutual TLS between nodes.
 
-mod entries;
 mod rotation;
 mod strangers;
 mod turning_on;

@@ -36,7 +36,7 @@ impl Confirmed {
         commit: Option<LogId>,
         now: Moment,
     ) -> bool {
-        previous <= self.matching && commit > self.commit && now.since(self.sent) < CONTACT_FRESH
+        previous == self.matching && commit > self.commit && now.since(self.sent) < CONTACT_FRESH
     }
 }
 
@@ -124,10 +124,6 @@ mod tests {
             sent: at_ms(100),
         };
         assert!(confirmed.is_notice(id(8), id(8), at_ms(101)));
-        assert!(
-            confirmed.is_notice(id(7), id(8), at_ms(101)),
-            "after a pair"
-        );
         assert!(!confirmed.is_notice(id(8), id(7), at_ms(101)), "heartbeat");
         assert!(!confirmed.is_notice(id(9), id(8), at_ms(101)), "probe");
         assert!(!confirmed.is_notice(id(8), id(8), at_ms(120)), "slow");

@@ -17,19 +17,22 @@ pub(crate) struct Exchanges<Request, Replies> {
 }
 
 impl<Request, Reply> Exchanges<Request, Streaming<Reply>> {
-    /// `call` starts the RPC with the stream of requests.
+    /// `call` starts the RPC with the stream of requests. `first` travels with the call, which saves a round trip.
+    /// [`Exchanges::reply`] waits for its reply.
     pub(crate) async fn open<Call>(
+        first: Request,
         call: impl FnOnce(ReceiverStream<Request>) -> Call,
     ) -> Result<Self, Status>
     where
         Call: Future<Output = Result<Response<Streaming<Reply>>, Status>>,
     {
         let (requests, receiver) = mpsc::channel(REQUESTS_AHEAD);
+        requests.send(first).await.map_err(|_| ended())?;
         let replies = call(ReceiverStream::new(receiver)).await?.into_inner();
         Ok(Self {
             requests,
             replies,
-            unanswered: 0,
+            unanswered: 1,
         })
     }
 }
@@ -40,8 +43,18 @@ where
 {
     /// Sends a request and waits for its reply. It may be cancelled: a later call skips the late reply.
     pub(crate) async fn ask(&mut self, request: Request) -> Result<Reply, Status> {
-        self.requests.send(request).await.map_err(|_| ended())?;
+        self.notify(request).await?;
         self.unanswered += 1;
+        self.reply().await
+    }
+
+    /// Sends a request that the peer does not answer.
+    pub(crate) async fn notify(&mut self, request: Request) -> Result<(), Status> {
+        self.requests.send(request).await.map_err(|_| ended())
+    }
+
+    /// Waits for the reply to the latest question, which must be unanswered.
+    pub(crate) async fn reply(&mut self) -> Result<Reply, Status> {
         loop {
             let reply = self.replies.next().await.ok_or_else(ended)??;
             self.unanswered -= 1;

@@ -1,12 +1,11 @@
-//! Requests between the nodes. They use gRPC, except for the usual way of AppendEntries.
+//! Requests between the nodes, over gRPC.
 //!
 //! * `pool`: one connection per peer for the table's small requests, one for the queues and one for snapshots, so that
 //!   heartbeats never queue behind a gigabyte.
 //! * `dialer`: plain TCP, or the transport that the program supplies.
 //! * `peer_channel`: connects anew when an outdated name may have led to the wrong node.
 //! * `raft_client`: openraft's view of a peer; `append_size`: how much one request carries; `commit_notice`: which
-//!   requests need no reply; `pairing`: which requests wait for a second entry.
-//! * `entry_stream`: one more connection per follower and group; `append_way`: when a request uses it.
+//!   requests need no reply.
 //! * `exchanges`: requests and replies over a long-lived gRPC stream.
 //! * `snapshot_stream`: a snapshot file as a stream, both ends.
 //! * `service`: the RPC handlers.
@@ -17,13 +16,10 @@
 
 pub(crate) mod admission;
 mod append_size;
-mod append_way;
 pub(crate) mod cause;
 mod commit_notice;
 pub(crate) mod dialer;
-pub(crate) mod entry_stream;
 pub(crate) mod exchanges;
-pub(crate) mod pairing;
 pub(crate) mod peer_channel;
 pub(crate) mod peer_versions;
 pub(crate) mod pool;

@@ -9,7 +9,6 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::MESSAGE_BYTES_MAX;
 use super::dialer::Dialer;
-use super::entry_stream::EntryStream;
 use super::peer_channel::PeerChannel;
 use crate::config::Peer;
 use crate::raft_types::Member;
@@ -90,18 +89,6 @@ impl PeerPool {
         Ok(RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
-    }
-
-    /// Opens a connection for the log entries of one group.
-    pub(super) fn entry_stream(
-        &self,
-        member: &Member,
-    ) -> impl Future<Output = std::io::Result<EntryStream>> + use<> {
-        let dial = self.dialer.raw(self.address_of(member));
-        async move {
-            let (reader, writer) = dial.await?;
-            EntryStream::open(reader, writer).await
-        }
     }
 
     /// Resolves the name again, because the wrong node may have answered. See [`PeerChannel::redial`].

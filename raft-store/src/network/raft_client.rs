@@ -16,14 +16,14 @@ use openraft::raft::{
 use openraft::{AnyError, OptionalSend};
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
+use raftmq_proto::versions::WITH_APPEND_STREAM;
 use tokio::sync::watch;
+use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::append_size::AppendSize;
-use super::append_way::AppendWay;
 use super::commit_notice::{Confirmed, commits_with};
-use super::entry_stream::EntryStream;
-use super::pairing::{Follower, Pairing};
+use super::exchanges::Exchanges;
 use super::pool::{PeerPool, Purpose};
 use super::process_exits::ProcessExits;
 use super::{purpose_of, snapshot_stream};
@@ -32,9 +32,7 @@ use crate::config::Timing;
 use crate::leader::LeaderSeen;
 use crate::lease::quorum::QuorumContact;
 use crate::local::LocalNode;
-use crate::raft_types::{
-    LogEntry, LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote,
-};
+use crate::raft_types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
 use crate::wire::{ToRaft, ToWire};
 
 /// Pause after a failed request. Short: while it lasts the peer gets no heartbeats.
@@ -55,8 +53,6 @@ pub(crate) struct Network {
     /// The group's own metrics, if its followers may apply an entry before the leader knows of the commit. The table's
     /// may not, because a read through the leader could then miss what a follower has shown.
     pub(crate) early_commits: Arc<OnceLock<watch::Receiver<RaftMetrics>>>,
-    /// Set if the followers may take turns, which needs `early_commits`.
-    pub(crate) pairing: Option<Arc<Pairing>>,
     pub(crate) contact: Arc<QuorumContact>,
     pub(crate) process_exits: ProcessExits,
     pub(crate) leader_seen: LeaderSeen,
@@ -69,7 +65,8 @@ pub(crate) struct PeerClient {
     raft_id: u64,
     member: Member,
     append_size: AppendSize,
-    way: AppendWay,
+    /// Present between two requests while the peer answers. An error or a timeout ends it.
+    stream: Option<Exchanges<proto::AppendRequest, Streaming<proto::AppendReply>>>,
     confirmed: Option<Confirmed>,
 }
 
@@ -82,7 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             raft_id: target,
             member: node.clone(),
             append_size: AppendSize::new(&self.timing),
-            way: AppendWay::default(),
+            stream: None,
             confirmed: None,
         }
     }
@@ -105,13 +102,6 @@ impl PeerClient {
         self.network.with_latest(self.raft_id, &self.member, client)
     }
 
-    fn take_stream(&mut self) -> Option<Box<EntryStream>> {
-        let network = &self.network;
-        let dial = |member: &Member| network.pool.entry_stream(member);
-        self.way
-            .take_stream(|| network.with_latest(self.raft_id, &self.member, dial))
-    }
-
     /// A client for a snapshot, if the member answers. Raft retries a dead member many times a second, and each
     /// transfer would read megabytes and log a warning.
     async fn snapshot_client(&self) -> Result<RaftClient<Channel>, tonic::Status> {
@@ -132,15 +122,22 @@ impl PeerClient {
         &mut self,
         request: proto::AppendRequest,
     ) -> Result<proto::AppendReply, tonic::Status> {
-        if let Some(mut stream) = self.take_stream()
-            && let Ok(reply) = stream.ask(&request).await
-        {
-            self.way.keep(stream);
+        if let Some(mut stream) = self.stream.take() {
+            let reply = stream.ask(request).await?;
+            self.stream = Some(stream);
             return Ok(reply);
         }
         let mut client = self.client(purpose_of(self.network.group))?;
-        let reply = client.append(request).await?.into_inner();
-        self.way.call_answered();
+        let version = self.network.local.peer_versions.common(self.member.node_id);
+        if version < Some(WITH_APPEND_STREAM) {
+            return client
+                .append(request)
+                .await
+                .map(tonic::Response::into_inner);
+        }
+        let mut stream = Exchanges::open(request, |all| client.append_entries(all)).await?;
+        let reply = stream.reply().await?;
+        self.stream = Some(stream);
         Ok(reply)
     }
 
@@ -160,37 +157,14 @@ impl PeerClient {
             ..self.request(rpc.clone())
         };
         let limit = self.network.timing.answer();
-        let stream = self.way.take_answered_stream();
-        let (Some(mut stream), Some(confirmed)) = (stream, &mut self.confirmed) else {
+        let (Some(confirmed), Some(mut stream)) = (&mut self.confirmed, self.stream.take()) else {
             return false;
         };
         (confirmed.commit, confirmed.told) = (commit, commit);
-        let sent = tokio::time::timeout(limit, stream.send(&notice)).await;
+        let sent = tokio::time::timeout(limit, stream.notify(notice)).await;
         let is_sent = matches!(sent, Ok(Ok(())));
-        if is_sent {
-            self.way.keep(stream);
-        }
+        self.stream = is_sent.then_some(stream);
         is_sent
-    }
-
-    /// The entry after a request, if the peer gets both [as a pair](super::pairing).
-    async fn second_entry(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> Option<LogEntry> {
-        let follower = Follower {
-            raft_id: self.raft_id,
-            node_id: self.member.node_id,
-        };
-        let (pairing, leader) = (
-            self.network.pairing.as_ref()?,
-            self.network.early_commits.get()?,
-        );
-        pairing.second_entry(rpc, follower, leader).await
-    }
-
-    /// Whether the peer has confirmed all of a request with entries already, as the second half of a pair.
-    fn has_confirmed(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
-        let last = rpc.entries.last().map(|entry| entry.log_id);
-        let is_known = |known: Confirmed| known.matching == last && known.told >= rpc.leader_commit;
-        last.is_some() && self.confirmed.is_some_and(is_known)
     }
 
     /// `entry`, if it is committed as soon as the peer has it.
@@ -225,15 +199,12 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, ClientError> {
-        if self.has_confirmed(&rpc) || self.announce(&rpc).await {
+        if self.announce(&rpc).await {
             return Ok(AppendEntriesResponse::Success);
         }
         self.confirmed = None;
         let term = rpc.vote.leader_id.term;
         let wanted = rpc.entries.len();
-        let asked = rpc.entries.last().map(|it| it.log_id).or(rpc.prev_log_id);
-        let second = self.second_entry(&rpc).await;
-        rpc.entries.extend(second);
         let bytes = self.append_size.cut(&mut rpc.entries);
         let count = rpc.entries.len();
         let last = rpc.entries.last().map(|entry| entry.log_id);
@@ -273,10 +244,6 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             self.network.contact.acknowledged(self.raft_id, term, sent);
         }
         Ok(match response {
-            // Raft must not hear of more entries than it has asked for.
-            AppendEntriesResponse::PartialSuccess(upto) if upto > asked => {
-                AppendEntriesResponse::Success
-            }
             AppendEntriesResponse::Success if count < wanted => {
                 AppendEntriesResponse::PartialSuccess(last)
             }

@@ -69,10 +69,7 @@ impl ServiceParts {
         }
     }
 
-    pub(crate) async fn append(
-        &self,
-        request: proto::AppendRequest,
-    ) -> Result<proto::AppendReply, Status> {
+    async fn append(&self, request: proto::AppendRequest) -> Result<proto::AppendReply, Status> {
         self.working()?;
         let header = self.admission.raft(request.header)?;
         let group = self.groups.of(&header)?;

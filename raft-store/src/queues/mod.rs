@@ -43,7 +43,6 @@ pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;
 pub use self::queue::{DropPolicy, Queue, QueueLimits};
 pub use self::reader::Malformed;
-pub(crate) use self::record::are_all_done;
 pub use self::record::{Claim, ImportedDelivery, Owner, Record, Records, Source};
 pub use self::snapshot::QUEUES_FORMAT;
 pub use self::target::{Options, Path, Target};

@@ -110,13 +110,6 @@ pub struct Records {
     awaited: u64,
 }
 
-/// Whether encoded records are all `Done`, so that no client waits for them.
-pub(crate) fn are_all_done(records: &[u8]) -> bool {
-    let mut from = Reader(records);
-    let mut all = std::iter::from_fn(|| (!from.is_empty()).then(|| Record::read(&mut from)));
-    all.all(|record| matches!(record, Ok(Record::Done { .. })))
-}
-
 impl Records {
     /// No records, with space for `bytes`.
     pub fn with_capacity(bytes: usize) -> Records {

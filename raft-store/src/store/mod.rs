@@ -102,19 +102,6 @@ impl Store {
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Answers the AppendEntries requests of a connection whose [preface](crate::ENTRIES_PREFACE) the caller has read.
-    ///
-    /// # Errors
-    /// The connection has ended. The sender opens another one.
-    pub async fn serve_entries(
-        &self,
-        reader: crate::RawReader,
-        writer: crate::RawWriter,
-    ) -> std::io::Result<std::convert::Infallible> {
-        let parts = &self.inner.service;
-        crate::network::entry_stream::serve(reader, writer, |request| parts.append(request)).await
-    }
-
     /// Proposes a command. Never blocks and may be called on any thread. The future resolves when the command has taken
     /// effect on every node that is up. Each error documents whether the command may still have taken effect.
     pub fn propose(&self, op: Op) -> Proposal {

@@ -10,7 +10,6 @@ use crate::failure::Failure;
 use crate::groups::{Group, Storage};
 use crate::leader::LeaderSeen;
 use crate::log::REPLICATION_BYTES_MAX;
-use crate::network::pairing::Pairing;
 use crate::network::process_exits::ProcessExits;
 use crate::network::raft_client::Network;
 use crate::queue_log::QueueLog;
@@ -29,7 +28,6 @@ pub(super) async fn start(
         pool: Arc::clone(&table.leader.pool),
         addresses: Some(table.leader.raft.server_metrics()),
         early_commits: Arc::default(),
-        pairing: Some(Arc::new(Pairing::new(storage.log.clone()))),
         contact: Arc::default(),
         process_exits: ProcessExits::default(),
         leader_seen: LeaderSeen::default(),

@@ -25,6 +25,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
+use tonic::transport::server::TcpIncoming;
 
 pub type TestResult = Result<(), Box<dyn Error>>;
 
@@ -287,7 +288,7 @@ impl Cluster {
                 })
                 .collect(),
             joins: id > self.founders,
-            dialer: crate::port::dialer(),
+            dialer: raftmq_store::Dialer::default(),
             timing: self.timing.clone(),
             limits: self.limits.clone(),
         }
@@ -493,9 +494,11 @@ pub async fn run(config: StoreConfig, address: &str) -> Result<Running, Box<dyn 
     })
     .await?;
     let (stop_server, stopped) = oneshot::channel::<()>();
-    let serving = crate::port::serve(store.clone(), listener);
+    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let server = tonic::transport::Server::builder().add_service(store.service());
+    let serving = server.serve_with_incoming(incoming);
     let server = tokio::spawn(async move {
-        tokio::select! { () = serving => {}, _ = stopped => {} }
+        tokio::select! { _ = serving => {}, _ = stopped => {} }
     });
     Ok(Running {
         store,

@@ -8,7 +8,6 @@ mod leader_status;
 mod leadership_transfer;
 mod leases;
 mod membership;
-mod port;
 mod queue_members;
 mod queue_storage;
 mod queues;

@@ -343,33 +343,3 @@ async fn a_follower_applies_an_entry_without_a_second_message_of_the_leader() ->
     }
     Err("the leader always applied first".into())
 }
-
-/// Proposes entries that are large and frequent enough for the followers to take turns.
-async fn keep_busy(store: &Store, numbers: Range<u64>) -> TestResult {
-    for number in numbers {
-        applied(propose(store, number..number + 1, 16 << 10)).await?;
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_that_take_turns_get_every_entry_also_when_the_load_or_one_of_them_ends()
--> TestResult {
-    let mut cluster = Cluster::serving(3).await?;
-    one_node_leads_both_groups(&cluster).await?;
-    let leader = cluster.leader().await?;
-    keep_busy(cluster.store(leader), 0..100).await?;
-    until(
-        "the last entry on all nodes, without a later one",
-        || async {
-            let has_all = |id| numbers(cluster.store(id)).len() == 100;
-            cluster.running().into_iter().all(has_all).then_some(())
-        },
-    )
-    .await?;
-    keep_busy(cluster.store(leader), 100..150).await?;
-    cluster.kill(1 + leader % 3).await?;
-    keep_busy(cluster.store(leader), 150..200).await?;
-    cluster.start(1 + leader % 3).await?;
-    all_hold(&cluster, 200).await
-}

@@ -12,6 +12,21 @@ use crate::progress_reports;
 
 #[tonic::async_trait]
 impl RaftRpc for RaftService {
+    type AppendEntriesStream =
+        Pin<Box<dyn Stream<Item = Result<proto::AppendReply, Status>> + Send>>;
+
+    async fn append_entries(
+        &self,
+        requests: Request<Streaming<proto::AppendRequest>>,
+    ) -> Result<Response<Self::AppendEntriesStream>, Status> {
+        let parts = Arc::clone(&self.parts);
+        let replies = requests.into_inner().try_filter_map(move |request| {
+            let (parts, is_answered) = (Arc::clone(&parts), !request.is_notice);
+            async move { Ok(is_answered.then_some(parts.append(request).await?)) }
+        });
+        Ok(Response::new(Box::pin(replies)))
+    }
+
     async fn append(
         &self,
         request: Request<proto::AppendRequest>,
