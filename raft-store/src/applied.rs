@@ -166,7 +166,7 @@ impl Followers {
             })
             .collect();
         let own = lives.get(&self.local.node_id).copied();
-        let own = own.filter(|_| !lives_elsewhere);
+        let own = own.filter(|_| !lives_elsewhere && self.local.has_announced());
         let up: BTreeSet<u64> = lives
             .iter()
             .filter(|(_, life)| life.is_up)

@@ -31,7 +31,7 @@ use crate::leader::LeaderLink;
 use crate::leader_duties::LeaderDuties;
 use crate::network::pool::Purpose;
 use crate::network::process_exits::{Sign, sign};
-use crate::raft_types::{LogId, Member, Vote};
+use crate::raft_types::{LogId, Member, TABLE_GROUP, Vote};
 use crate::wire::ToRaft;
 
 /// The usual pause between two pre-vote rounds.
@@ -83,6 +83,8 @@ enum Answer {
     HearsLeader(Duration),
     /// The member is a candidate itself, and has this long to win.
     Stands(Duration),
+    /// The member doubts its log, and would refuse this node's.
+    Abstains,
     /// The member would consider a vote request. Holds its last log id.
     Listens(Option<LogId>),
 }
@@ -262,13 +264,18 @@ impl Election {
     /// still be running.
     async fn ask_around(&self, mut patience: Moment, wait: &mut Wait) -> Finding {
         let (mut round, members, leads) = self.begin_round();
+        let may_stand = !leads && round.log_end >= self.leader.local.votes_from(TABLE_GROUP);
+        // After a start, all answers count: a later log may hold entries that an older copy of another one has lost.
+        let is_hasty = self.leases.leader_seen.at().is_some();
         let others = members.iter().filter(|(id, _)| *id != round.own);
         let mut asked: FuturesUnordered<_> = others
             .map(async |(id, member)| (*id, self.ask(*id, member).await))
             .collect();
         loop {
             let left = patience.since(Moment::now());
-            if !leads && round.can_win() && (left.is_zero() || round.leader_has_ended()) {
+            let is_due =
+                (left.is_zero() || round.leader_has_ended()) && (is_hasty || asked.is_empty());
+            if may_stand && is_due && round.can_win() {
                 let is_first = round.is_first();
                 return Finding::CanWin { is_first };
             }
@@ -382,6 +389,9 @@ impl Election {
         }
         match left(reply.stood_ms_ago, self.timing.answer()) {
             Some(left) => Answer::Stands(left),
+            None if reply.votes_from.map(ToRaft::to_raft) > self.leader.log_end() => {
+                Answer::Abstains
+            }
             None => Answer::Listens(reply.last_log_id.map(ToRaft::to_raft)),
         }
     }

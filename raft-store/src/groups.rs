@@ -72,7 +72,7 @@ impl Group {
             forwards: Arc::default(),
         };
         Ok(Self {
-            read_index: ReadIndex::start(leader.clone(), storage.log.clone()),
+            read_index: ReadIndex::start(leader.clone()),
             leader,
             leader_seen: network.leader_seen,
             contact: network.contact,
@@ -126,6 +126,7 @@ async fn start<M: Replicated>(
     state_machine: StateMachine<M>,
 ) -> Result<Raft, OpenError> {
     let raft_id = network.local.raft_id;
+    log.forget_leadership(raft_id);
     let raft = Raft::new(raft_id, Arc::new(config), network, log, state_machine).await;
     raft.map_err(|error| OpenError::Raft(error.to_string()))
 }

@@ -201,6 +201,24 @@ impl LeaderLink {
         Ok((client, header))
     }
 
+    /// Asks a member for its vote and log in `group`. Call it on the table's link, whose connections are open already
+    /// and carry no large batches.
+    pub(crate) async fn probe(
+        &self,
+        group: u32,
+        id: u64,
+        member: &Member,
+        limit: Duration,
+    ) -> Option<(u64, proto::ProbeReply)> {
+        let (mut client, mut header) = self.client(id, member).ok()?;
+        header.group_id = group;
+        let asked = client.probe(proto::ProbeRequest {
+            header: Some(header),
+        });
+        let reply = tokio::time::timeout(limit, asked).await.ok()?.ok()?;
+        Some((id, reply.into_inner()))
+    }
+
     /// Hands a log entry with one batch to the leader; returns the index at which it is committed. An error does not mean
     /// that it will not be committed.
     pub(crate) async fn submit(&self, batch: EncodedBatch) -> Result<u64, SubmitError> {

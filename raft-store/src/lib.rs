@@ -10,6 +10,7 @@
 
 mod applied;
 mod batcher;
+mod catch_up;
 mod checkpoints;
 mod clock;
 mod compaction;
@@ -44,6 +45,7 @@ mod raft_types;
 mod read_index;
 mod replicated;
 mod reserve;
+mod rollback;
 pub mod segments;
 mod settled;
 mod snapshot;

@@ -23,7 +23,7 @@ pub(crate) struct LifeCycle {
 
 impl LifeCycle {
     /// Runs as long as the store. `formed` resolves when the node is part of a cluster. A life begins only after
-    /// `catch_up` has confirmed that the queues are up to date.
+    /// `catch_up` has confirmed that both groups are up to date, so the table shows all earlier lives.
     pub(crate) async fn run<C: Future<Output = bool>>(
         self,
         formed: impl Future<Output = ()>,
@@ -43,8 +43,8 @@ impl LifeCycle {
                 incarnation: self.local.incarnation(),
                 is_up: true,
             };
-            // Only an applied entry can end this life, or that of an earlier directory with the same number.
-            if known == Some(own) || self.local.is_up() {
+            // Only an applied entry can end this life.
+            if (known == Some(own) && self.local.has_announced()) || self.local.is_up() {
                 // `is_up` changes just after `lives` and wakes nobody, so the wait needs a limit.
                 if let Ok(Err(_)) = tokio::time::timeout(RETRY, lives.changed()).await {
                     return;
@@ -73,6 +73,7 @@ impl LifeCycle {
             let incarnation = begun.await??;
             tracing::debug!(incarnation, "this node begins a new life");
         }
+        self.local.announces();
         let announced = self
             .queue
             .propose(self.announcement(), self.local.incarnation());

@@ -10,7 +10,8 @@ use raftmq_proto::versions::Speaker;
 
 use crate::identity::{DataDir, Identity};
 use crate::network::peer_versions::PeerVersions;
-use crate::raft_types::{Member, TABLE_GROUP};
+use crate::raft_types::{LogId, Member, TABLE_GROUP};
+use crate::rollback::{Doubt, unreachable_floor};
 
 /// Values of `LocalNode::dismissed`, in the order in which they follow each other.
 const MEMBER: u8 = 0;
@@ -28,8 +29,11 @@ pub(crate) struct LocalNode {
     pub(crate) disk_id: String,
     pub(crate) peers_hash: u64,
     pub(crate) peer_versions: Arc<PeerVersions>,
+    pub(crate) doubt: Doubt,
     cluster_id: OnceLock<String>,
     incarnation: AtomicU64,
+    /// The last life that this process has announced; 0: none.
+    announced: AtomicU64,
     /// The table shows the present life as up.
     up: AtomicBool,
     /// The last life that has stopped renewing its lease in order to be declared down; 0: none.
@@ -38,6 +42,8 @@ pub(crate) struct LocalNode {
     leaving: AtomicBool,
     /// The cluster is about to remove the node, or has removed it.
     dismissed: AtomicU8,
+    /// Why the node has excluded itself, with the remedy. It then counts as removed until it restarts.
+    kept_out: OnceLock<String>,
     dir: Mutex<DataDir>,
 }
 
@@ -63,6 +69,9 @@ impl LocalNode {
                 .cluster_id
                 .map_or_else(OnceLock::new, OnceLock::from),
             incarnation: AtomicU64::new(identity.incarnation),
+            announced: AtomicU64::new(0),
+            doubt: Doubt::default(),
+            kept_out: OnceLock::new(),
             up: AtomicBool::new(false),
             given_up: AtomicU64::new(0),
             leaving: AtomicBool::new(false),
@@ -99,6 +108,17 @@ impl LocalNode {
         self.up.store(false, Ordering::Release);
         self.incarnation.store(incarnation, Ordering::Release);
         Ok(incarnation)
+    }
+
+    /// Call this before proposing the `NodeUp` of the present life.
+    pub(crate) fn announces(&self) {
+        self.announced.store(self.incarnation(), Ordering::Release);
+    }
+
+    /// Whether a life with the present number is that of this process. After a rollback, the table can show the same
+    /// number for an earlier process.
+    pub(crate) fn has_announced(&self) -> bool {
+        self.announced.load(Ordering::Acquire) == self.incarnation()
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -154,6 +174,26 @@ impl LocalNode {
     pub(crate) fn set_removed(&self) {
         if self.dismissed.swap(REMOVED, Ordering::AcqRel) != REMOVED {
             tracing::error!("this node was removed from the cluster: stop it");
+        }
+    }
+
+    /// Ends the node's part in the cluster, and leaves its data as it is.
+    pub(crate) fn keep_out(&self, reason: &str) {
+        if self.kept_out.set(reason.to_owned()).is_ok() {
+            self.dismissed.store(REMOVED, Ordering::Release);
+            tracing::error!(reason, "this node stays out of the cluster");
+        }
+    }
+
+    pub(crate) fn kept_out(&self) -> Option<&str> {
+        self.kept_out.get().map(String::as_str)
+    }
+
+    /// A candidate in `group` needs a log that ends here or later, whatever this node's own log holds.
+    pub(crate) fn votes_from(&self, group: u32) -> Option<LogId> {
+        match self.is_removed() {
+            true => unreachable_floor(),
+            false => self.doubt.floor(group),
         }
     }
 

@@ -12,7 +12,6 @@ use raftmq_proto::v1 as proto;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::leader::{Leader, LeaderLink};
-use crate::log::LogStore;
 
 /// Limit on queued requests; more are refused.
 const WAITING_MAX: usize = 65_536;
@@ -42,9 +41,9 @@ pub(crate) enum Scope {
 }
 
 impl ReadIndex {
-    pub(crate) fn start(leader: LeaderLink, log: LogStore) -> Self {
+    pub(crate) fn start(leader: LeaderLink) -> Self {
         let (questions, receiver) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(answer(leader, log, receiver));
+        tokio::spawn(answer(leader, receiver));
         Self {
             questions,
             is_failing: Arc::default(),
@@ -70,7 +69,7 @@ impl ReadIndex {
     }
 }
 
-async fn answer(leader: LeaderLink, log: LogStore, mut questions: mpsc::Receiver<(Scope, Reply)>) {
+async fn answer(leader: LeaderLink, mut questions: mpsc::Receiver<(Scope, Reply)>) {
     while let Some(first) = questions.recv().await {
         let mut asking = vec![first];
         while let Ok(next) = questions.try_recv() {
@@ -81,7 +80,7 @@ async fn answer(leader: LeaderLink, log: LogStore, mut questions: mpsc::Receiver
         } else {
             Scope::ThisNode
         };
-        let round = tokio::time::timeout(ROUND_TIMEOUT, round(&leader, &log, scope)).await;
+        let round = tokio::time::timeout(ROUND_TIMEOUT, round(&leader, scope)).await;
         let index = round.unwrap_or(Err(NoIndex));
         if index.is_err() {
             leader.changed_within(RETRY).await;
@@ -104,13 +103,9 @@ enum Source {
     Other,
 }
 
-async fn round(
-    leader: &LeaderLink,
-    log: &LogStore,
-    scope: Scope,
-) -> Result<(u64, Source), NoIndex> {
+async fn round(leader: &LeaderLink, scope: Scope) -> Result<(u64, Source), NoIndex> {
     match leader.current().ok_or(NoIndex)? {
-        Leader::ThisNode => own_index(leader, log)
+        Leader::ThisNode => own_index(leader)
             .await
             .map(|index| (index, Source::ThisNode)),
         Leader::Other(..) if scope == Scope::ThisNode => Err(NoIndex),
@@ -128,31 +123,16 @@ async fn round(
     }
 }
 
-/// A restarted leader resumes its term, and openraft then treats the last saved committed index as current. So this
-/// function fails until all entries that the log held at startup are committed.
-async fn own_index(leader: &LeaderLink, log: &LogStore) -> Result<u64, NoIndex> {
+async fn own_index(leader: &LeaderLink) -> Result<u64, NoIndex> {
     // Confirming leadership sends heartbeats, which must not happen during a leadership transfer.
     if leader.merger.is_closed() {
         return Err(NoIndex);
     }
     match leader.raft.get_read_log_id().await {
-        Ok((log_id, _)) => {
-            let index = log_id.map_or(0, |id| id.index);
-            let term = leader.leadership().ok_or(NoIndex)?.term;
-            complete(index, log.found_in_term(term))
-        }
+        Ok((log_id, _)) => Ok(log_id.map_or(0, |id| id.index)),
         Err(RaftError::APIError(
             CheckIsLeaderError::ForwardToLeader(_) | CheckIsLeaderError::QuorumNotEnough(_),
         )) => Err(NoIndex),
         Err(RaftError::Fatal(_)) => Err(NoIndex),
     }
 }
-
-/// Returns `committed` if it has reached `found`, the log's last index at startup.
-fn complete(committed: u64, found: Option<u64>) -> Result<u64, NoIndex> {
-    let is_complete = found.is_none_or(|last| last <= committed);
-    is_complete.then_some(committed).ok_or(NoIndex)
-}
-
-#[cfg(test)]
-mod tests;

@@ -3,7 +3,6 @@
 //! Every lease is based on a leader's contact with a quorum, and expires `lease` after that contact. A new leader does
 //! not know which leases its predecessors granted, but it can bound the time of their last contact. Every voter of that
 //! quorum refuses other candidates for [`Timing::refusal`], so the contact was at least that long before the election.
-//! A leader that restarts and resumes its term without an election assumes contacts up to its start time.
 //!
 //! It is safe to declare a node down only after its lease has expired. The leader usually waits longer, for
 //! [`Timing::down_after`], because a paused or partitioned node may return. It skips the extra wait if the node's
@@ -83,8 +82,7 @@ impl Grantor {
         self
     }
 
-    /// Records the latest quorum contact. Returns `true` for the first contact of this term. Until then another node
-    /// may be the real leader, because this node may have restarted with an outdated vote.
+    /// Records the latest quorum contact. Returns `true` for the first contact of this term.
     pub(crate) fn note_quorum(
         &mut self,
         quorum: Option<Moment>,

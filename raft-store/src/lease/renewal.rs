@@ -42,8 +42,10 @@ impl Renewal {
                 self.lease.revoke();
                 return;
             }
-            let serves =
-                self.local.is_up() && !self.local.is_leaving() && !self.local.has_given_up();
+            let serves = self.local.is_up()
+                && !self.local.is_leaving()
+                && !self.local.has_given_up()
+                && !self.local.is_removed();
             let spare_bytes = self.queue_health.measure();
             let has_lease = tokio::select! {
                 renewed = self.renew(spare_bytes), if serves => renewed,

@@ -117,8 +117,6 @@ pub enum LogOpenError {
 pub(crate) struct LogStore {
     group: u32,
     memory: Arc<RwLock<Memory>>,
-    /// The vote and the last index at the time the log was opened.
-    found: (Option<Vote>, Option<u64>),
     shared: Arc<Shared>,
 }
 
@@ -201,17 +199,10 @@ pub(crate) fn open(
         thread: Mutex::new(Some(thread)),
         failure,
     });
-    let store = |(group, memory): (u32, Arc<RwLock<Memory>>)| {
-        let found = {
-            let memory = memory.read();
-            (memory.vote, memory.last().map(|last| last.index))
-        };
-        LogStore {
-            group,
-            memory,
-            found,
-            shared: Arc::clone(&shared),
-        }
+    let store = |(group, memory): (u32, Arc<RwLock<Memory>>)| LogStore {
+        group,
+        memory,
+        shared: Arc::clone(&shared),
     };
     Ok(memories.into_iter().map(store).collect())
 }
@@ -222,10 +213,18 @@ impl LogStore {
         self.memory.read().next_index() > index + 1
     }
 
-    /// The log's last index at process start, if the stored vote was already for `term` then.
-    pub(crate) fn found_in_term(&self, term: u64) -> Option<u64> {
-        let (vote, last) = self.found;
-        last.filter(|_| vote.is_some_and(|vote| vote.leader_id.term == term))
+    /// Makes the node `own` win another election if it was the leader. Call this before Raft starts, which would resume
+    /// the term. With an older copy of the log, it would then write other entries under ids that its followers have.
+    pub(crate) fn forget_leadership(&self, own: u64) {
+        if let Some(vote) = &mut self.memory.write().vote {
+            vote.committed &= vote.leader_id.node_id != own;
+        }
+    }
+
+    /// The saved vote, and the last entry known to be committed.
+    pub(crate) fn vote_and_commit(&self) -> (Option<Vote>, Option<LogId>) {
+        let memory = self.memory.read();
+        (memory.vote, memory.committed.max(memory.purged))
     }
 
     /// Whether the log has never held an entry or a vote.

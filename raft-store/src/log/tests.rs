@@ -136,8 +136,6 @@ async fn entries_and_votes_survive_reopening() -> TestResult {
             .collect::<Vec<_>>()
     );
     assert_eq!(log.bytes(), 30 * 364);
-    assert_eq!(log.found_in_term(2), Some(39), "its leader may go on");
-    assert_eq!(log.found_in_term(3), None);
     Ok(())
 }
 

@@ -43,6 +43,9 @@ impl Admission {
     /// can have learned the directory's id only from this node.
     pub(crate) fn raft(&self, header: Option<RaftHeader>) -> Result<RaftHeader, Status> {
         let header = self.intelligible(header)?;
+        if let Some(reason) = self.local.kept_out() {
+            return Err(Status::failed_precondition(reason));
+        }
         let removed = self.local.is_removed();
         let removed = removed.then(|| "this node was removed from the cluster".to_owned());
         if let Some(refusal) = removed.or_else(|| self.receiver_refusal(&header)) {

@@ -68,6 +68,10 @@ pub(crate) struct PeerClient {
     /// Present between two requests while the peer answers. An error or a timeout ends it.
     stream: Option<Exchanges<proto::AppendRequest, Streaming<proto::AppendReply>>>,
     confirmed: Option<Confirmed>,
+    /// The last entry that the peer has confirmed to this client.
+    matched: Option<LogId>,
+    /// The peer has lost that entry, and has not been told yet.
+    has_lost_entries: bool,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -81,6 +85,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             append_size: AppendSize::new(&self.timing),
             stream: None,
             confirmed: None,
+            matched: None,
+            has_lost_entries: false,
         }
     }
 }
@@ -167,6 +173,18 @@ impl PeerClient {
         is_sent
     }
 
+    /// Notes that the peer lacks the entry `previous`. If it had confirmed that one, openraft starts its search anew.
+    fn note_conflict(&mut self, previous: Option<LogId>) {
+        if previous <= self.matched {
+            tracing::warn!(
+                node = self.member.node_id,
+                group = self.network.group,
+                "a node has lost entries that it had confirmed: its data directory went back in time. It gets them again"
+            );
+            (self.matched, self.has_lost_entries) = (None, true);
+        }
+    }
+
     /// `entry`, if it is committed as soon as the peer has it.
     fn early_commit(&self, vote: Vote, entry: Option<LogId>) -> Option<LogId> {
         let leader = self.network.early_commits.get()?.borrow();
@@ -181,6 +199,7 @@ impl PeerClient {
             entries: rpc.entries.into_iter().map(ToWire::to_wire).collect(),
             leader_commit: rpc.leader_commit.map(ToWire::to_wire),
             is_notice: false,
+            has_lost_entries: self.has_lost_entries,
         }
     }
 
@@ -208,7 +227,8 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let bytes = self.append_size.cut(&mut rpc.entries);
         let count = rpc.entries.len();
         let last = rpc.entries.last().map(|entry| entry.log_id);
-        let (matching, commit) = (last.or(rpc.prev_log_id), rpc.leader_commit);
+        let previous = rpc.prev_log_id;
+        let (matching, commit) = (last.or(previous), rpc.leader_commit);
         let told = commit.max(self.early_commit(rpc.vote, matching));
         rpc.leader_commit = told;
         let request = self.request(rpc);
@@ -229,10 +249,15 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         });
         let response = append_response(reply?)?;
         self.network.process_exits.may_run(self.member.node_id);
+        self.has_lost_entries = false;
+        if matches!(response, AppendEntriesResponse::Conflict) {
+            self.note_conflict(previous);
+        }
         // A peer that rejects the entries does not flush, so its answer is not comparable.
         if matches!(response, AppendEntriesResponse::Success) {
             let took = Moment::now().since(sent);
             self.append_size.answered(count, bytes, took);
+            self.matched = matching;
             self.confirmed = Some(Confirmed {
                 matching,
                 commit,
@@ -256,6 +281,13 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         rpc: VoteRequest<u64>,
         _option: RPCOption,
     ) -> Result<VoteResponse<u64>, ClientError> {
+        // Raft has counted this node's own vote already, so it must not get any other.
+        if rpc.last_log_id < self.network.local.votes_from(self.network.group) {
+            self.network.leader_seen.stands_no_more();
+            return Err(unreachable(tonic::Status::aborted(
+                "this node doubts its log",
+            )));
+        }
         let mut request = tonic::Request::new(proto::VoteRequest {
             header: self.header(),
             vote: Some(rpc.vote.to_wire()),

@@ -5,6 +5,7 @@ mod grpc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::LogIdOptionExt;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use raftmq_proto::v1 as proto;
 use tonic::{Status, Streaming};
@@ -24,8 +25,9 @@ use crate::log::LogStore;
 use crate::membership::{Members, Mode, request};
 use crate::progress::Progress;
 use crate::queue_log::{self, Urgency, health::Health};
-use crate::raft_types::{LogEntry, LogId, Raft, TABLE_GROUP, Vote};
+use crate::raft_types::{LogEntry, LogId, Raft, TABLE_GROUP, TypeConfig, Vote};
 use crate::read_index::Scope;
+use crate::rollback::contradiction;
 use crate::settled::Settled;
 use crate::wire::{Incomplete, ToRaft, ToWire};
 
@@ -76,12 +78,25 @@ impl ServiceParts {
         let is_table = header.group_id == TABLE_GROUP;
         let entries: Result<Vec<LogEntry>, Incomplete> =
             request.entries.into_iter().map(ToRaft::to_raft).collect();
-        let rpc = AppendEntriesRequest {
+        let rpc = AppendEntriesRequest::<TypeConfig> {
             vote: required(request.vote, "vote")?.to_raft(),
             prev_log_id: request.previous.map(ToRaft::to_raft),
             entries: entries.map_err(|error| Status::invalid_argument(error.to_string()))?,
             leader_commit: request.leader_commit.map(ToRaft::to_raft),
         };
+        let first = rpc.entries.first().map(|entry| entry.log_id.index);
+        let has_gap = first.is_some_and(|first| first != rpc.prev_log_id.next_index());
+        // A leader of protocol version 5 sends such requests after it has found confirmed entries missing.
+        if has_gap || request.has_lost_entries {
+            self.doubt_log();
+        }
+        if has_gap {
+            return Err(Status::invalid_argument(
+                "the entries do not follow the previous one",
+            ));
+        }
+        let ids = rpc.entries.iter().map(|entry| entry.log_id);
+        contradiction::check(group, rpc.vote, ids.chain(rpc.prev_log_id))?;
         let is_of_leader = is_table && rpc.vote >= self.leases.leader.vote();
         let _asked = is_of_leader.then(|| self.leader_seen.asked_now());
         let response = group
@@ -98,6 +113,14 @@ impl ServiceParts {
         })
     }
 
+    fn doubt_log(&self) {
+        if self.local.doubt.raise() {
+            tracing::warn!(
+                "this node has lost entries that it had confirmed: its data directory went back in time. The leader sends them again"
+            );
+        }
+    }
+
     /// Must run to completion even if the candidate cancels the request: see [`QuorumContact::close`].
     ///
     /// [`QuorumContact::close`]: crate::lease::quorum::QuorumContact::close
@@ -107,6 +130,14 @@ impl ServiceParts {
         let group = self.groups.of(&header)?;
         let vote: Vote = required(request.vote, "vote")?.to_raft();
         let last_log_id = request.last_log_id.map(ToRaft::to_raft);
+        let refusal = || proto::VoteReply {
+            vote: Some(group.leader.vote().to_wire()),
+            granted: false,
+            last_log_id: None,
+        };
+        if last_log_id < self.local.votes_from(header.group_id) {
+            return Ok(refusal());
+        }
         let rpc = VoteRequest::new(vote, last_log_id);
         if header.group_id != TABLE_GROUP {
             let response = group.leader.raft.vote(rpc).await;
@@ -115,11 +146,7 @@ impl ServiceParts {
                 .map_err(|error| unavailable(&error));
         }
         let Some(closed) = self.leases.judge(vote.leader_id.term) else {
-            return Ok(proto::VoteReply {
-                vote: Some(self.leases.leader.vote().to_wire()),
-                granted: false,
-                last_log_id: None,
-            });
+            return Ok(refusal());
         };
         let response = match group.leader.raft.vote(rpc).await {
             Ok(response) => response,
@@ -149,6 +176,9 @@ impl ServiceParts {
         };
         let header = self.admission.raft(begin.header.clone())?;
         let group = self.groups.of(&header)?;
+        let last = begin.meta.as_ref().and_then(|meta| meta.last_log_id);
+        let leader = required(begin.vote, "vote")?.to_raft();
+        contradiction::check(group, leader, last.map(ToRaft::to_raft).into_iter())?;
         let vote = snapshot_stream::receive(group, begin, parts).await?;
         Ok(proto::SnapshotReply {
             vote: Some(vote.to_wire()),
@@ -177,6 +207,7 @@ impl ServiceParts {
                 .leader_seen
                 .stood_at()
                 .map(|at| millis(Moment::now().since(at))),
+            votes_from: local.votes_from(TABLE_GROUP).map(ToWire::to_wire),
         })
     }
 

@@ -1,29 +1,12 @@
 //! Chooses the candidate of an election, from the members' answers to the table's leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use raftmq_proto::v1::{ProbeReply, ProbeRequest};
+use raftmq_proto::v1::ProbeReply;
 
 use crate::leader::LeaderLink;
-use crate::raft_types::{LogId, Member, QUEUES_GROUP, Vote};
+use crate::raft_types::{LogId, Vote};
 use crate::wire::{ToRaft, ToWire};
-
-/// Probes a member over the table's connection, which is open already and carries no large batches.
-pub(super) async fn ask(
-    table: &LeaderLink,
-    id: u64,
-    member: &Member,
-    limit: Duration,
-) -> Option<(u64, ProbeReply)> {
-    let (mut client, mut header) = table.client(id, member).ok()?;
-    header.group_id = QUEUES_GROUP;
-    let asked = client.probe(ProbeRequest {
-        header: Some(header),
-    });
-    let reply = tokio::time::timeout(limit, asked).await.ok()?.ok()?;
-    Some((id, reply.into_inner()))
-}
 
 /// This node's answer to a probe.
 pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {
@@ -35,6 +18,7 @@ pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {
         vote: Some(link.vote().to_wire()),
         last_log_id: link.log_end().map(ToWire::to_wire),
         is_voter: link.is_voter(link.local.raft_id),
+        votes_from: link.local.votes_from(link.group).map(ToWire::to_wire),
     }
 }
 
@@ -44,14 +28,14 @@ pub(super) struct Candidates(pub(super) BTreeMap<u64, ProbeReply>);
 impl Candidates {
     /// Whether a majority of every voter set has no later log than the node `own`.
     pub(super) fn can_win(&self, own: u64, voters: &[BTreeSet<u64>]) -> bool {
-        let Some(own) = self.0.get(&own).filter(|own| own.is_voter) else {
+        let grants_to = |voter: &ProbeReply, own: &ProbeReply| {
+            log_end(voter).max(voter.votes_from.map(ToRaft::to_raft)) <= log_end(own)
+        };
+        let own = self.0.get(&own);
+        let Some(own) = own.filter(|own| own.is_voter && grants_to(own, own)) else {
             return false;
         };
-        let grants = |id: &&u64| {
-            self.0
-                .get(*id)
-                .is_some_and(|other| log_end(other) <= log_end(own))
-        };
+        let grants = |id: &&u64| self.0.get(*id).is_some_and(|other| grants_to(other, own));
         voters
             .iter()
             .all(|set| set.iter().filter(grants).count() > set.len() / 2)
@@ -102,7 +86,7 @@ mod tests {
             vote: Some(Vote::new_committed(4, 3).to_wire()),
             last_log_id: Some(LogId::new(CommittedLeaderId::new(4, 3), index).to_wire()),
             is_voter: true,
-            may_append: false,
+            ..ProbeReply::default()
         };
         Candidates(
             logs.iter()
@@ -116,7 +100,10 @@ mod tests {
         let voters = [BTreeSet::from([1, 2, 3])];
         assert!(!answers(&[(1, 9)]).can_win(1, &voters));
         assert!(!answers(&[(1, 8), (2, 9)]).can_win(1, &voters));
-        assert!(answers(&[(1, 8), (2, 8), (3, 9)]).can_win(1, &voters));
+        let mut candidates = answers(&[(1, 8), (2, 8), (3, 9)]);
+        assert!(candidates.can_win(1, &voters));
+        candidates.0.entry(2).or_default().votes_from = candidates.0[&3].last_log_id;
+        assert!(!candidates.can_win(1, &voters), "node 2 doubts its log");
     }
 
     #[test]

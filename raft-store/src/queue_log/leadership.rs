@@ -21,7 +21,7 @@ use prost::Message;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 use tokio::time::timeout;
 
-use super::candidates::{Candidates, ask, describe};
+use super::candidates::{Candidates, describe};
 use crate::applied::Followers;
 use crate::batcher::ProposalQueue;
 use crate::clock::Moment;
@@ -268,12 +268,8 @@ impl Leadership {
         let mut asked = FuturesUnordered::new();
         for (id, member) in members.nodes() {
             if *id != own {
-                asked.push(ask(
-                    &self.table.leader,
-                    *id,
-                    member,
-                    self.timing.heartbeat * 2,
-                ));
+                let limit = self.timing.heartbeat * 2;
+                asked.push(self.table.leader.probe(link.group, *id, member, limit));
             }
         }
         let mut candidates = Candidates(BTreeMap::from([(own, describe(link))]));

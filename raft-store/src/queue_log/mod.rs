@@ -29,16 +29,16 @@ use self::health::Health;
 pub use self::proposals::{Proposer, RecordsLost, RecordsProposal, Urgency};
 pub use self::replica::QueueObserver;
 use self::replica::Replica;
+use crate::catch_up;
 use crate::checkpoints::NoTableHash;
 use crate::groups::Group;
 use crate::leader::{Leader, LeaderLink};
 use crate::queues::Queues;
+use crate::raft_types::QUEUES_GROUP;
 use crate::read_index::Scope;
 
 /// The backlog of proposals at which a node counts as congested.
 const WAITING_BYTES_MAX: u64 = 16 << 20;
-/// A replica that needs longer to reach the leader's index asks for a newer index.
-const CATCH_UP_ROUND: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A node's view of the group of the queues.
@@ -146,15 +146,15 @@ impl QueueLog {
     }
 
     /// Waits until this node has applied all entries that the leader knew to be committed. `false`: try again.
-    pub(crate) async fn catch_up(self, table: LeaderLink) -> bool {
+    pub(crate) async fn catch_up(&self, table: &LeaderLink) -> bool {
         // The group's heartbeats are rare, so a node that has just started asks for one.
         if let Some(Leader::Other(id, member)) = table.current() {
-            candidates::ask(&table, id, &member, PROBE_TIMEOUT).await;
+            table.probe(QUEUES_GROUP, id, &member, PROBE_TIMEOUT).await;
         }
         let Ok(index) = self.group.read_index.ask(Scope::Cluster).await else {
             return false;
         };
-        let reached = tokio::time::timeout(CATCH_UP_ROUND, self.replica.reached(index)).await;
+        let reached = tokio::time::timeout(catch_up::ROUND, self.replica.reached(index)).await;
         self.health.leader_has_applied(index);
         reached.is_ok()
     }

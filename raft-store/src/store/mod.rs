@@ -45,6 +45,7 @@ use crate::network::service::{RaftService, ServiceParts};
 use crate::queue_log::QueueLog;
 use crate::raft_types::{Member, RaftMetrics};
 use crate::read_index::{ReadIndex, Scope};
+use crate::rollback::origin::Origin;
 use crate::settled::Pledge;
 use crate::status::{ClusterStatus, MemberStatus, Role};
 use crate::table::{Drain, SharedTable};
@@ -60,6 +61,7 @@ pub(crate) struct Inner {
     pub(crate) local: Arc<LocalNode>,
     /// The list of peers from this node's configuration.
     peers: Vec<Peer>,
+    origin: Origin,
     timing: Timing,
     failure: Failure,
     log: LogStore,

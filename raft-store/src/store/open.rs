@@ -25,6 +25,7 @@ use crate::queue_log::replica::Replica;
 use crate::raft_types::{QUEUES_GROUP, TABLE_GROUP};
 use crate::replicated::Replicated;
 use crate::reserve::Reserve;
+use crate::rollback::origin::Origin;
 use crate::segments::Owner;
 use crate::settled::Settled;
 use crate::snapshot::DurableSnapshot;
@@ -88,6 +89,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
     let groups = [TABLE_GROUP, QUEUES_GROUP].map(|group| (group, DurableSnapshot::default()));
     let [table_log, queue_log] = open_logs(config, &mut dir, &groups, reserve, &failure)?;
     let local = Arc::new(LocalNode::new(dir, config));
+    check_origin(config, &local)?;
     let progress = Arc::new(Progress::new());
     let followers = Arc::new(Followers {
         local: Arc::clone(&local),
@@ -118,6 +120,27 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         queues: open_group(config, queues, queue_log, replica, &failure)?,
         failure,
     })
+}
+
+fn check_origin(config: &StoreConfig, local: &LocalNode) -> Result<(), OpenError> {
+    let origin = Origin::of(&config.data_dir);
+    let is_doubtful = origin.is_doubtful().map_err(|source| OpenError::Io {
+        path: origin.path(),
+        source,
+    })?;
+    if is_doubtful && local.cluster_id().is_some() {
+        tracing::warn!(
+            "the data directory is a copy, or has lost entries; this node relies on the logs of the others until it has caught up"
+        );
+        local.doubt.raise();
+    } else if is_doubtful {
+        // A node outside any cluster has confirmed nothing.
+        origin.trust().map_err(|source| OpenError::Io {
+            path: origin.path(),
+            source,
+        })?;
+    }
+    Ok(())
 }
 
 fn open_group<M: Replicated>(

@@ -27,6 +27,9 @@ impl Store {
         if local.is_leaving() {
             return "this node is shutting down".into();
         }
+        if let Some(reason) = local.kept_out() {
+            return reason.to_owned();
+        }
         if local.is_removed() {
             return format!(
                 "removed: this node is not part of the cluster any more. Stop it; to use it again, start it with an \
@@ -62,22 +65,31 @@ impl Store {
         let is_silent = |id: &&u64| search.silent.contains_key(id);
         let silent: Vec<_> = voters.iter().filter(is_silent).collect();
         let (running, needed) = (voters.len() - silent.len(), voters.len() / 2 + 1);
+        let named = silent.iter().map(|id| {
+            let address = search.silent.get(id).map_or("", String::as_str);
+            format!("node {id} ({address})")
+        });
+        let named: Vec<_> = named.collect();
         if running < needed {
             let versions = &local.peer_versions;
             if let Some(obstacle) = silent.iter().find_map(|id| versions.obstacle(**id)) {
                 return obstacle;
             }
-            let named = silent.iter().map(|id| {
-                let address = search.silent.get(id).map_or("", String::as_str);
-                format!("node {id} ({address})")
-            });
-            let named: Vec<_> = named.collect();
             return format!(
                 "there is no contact with a majority of the cluster: {running} of {all} nodes {run}, {needed} are needed. \
                  Start {missing}",
                 all = voters.len(),
                 run = if running == 1 { "runs" } else { "run" },
                 missing = named.join(" or "),
+            );
+        }
+        if local.doubt.abstains() && !named.is_empty() {
+            return format!(
+                "the data directory of this node is a copy, or has lost entries. So this node does not vote while {missing} \
+                 may have acknowledged data that it lacks. Start {missing}. If the copy is complete, or that data is lost for \
+                 good: stop this node, delete {origin}, and start it again",
+                missing = named.join(" or "),
+                origin = self.inner.origin.path().display(),
             );
         }
         match local.is_up() {

@@ -14,6 +14,7 @@ use crate::applied::Followers;
 use crate::batcher::in_flight::InFlight;
 use crate::batcher::sender::Sender;
 use crate::batcher::{ProposalQueue, Taker};
+use crate::catch_up::CatchUp;
 use crate::clock::Moment;
 use crate::compaction::Compaction;
 use crate::config::StoreConfig;
@@ -39,6 +40,8 @@ use crate::progress_links::ProgressLinks;
 use crate::queue_log::leadership::Leadership;
 use crate::queue_log::{self, QueueLog};
 use crate::raft_types::{Raft, TABLE_GROUP};
+use crate::rollback::origin::Origin;
+use crate::rollback::review::Review;
 
 /// Interval between checks for timed-out proposals.
 const EXPIRE: Duration = Duration::from_millis(100);
@@ -118,6 +121,7 @@ impl Parts {
         tasks.extend(self.queue_tasks(&queue));
         let inner = Inner {
             local: self.local,
+            origin: Origin::of(&self.config.data_dir),
             peers: self.config.peers,
             timing: self.config.timing,
             failure: self.failure,
@@ -255,7 +259,7 @@ impl Parts {
         &self,
         queue: &ProposalQueue,
         mut formed: watch::Receiver<Formation>,
-    ) -> [JoinHandle<()>; 2] {
+    ) -> [JoinHandle<()>; 3] {
         let life = LifeCycle {
             local: Arc::clone(&self.local),
             lives: self.followers.lives.clone(),
@@ -273,9 +277,24 @@ impl Parts {
         let formed = async move {
             let _ = formed.wait_for(|state| *state == Formation::Formed).await;
         };
-        let (queues, table) = (self.queues.clone(), self.table.leader.clone());
-        let life = life.run(formed, move || queues.clone().catch_up(table.clone()));
-        [tokio::spawn(life), tokio::spawn(links.run())]
+        let catch_up = CatchUp {
+            table: self.table.clone(),
+            progress: Arc::clone(&self.followers.progress),
+            queues: self.queues.clone(),
+        };
+        let review = Review {
+            table: self.table.leader.clone(),
+            catch_up: catch_up.clone(),
+            origin: Origin::of(&self.config.data_dir),
+            timing: self.config.timing.clone(),
+            failure: self.failure.clone(),
+        };
+        let life = async move { life.run(formed, || catch_up.run()).await };
+        [
+            tokio::spawn(life),
+            tokio::spawn(review.run()),
+            tokio::spawn(links.run()),
+        ]
     }
 
     fn election(&self, leases: &Arc<LeaderDuties>, search: &Search) -> Election {

@@ -1,0 +1,60 @@
+//! Keeps a data directory that has gone back in time from harming the cluster.
+//!
+//! Such a node has forgotten entries that it has confirmed. A leader sends them again, so the danger lies in elections:
+//! the node could elect a leader that lacks them. A node therefore *doubts* its log when there is a sign of a rollback,
+//! and votes as if it had the latest entries of the other voters.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `origin` | recognises a copied directory, and keeps the doubt through restarts |
+//! | `review` | finds out which logs deserve the node's vote, until it has caught up |
+//! | `contradiction` | the last defence of an intact node, if a rollback showed no sign |
+//!
+//! The other sign comes from a leader that finds a confirmed entry missing (`network::raft_client`).
+
+pub(crate) mod contradiction;
+pub(crate) mod origin;
+pub(crate) mod review;
+
+use openraft::CommittedLeaderId;
+use tokio::sync::watch;
+
+use crate::raft_types::LogId;
+
+/// For each group, the earliest end of a log that gets this node's vote.
+type Floors = [Option<LogId>; 2];
+
+/// Later than the end of any log.
+pub(crate) fn unreachable_floor() -> Option<LogId> {
+    Some(LogId::new(CommittedLeaderId::new(u64::MAX, 0), 0))
+}
+
+/// Whether this node's log may lack entries that it has confirmed.
+#[derive(Debug, Default)]
+pub(crate) struct Doubt {
+    /// `None`: there is no doubt.
+    floors: watch::Sender<Option<Floors>>,
+}
+
+impl Doubt {
+    /// The node votes for no log until `review` has heard from enough voters. Returns whether the doubt is new.
+    pub(crate) fn raise(&self) -> bool {
+        self.floors.send_if_modified(|floors| {
+            let is_new = floors.is_none();
+            floors.get_or_insert([unreachable_floor(); 2]);
+            is_new
+        })
+    }
+
+    /// A candidate needs a log that ends here or later. That includes this node.
+    pub(crate) fn floor(&self, group: u32) -> Option<LogId> {
+        let floors = *self.floors.borrow();
+        *floors?.get(group as usize)?
+    }
+
+    /// Whether the node votes for no log at all.
+    pub(crate) fn abstains(&self) -> bool {
+        let floors = *self.floors.borrow();
+        floors.is_some_and(|floors| floors.contains(&unreachable_floor()))
+    }
+}
