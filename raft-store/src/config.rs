@@ -67,8 +67,8 @@ pub struct Timing {
     pub apply_lag: Duration,
     /// How long a proposal may take before it is answered with an error. Default 10 s.
     pub propose: Duration,
-    /// A node that was asked to leave resumes serving if it is still a member after this time, because the removal must
-    /// have failed. Must be longer than a removal takes. Default 40 s.
+    /// A node that was asked to leave resumes serving if it is still a member after this time, or under a later
+    /// leader. Must be longer than a removal takes. Default 40 s.
     pub recall: Duration,
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct Search {
 /// Empty while this node hears from a leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Found {
-    /// The address of each member that does not answer, by node id.
+    /// The address of each member that does not answer, by node id, for messages.
     pub(crate) silent: BTreeMap<u64, String>,
     /// Since when another member has heard from a leader that does not reach this node.
     pub(crate) passed_over_since: Option<Moment>,
@@ -79,6 +79,8 @@ enum Answer {
     Silent,
     /// The member's process has ended.
     Ended,
+    /// Another data directory answers at the member's address, and cannot vote for it.
+    Replaced,
     /// The member hears from a leader, and refuses other candidates for this long.
     HearsLeader(Duration),
     /// The member is a candidate itself, and has this long to win.
@@ -120,7 +122,7 @@ impl Round {
     /// Whether there is no leader to wait for: none is known, or its process has ended.
     fn leader_has_ended(&self) -> bool {
         let answer = self.leader.map(|leader| self.answers.get(&leader));
-        answer.is_none_or(|answer| answer == Some(&Answer::Ended))
+        answer.is_none_or(|answer| matches!(answer, Some(Answer::Ended | Answer::Replaced)))
     }
 
     /// Whether this node ranks above all other possible candidates, by last log id and then by Raft id.
@@ -213,8 +215,8 @@ impl Election {
         }
         // This node may have heard from a leader or a candidate meanwhile.
         let is_time = self.silence(wait).1 >= self.patience();
-        // A node that is about to leave does not stand for election.
-        if is_time && !self.leader.local.is_dismissed() {
+        // A node that is about to leave stands, too, because it may have the only log that can win.
+        if is_time && !self.leader.local.is_removed() {
             tracing::debug!(?silence, "this node stands for election");
             self.leases.leader_seen.stands_now();
             // An error means that Raft has stopped, which ends the store.
@@ -329,12 +331,19 @@ impl Election {
     fn note(&self, round: &Round, members: &[(u64, Member)]) {
         let is_silent = |id: &u64| {
             let answer = round.answers.get(id);
-            matches!(answer, Some(Answer::Silent | Answer::Ended))
+            matches!(
+                answer,
+                Some(Answer::Silent | Answer::Ended | Answer::Replaced)
+            )
         };
         let silent = members.iter().filter(|(id, _)| is_silent(id));
-        let silent = silent.map(|(_, member)| {
+        let silent = silent.map(|(id, member)| {
             let address = self.leader.pool.address_of(member);
-            (member.node_id, address)
+            let remark = match round.answers.get(id) {
+                Some(Answer::Replaced) => ", with its old data directory",
+                _ => "",
+            };
+            (member.node_id, format!("{address}{remark}"))
         });
         let mut answers = round.answers.values();
         let another_hears = answers.any(|answer| matches!(answer, Answer::HearsLeader(_)));
@@ -359,7 +368,10 @@ impl Election {
                     Sign::Unclear => return Answer::Silent,
                 },
             };
-            return self.understand(reply);
+            return match reply.raft_id == id {
+                true => self.understand(reply),
+                false => Answer::Replaced,
+            };
         }
     }
 
@@ -398,93 +410,4 @@ impl Election {
 }
 
 #[cfg(test)]
-mod tests {
-    use openraft::CommittedLeaderId;
-
-    use super::*;
-
-    const SOON: Duration = Duration::from_millis(30);
-
-    fn log(term: u64, index: u64) -> Option<LogId> {
-        Some(LogId::new(CommittedLeaderId::new(term, 1), index))
-    }
-
-    /// A round of node 1; node 3 was the leader.
-    fn round(answers: &[(u64, Answer)]) -> Round {
-        Round {
-            own: 1,
-            log_end: log(2, 10),
-            voters: vec![BTreeSet::from([1, 2, 3])],
-            leader: Some(3),
-            answers: answers.iter().copied().collect(),
-        }
-    }
-
-    #[test]
-    fn a_node_can_win_when_a_majority_would_grant_its_vote() {
-        assert!(!round(&[]).can_win());
-        assert!(!round(&[(2, Answer::Silent), (3, Answer::Ended)]).can_win());
-        assert!(!round(&[(2, Answer::HearsLeader(SOON))]).can_win());
-        assert!(!round(&[(2, Answer::Stands(SOON))]).can_win());
-        let ends = [None, log(1, 20), log(2, 10), log(2, 11), log(3, 1)];
-        let wins = ends.map(|end| round(&[(2, Answer::Listens(end))]).can_win());
-        assert_eq!(wins, [true, true, true, false, false]);
-        let mut changing = round(&[(2, Answer::Listens(None))]);
-        changing.voters.push(BTreeSet::from([2, 4, 5]));
-        assert!(!changing.can_win(), "in every set of voters");
-        changing.voters = vec![BTreeSet::from([2])];
-        assert!(!changing.can_win(), "it has no vote");
-        changing.voters = Vec::new();
-        assert!(!changing.can_win(), "there is no cluster yet");
-    }
-
-    #[test]
-    fn only_a_leader_whose_process_has_ended_is_not_waited_for() {
-        assert!(!round(&[]).leader_has_ended());
-        for answer in [Answer::Silent, Answer::Listens(None)] {
-            assert!(!round(&[(3, answer)]).leader_has_ended(), "{answer:?}");
-        }
-        assert!(round(&[(3, Answer::Ended)]).leader_has_ended());
-        let unknown = Round {
-            leader: None,
-            ..round(&[])
-        };
-        assert!(unknown.leader_has_ended());
-    }
-
-    #[test]
-    fn exactly_one_of_two_possible_candidates_stands_first() {
-        let sees = |own, log_end, other, other_end| Round {
-            own,
-            log_end,
-            ..round(&[(other, Answer::Listens(other_end)), (3, Answer::Ended)])
-        };
-        let ends = [None, log(1, 20), log(2, 10), log(2, 11)];
-        for (one, other) in ends.iter().flat_map(|one| ends.map(|other| (*one, other))) {
-            let firsts = [sees(1, one, 2, other), sees(2, other, 1, one)];
-            let firsts = firsts.map(|round| round.is_first());
-            let expected = [one > other, other >= one];
-            assert_eq!(firsts, expected, "{one:?} {other:?}");
-        }
-    }
-
-    #[test]
-    fn a_voter_that_heard_the_leader_a_moment_ago_is_asked_again_in_time() {
-        assert_eq!(round(&[(2, Answer::HearsLeader(SOON))]).pause(), SOON);
-        assert_eq!(round(&[(2, Answer::Silent)]).pause(), LOOK);
-    }
-
-    #[test]
-    fn the_search_keeps_the_first_time_that_only_others_heard_a_leader() {
-        let search = Search::default();
-        search.note(BTreeMap::from([(2, "b:1".into())]), false);
-        assert!(search.get().passed_over_since.is_none());
-        search.note(BTreeMap::new(), true);
-        let since = search.get().passed_over_since;
-        assert!(since.is_some());
-        search.note(BTreeMap::new(), true);
-        assert_eq!(search.get().passed_over_since, since);
-        search.end();
-        assert!(search.get().passed_over_since.is_none());
-    }
-}
+mod tests;

@@ -98,6 +98,11 @@ impl Group {
         let (own, term) = (self.leader.local.raft_id, self.leader.leadership()?.term);
         self.contact.last(own, term, voters, Moment::now())
     }
+
+    /// Only on the leader: when it last reached a majority of its own voters.
+    pub(crate) fn quorum_contact(&self) -> Option<Moment> {
+        self.last_contact(&self.leader.leadership()?.voters)
+    }
 }
 
 /// The groups, by id.

@@ -50,10 +50,15 @@ impl LeaderDuties {
             .leader
             .leadership()
             .ok_or("this node is not the leader")?;
+        let members = self.leader.membership();
+        if !members.nodes().any(|(_, member)| member.node_id == life.0) {
+            return Err("the node is not a member".into());
+        }
+        // Lock first, because the grantor forgets a life that is down.
+        let mut grantor = self.grantor.lock();
         if !self.lives.is_up(life) {
             return Err("the table does not show this life of the node as up".into());
         }
-        let mut grantor = self.grantor.lock();
         // No lease is granted until `run` has noticed the new term.
         let grantor = grantor
             .as_mut()
@@ -180,7 +185,9 @@ impl LeaderDuties {
             }
             grantor.note_applied(now, self.progress.own(), &self.timing);
             let has_ended = |(node_id, _): LifeId| self.process_exits.has_ended(node_id);
-            grantor.give_up_silent(self.lives.up(), has_ended, now, &self.timing)
+            let up = self.lives.up();
+            grantor.forget_all_but(&up);
+            grantor.give_up_silent(up, has_ended, now, &self.timing)
         };
         for life in silence.over {
             // Debug level only: the proposal has no effect without a majority, and nodes log it when they apply it.

@@ -64,6 +64,25 @@ impl LeadershipTransfer {
         }
     }
 
+    /// Lets any other voter take over, also one that is down because of this leader. If the successor cannot be asked,
+    /// the silence leads to a normal election.
+    pub(crate) async fn give_way(&self) {
+        let _alone = self.lock.lock().await;
+        let Some(successor) = self.successor() else {
+            return;
+        };
+        let _back = ResumeService(self);
+        let limit = self.timing.answer() * 2;
+        let deposed = async {
+            self.fall_silent_for(successor, Instant::now() + limit)
+                .await;
+            while self.leads() {
+                self.leader.changed_within(self.timing.heartbeat).await;
+            }
+        };
+        let _ = tokio::time::timeout(limit, deposed).await;
+    }
+
     /// Whether this node's Raft considers itself the leader.
     pub(crate) fn leads(&self) -> bool {
         matches!(self.leader.current(), Some(Leader::ThisNode))

@@ -8,6 +8,7 @@
 // openraft's errors are large, and its traits return them by value.
 #![allow(clippy::result_large_err)]
 
+mod abdication;
 mod applied;
 mod batcher;
 mod catch_up;

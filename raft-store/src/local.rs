@@ -162,12 +162,12 @@ impl LocalNode {
         self.dismissed.fetch_max(GOING, Ordering::AcqRel);
     }
 
-    /// Undoes `dismiss` after a removal that did not complete.
-    pub(crate) fn recall(&self) {
+    /// Undoes `dismiss` after a removal that did not complete. Returns whether it did.
+    pub(crate) fn recall(&self) -> bool {
         let from_going = (Ordering::AcqRel, Ordering::Relaxed);
-        let _ = self
-            .dismissed
-            .compare_exchange(GOING, MEMBER, from_going.0, from_going.1);
+        self.dismissed
+            .compare_exchange(GOING, MEMBER, from_going.0, from_going.1)
+            .is_ok()
     }
 
     /// The cluster has removed this data directory, which is final.

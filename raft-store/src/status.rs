@@ -66,7 +66,7 @@ pub struct ClusterStatus {
 /// Whether this node may serve clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// The node holds a lease.
+    /// The node holds a lease, and its queues work.
     Ready,
     /// The node may not serve; holds the reason.
     NotReady(String),

@@ -141,6 +141,12 @@ impl Grantor {
         Ok(span)
     }
 
+    /// Forgets the lives that are over. A node that is removed and joins anew uses their numbers again.
+    pub(crate) fn forget_all_but(&mut self, up: &[LifeId]) {
+        self.lent.retain(|life, _| up.contains(life));
+        self.condemned.retain(|life, _| up.contains(life));
+    }
+
     fn lags(&self, applied: u64, now: Moment, timing: &Timing) -> bool {
         let then = self
             .applied

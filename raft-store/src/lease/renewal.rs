@@ -54,7 +54,8 @@ impl Renewal {
                     Ok(()) => { retry = RETRY; continue }
                     Err(_) => return,
                 },
-                else => true,
+                () = self.greet(), if !serves => true,
+                Ok(()) = lives.changed(), if !serves => continue,
             };
             let pause = match has_lease {
                 true => self.timing.lease_renewal,
@@ -105,6 +106,16 @@ impl Renewal {
         }
     }
 
+    /// Shows the leader that this node reaches it, without asking for a lease: see `abdication`.
+    async fn greet(&self) {
+        if let Some(Leader::Other(id, member)) = self.leader.current()
+            && !self.local.is_removed()
+        {
+            let asked = self.ask(id, &member, 0, 0, 0);
+            let _ = tokio::time::timeout(self.request_timeout(), asked).await;
+        }
+    }
+
     fn request_timeout(&self) -> Duration {
         self.timing.lease_renewal * 2
     }
@@ -127,6 +138,7 @@ impl Renewal {
             incarnation,
             applied_index,
             spare_bytes,
+            is_stalled: self.queue_health.is_stalled(),
         };
         let reply = client
             .lease(request)

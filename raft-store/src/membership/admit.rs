@@ -98,13 +98,21 @@ impl Members {
         Ok(reply)
     }
 
-    /// Checks that the joining node's log is empty and that no node with its id is up.
+    /// Checks that no node with this id is up, and that the joining node has no other past than an interrupted join. The
+    /// first request of a leader makes it part of the cluster, even if that leader commits nothing.
     fn check_newcomer(
         &self,
         node_id: u64,
         reply: &proto::HelloReply,
     ) -> Result<(), MembershipError> {
-        if reply.initialized || !reply.cluster_id.is_empty() {
+        let is_empty = !reply.initialized && reply.cluster_id.is_empty();
+        let is_ours = self.local.cluster_id() == Some(&reply.cluster_id);
+        let has_lived = self
+            .table
+            .read()
+            .nodes()
+            .any(|(_, node)| node.raft_id == reply.raft_id);
+        if !is_empty && (!is_ours || has_lived) {
             let reason = format!(
                 "node {node_id} is part of cluster {} already; start it with an empty data directory",
                 reply.cluster_id

@@ -16,12 +16,16 @@
 //! - `admit`, `remove`: the leader's checks and first steps.
 //! - `reconcile`: the leader's later steps.
 //! - `queues`: the same changes in the group of the queues.
+//! - `rescue`: reverts such a change if it has cost that group its majority.
+//! - `recall`: the side of a leaving node.
 
 mod admit;
 mod queues;
+pub(crate) mod recall;
 pub(crate) mod reconcile;
 mod remove;
 pub(crate) mod request;
+mod rescue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

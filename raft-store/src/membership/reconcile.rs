@@ -9,6 +9,7 @@ use openraft::ChangeMembers;
 use raftmq_proto::v1::{ForgetNode, Op, op::Kind};
 
 use super::{Members, MembershipError, is_committed, of_node, voters};
+use crate::clock::Moment;
 use crate::raft_types::{Membership, RaftMetrics};
 
 /// Polling interval for unfinished changes.
@@ -18,11 +19,21 @@ const ENTRIES_BEHIND_MAX: u64 = 64;
 
 impl Members {
     pub(crate) async fn run(self: Arc<Self>) {
+        let mut queues_were_led = Moment::now();
         loop {
             tokio::time::sleep(LOOK).await;
-            if self.leader.leadership().is_some()
-                && let Ok(_alone) = self.changing.try_lock()
-            {
+            let (leads, now) = (self.leader.leadership().is_some(), Moment::now());
+            let contact = self.queues.quorum_contact();
+            queues_were_led = queues_were_led.max(if leads {
+                contact.unwrap_or(queues_were_led)
+            } else {
+                now
+            });
+            if leads && let Ok(_alone) = self.changing.try_lock() {
+                if now.since(queues_were_led) > self.hand_over.timing.answer() {
+                    self.rescue_queues().await;
+                    queues_were_led = Moment::now();
+                }
                 self.look().await;
             }
         }

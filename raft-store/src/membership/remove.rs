@@ -34,6 +34,12 @@ impl Members {
         self.check_quorum(&remaining).await?;
         if self.is_up(node_id) {
             self.dismiss(&membership, node_id).await?;
+        } else {
+            // The node may be about to begin a life, for example after an earlier attempt. A dead one must not delay this.
+            for (raft_id, member) in of_node(&membership, node_id) {
+                let limit = self.hand_over.timing.heartbeat * 2;
+                let _ = tokio::time::timeout(limit, self.ask_to_leave(raft_id, &member)).await;
+            }
         }
         self.change_queues(&remaining).await?;
         let learners: BTreeSet<u64> = &gone - &voters(&membership);

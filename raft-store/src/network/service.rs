@@ -12,6 +12,7 @@ use tonic::{Status, Streaming};
 
 use super::admission::Admission;
 use super::snapshot_stream;
+use crate::abdication::Served;
 use crate::batcher::EncodedBatch;
 use crate::batcher::merger::SubmitError;
 use crate::clock::{Moment, millis, unix_ms};
@@ -19,9 +20,9 @@ use crate::failure::Failure;
 use crate::groups::Groups;
 use crate::leader::LeaderSeen;
 use crate::leader_duties::LeaderDuties;
-use crate::lease::Lease;
 use crate::local::LocalNode;
 use crate::log::LogStore;
+use crate::membership::recall::Recall;
 use crate::membership::{Members, Mode, request};
 use crate::progress::Progress;
 use crate::queue_log::{self, Urgency, health::Health};
@@ -54,10 +55,9 @@ pub(crate) struct ServiceParts {
     pub(crate) queue_health: Arc<Health>,
     pub(crate) groups: Groups,
     pub(crate) failure: Failure,
-    pub(crate) lease: Lease,
     pub(crate) members: Arc<Members>,
-    /// [`Timing::recall`](crate::Timing::recall).
-    pub(crate) recall: Duration,
+    pub(crate) recall: Recall,
+    pub(crate) served: Served,
 }
 
 impl ServiceParts {
@@ -238,7 +238,10 @@ impl ServiceParts {
     fn lease(&self, request: proto::LeaseRequest) -> Result<proto::LeaseReply, Status> {
         use proto::lease_reply::Result as Reply;
         self.working()?;
-        self.admission.member(request.header)?;
+        let header = self.admission.member(request.header)?;
+        if !request.is_stalled {
+            self.served.note(header.from);
+        }
         let granted = self.leases.lend(
             (request.node_id, request.incarnation),
             request.applied_index,
@@ -325,14 +328,12 @@ impl ServiceParts {
         Ok(request::reply(self.members.fulfil(&wish, mode).await))
     }
 
-    /// Stops serving and proposes `NodeDown`. The node resumes if it is still a member after `recall`, because the
-    /// removal must have failed.
+    /// Stops serving and proposes `NodeDown`. The node resumes if the removal fails.
     async fn leave(&self, request: proto::LeaveRequest) -> Result<proto::LeaveReply, Status> {
         self.working()?;
         self.admission.member(request.header)?;
         tracing::warn!("the cluster removes this node: it stops serving");
-        self.local.dismiss();
-        self.lease.revoke();
+        self.recall.dismiss();
         let (node_id, incarnation) = (self.local.node_id, self.local.incarnation());
         let farewell = proto::Op {
             kind: Some(proto::op::Kind::NodeDown(proto::NodeDown {
@@ -343,33 +344,10 @@ impl ServiceParts {
             })),
         };
         let said = self.leases.queue.propose(farewell, incarnation);
-        tokio::spawn(recall_later(
-            self.recall,
-            Arc::clone(&self.local),
-            self.raft.clone(),
-            self.lease.clone(),
-        ));
         match tokio::time::timeout(FAREWELL_TIMEOUT, said).await {
             Ok(Ok(_)) => Ok(proto::LeaveReply {}),
             Ok(Err(error)) => Err(unavailable(&error)),
             Err(_) => Err(Status::deadline_exceeded("the others did not hear of it")),
-        }
-    }
-}
-
-async fn recall_later(after: Duration, local: Arc<LocalNode>, raft: Raft, lease: Lease) {
-    tokio::time::sleep(after).await;
-    let is_member = {
-        let metrics = raft.server_metrics();
-        let metrics = metrics.borrow();
-        let membership = metrics.membership_config.membership();
-        membership.get_node(&local.raft_id).is_some()
-    };
-    if is_member && !local.is_removed() {
-        tracing::warn!("this node was not removed after all");
-        local.recall();
-        if local.is_up() {
-            lease.open(local.incarnation());
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::leader::LeaderLink;
 use crate::raft_types::{LogId, Vote};
 use crate::wire::{ToRaft, ToWire};
 
-/// This node's answer to a probe.
+/// This node's answer to a probe. The vote is read first, so the log is at least as recent.
 pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {
     let has_begun = |term| link.log_end().is_some_and(|end| end.leader_id.term == term);
     ProbeReply {
@@ -19,11 +19,12 @@ pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {
         last_log_id: link.log_end().map(ToWire::to_wire),
         is_voter: link.is_voter(link.local.raft_id),
         votes_from: link.local.votes_from(link.group).map(ToWire::to_wire),
+        voters: link.membership().membership().to_wire().configs,
     }
 }
 
 /// The answers of one round of probes by Raft id, with this node's own.
-pub(super) struct Candidates(pub(super) BTreeMap<u64, ProbeReply>);
+pub(crate) struct Candidates(pub(crate) BTreeMap<u64, ProbeReply>);
 
 impl Candidates {
     /// Whether a majority of every voter set has no later log than the node `own`.
@@ -39,6 +40,24 @@ impl Candidates {
         voters
             .iter()
             .all(|set| set.iter().filter(grants).count() > set.len() / 2)
+    }
+
+    /// The answer with the latest log.
+    pub(crate) fn latest(&self) -> Option<(u64, &ProbeReply)> {
+        let latest = self.0.iter().max_by_key(|(_, reply)| log_end(reply));
+        latest.map(|(id, reply)| (*id, reply))
+    }
+
+    /// Whether too few voters of the latest log have answered for any election.
+    pub(crate) fn lack_majority(&self) -> bool {
+        let mut sets = self
+            .latest()
+            .into_iter()
+            .flat_map(|(_, reply)| &reply.voters);
+        sets.any(|set| {
+            let present = set.raft_ids.iter().filter(|id| self.0.contains_key(id));
+            2 * present.count() <= set.raft_ids.len()
+        })
     }
 
     /// Whether a leader could outgrow the log of a candidate before the votes are cast.
@@ -66,11 +85,11 @@ impl Candidates {
     }
 }
 
-fn log_end(reply: &ProbeReply) -> Option<LogId> {
+pub(crate) fn log_end(reply: &ProbeReply) -> Option<LogId> {
     reply.last_log_id.map(ToRaft::to_raft)
 }
 
-fn vote(reply: &ProbeReply) -> Vote {
+pub(crate) fn vote(reply: &ProbeReply) -> Vote {
     reply.vote.unwrap_or_default().to_raft()
 }
 

@@ -1,4 +1,4 @@
-//! Decides whether the disks have space for more messages, and whether this replica is behind.
+//! Decides whether the disks have space for more messages, and whether this replica is behind or stalled.
 //!
 //! The facts travel with the requests for leases and their answers, so an idle group needs no timer or request for them.
 
@@ -13,7 +13,7 @@ use raftmq_proto::v1::QueuesReport;
 use super::replica::Replica;
 use crate::clock::Moment;
 use crate::config::Timing;
-use crate::raft_types::Raft;
+use crate::groups::Group;
 use crate::reserve::Reserve;
 
 /// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
@@ -22,10 +22,14 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Health {
-    raft: Raft,
+    group: Group,
     replica: Arc<Replica>,
     reserve: Reserve,
     age_max: Duration,
+    /// 3 s by default: longer than a failover, and shorter than a CONNECT waits for its queue.
+    stall: Duration,
+    /// When this node began to send its present batch.
+    uncommitted_since: Mutex<Option<Moment>>,
     is_behind: AtomicBool,
     reports: Mutex<Reports>,
 }
@@ -42,13 +46,15 @@ struct Reports {
 
 impl Health {
     pub(crate) fn new(
-        raft: Raft,
+        group: Group,
         replica: Arc<Replica>,
         reserve: Reserve,
         timing: &Timing,
     ) -> Self {
         let health = Self {
-            raft,
+            group,
+            stall: timing.answer() * 5 / 2,
+            uncommitted_since: Mutex::default(),
             replica,
             reserve,
             age_max: REPORT_AGE_MAX.max(timing.lease * 2),
@@ -61,6 +67,19 @@ impl Health {
 
     pub(super) fn is_behind(&self) -> bool {
         self.is_behind.load(Ordering::Relaxed)
+    }
+
+    /// Whether this node's batch has found no commit for too long, or the group has no leader that reaches this node.
+    pub(crate) fn is_stalled(&self) -> bool {
+        let (now, batch) = (Moment::now(), *self.uncommitted_since.lock());
+        let is_old = |at: Moment| now.since(at) > self.stall;
+        let contact = self.group.quorum_contact().max(self.group.leader_seen.at());
+        batch.is_some_and(is_old) || contact.is_none_or(is_old)
+    }
+
+    /// Notes when the sender began with a batch; `None` after its commit.
+    pub(super) fn set_uncommitted(&self, since: Option<Moment>) {
+        *self.uncommitted_since.lock() = since;
     }
 
     /// Updates both findings. Returns the bytes that this node's disk can spare for messages.
@@ -123,7 +142,7 @@ impl Health {
     }
 
     fn voters(&self) -> usize {
-        let metrics = self.raft.server_metrics();
+        let metrics = self.group.leader.raft.server_metrics();
         let voters = metrics.borrow().membership_config.voter_ids().count();
         voters.max(1)
     }

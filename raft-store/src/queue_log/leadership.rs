@@ -167,7 +167,10 @@ impl Leadership {
         if candidates.can_win(own, link.membership().membership().get_joint_config()) {
             return takeover.stand(link).await;
         }
-        if candidates.leader().is_some() && self.hears_leader(takeover.since) {
+        // A hopeless candidacy would only disturb `membership::rescue`.
+        if candidates.lack_majority()
+            || (candidates.leader().is_some() && self.hears_leader(takeover.since))
+        {
             return LOOK;
         } else if let Some(id) = candidates.best_other(own)
             && let Some(member) = members.membership().get_node(&id)

@@ -10,7 +10,7 @@
 //!
 //! The group's members are changed in `membership`, and its log is shortened in `compaction`.
 
-mod candidates;
+pub(crate) mod candidates;
 mod gathering;
 pub(crate) mod health;
 pub(crate) mod leadership;

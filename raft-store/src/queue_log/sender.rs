@@ -7,8 +7,10 @@ use prost::Message;
 use raftmq_proto::v1::QueueEntry;
 
 use super::gathering::Gathering;
+use super::health::Health;
 use super::proposals::{Proposals, Urgency};
 use crate::batcher::EncodedBatch;
+use crate::clock::Moment;
 use crate::leader::LeaderLink;
 use crate::lease::Lease;
 
@@ -21,6 +23,7 @@ pub(crate) struct Sender {
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) leader: LeaderLink,
     pub(crate) lease: Lease,
+    pub(crate) health: Arc<Health>,
 }
 
 impl Sender {
@@ -39,9 +42,15 @@ impl Sender {
             }
             .encode_to_vec()
             .into();
+            self.health.set_uncommitted(Some(Moment::now()));
             let answered = tokio::select! {
-                answered = &mut over => answered,
-                () = self.commit(EncodedBatch { entry, ops: 1, urgency }) => over.await,
+                answered = &mut over => Some(answered),
+                () = self.commit(EncodedBatch { entry, ops: 1, urgency }) => None,
+            };
+            self.health.set_uncommitted(None);
+            let answered = match answered {
+                Some(answered) => answered,
+                None => over.await,
             };
             if let Ok(answered) = answered
                 && let Some((more, limit)) = gathering.plan(answered.records, bytes, sent.elapsed())

@@ -48,7 +48,7 @@ pub(super) async fn start(
     .await?;
     let _ = early_commits.set(group.leader.raft.metrics());
     let health = Health::new(
-        group.leader.raft.clone(),
+        group.clone(),
         Arc::clone(&replica),
         reserve(config),
         &config.timing,

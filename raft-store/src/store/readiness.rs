@@ -14,7 +14,16 @@ impl Store {
     /// Whether this node may serve, and why not.
     pub fn readiness(&self) -> Readiness {
         if self.inner.followers.lease.is_held() {
-            return Readiness::Ready;
+            let queues = &self.inner.queues;
+            let trouble = match (queues.health.is_stalled(), queues.is_behind()) {
+                (true, _) => "the queues commit nothing for this node",
+                (false, true) => "this node's copy of the queues is behind",
+                (false, false) => return Readiness::Ready,
+            };
+            return Readiness::NotReady(format!(
+                "{trouble}, so it takes no persistent sessions. If that lasts, check the disks, and whether large packets \
+                 pass between the nodes"
+            ));
         }
         if let Some(reason) = self.inner.failure.reason() {
             return Readiness::NotReady(reason.to_string());

@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 use super::open::{Opened, reserve};
 use super::raft_config::raft_config;
 use super::{Inner, Store, queue_wiring};
+use crate::abdication::{Abdication, Served};
 use crate::applied::Followers;
 use crate::batcher::in_flight::InFlight;
 use crate::batcher::sender::Sender;
@@ -30,6 +31,7 @@ use crate::leadership_transfer::LeadershipTransfer;
 use crate::lease::renewal::Renewal;
 use crate::life::LifeCycle;
 use crate::local::LocalNode;
+use crate::membership::recall::Recall;
 use crate::membership::Members;
 use crate::network::admission::Admission;
 use crate::network::pool::PeerPool;
@@ -104,8 +106,14 @@ impl Parts {
         let hand_over = self.hand_over();
         let members = self.members(&queue, &hand_over);
         let service = self.service(&leases, &leader_seen, &members);
+        let abdication = Abdication {
+            transfer: Arc::clone(&hand_over),
+            served: service.served.clone(),
+            queue_health: Arc::clone(&self.queues.health),
+        };
         let mut tasks = vec![
             tokio::spawn(Arc::clone(&leases).run()),
+            tokio::spawn(abdication.run()),
             tokio::spawn(Arc::clone(&members).run()),
             tokio::spawn(self.sender(taker).run()),
             tokio::spawn(self.election(&leases, &search).run()),
@@ -188,9 +196,13 @@ impl Parts {
                 .with(self.table.clone())
                 .with(self.queues.group.clone()),
             failure: self.failure.clone(),
-            lease: self.followers.lease.clone(),
             members: Arc::clone(members),
-            recall: self.config.timing.recall,
+            recall: Recall::new(
+                self.table.leader.clone(),
+                self.followers.lease.clone(),
+                self.config.timing.recall,
+            ),
+            served: Served::default(),
         })
     }
 
@@ -310,6 +322,7 @@ impl Parts {
         let sender = queue_log::sender::Sender {
             proposals: Arc::clone(&self.followers.queue_proposals),
             leader: self.queues.group.leader.clone(),
+            health: Arc::clone(&self.queues.health),
             lease: self.followers.lease.clone(),
         };
         let leadership = Leadership {

@@ -229,3 +229,14 @@ fn a_node_that_lags_in_applying_gets_no_lease() {
     assert!(grantor.lend(X, 10, 20, Some(now), now, &timing).is_err());
     assert!(grantor.lend(X, 20, 20, Some(now), now, &timing).is_ok());
 }
+
+#[test]
+fn a_node_that_joins_anew_may_use_the_number_of_an_ended_life() {
+    let timing = timing();
+    let mut grantor = grantor(&timing);
+    let now = ms(given_up_at(&mut grantor, ELECTED, true, &timing));
+    grantor.forget_all_but(&[X]);
+    assert!(grantor.lend(X, 10, 10, Some(now), now, &timing).is_err());
+    grantor.forget_all_but(&[]);
+    assert!(grantor.lend(X, 10, 10, Some(now), now, &timing).is_ok());
+}

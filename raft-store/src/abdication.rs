@@ -1,0 +1,104 @@
+//! Makes a leader give way if its heartbeats arrive but it cannot serve.
+//!
+//! Followers that hear a leader elect no other. Yet a firewall can drop their requests, and a wrong MTU can drop all large
+//! packets, so that the queues commit nothing. Every node therefore keeps sending requests for a lease, which also say
+//! whether its queues are stalled.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::clock::Moment;
+use crate::leader::Leadership;
+use crate::leadership_transfer::LeadershipTransfer;
+use crate::queue_log::health::Health;
+
+/// When each node last reached this one and reported working queues, by Raft id. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Served(Arc<Mutex<BTreeMap<u64, Moment>>>);
+
+impl Served {
+    pub(crate) fn note(&self, raft_id: u64) {
+        self.0.lock().insert(raft_id, Moment::now());
+    }
+
+    fn since(&self, moment: Moment) -> BTreeSet<u64> {
+        let mut served = self.0.lock();
+        served.retain(|_, at| *at >= moment);
+        served.keys().copied().collect()
+    }
+}
+
+pub(crate) struct Abdication {
+    pub(crate) transfer: Arc<LeadershipTransfer>,
+    pub(crate) served: Served,
+    pub(crate) queue_health: Arc<Health>,
+}
+
+impl Abdication {
+    /// Runs as long as the store.
+    pub(crate) async fn run(self) {
+        let timing = &self.transfer.timing;
+        // The term, and the earliest time to give way in it.
+        let mut due = (0, Moment::now());
+        loop {
+            tokio::time::sleep(timing.heartbeat).await;
+            let now = Moment::now();
+            let served = self.served.since(now - timing.lease);
+            let Some(leadership) = self.transfer.leader.leadership() else {
+                continue;
+            };
+            if due.0 != leadership.term {
+                // A new leader may need an interim leader and two elections before the queues work.
+                due = (leadership.term, now + timing.answer() * 4);
+            }
+            match self.trouble(&leadership, &served, now) {
+                None => due.1 = due.1.max(now + timing.answer()),
+                Some(reason) if now >= due.1 => {
+                    tracing::warn!(
+                        reason,
+                        "this node leads, but cannot serve, and gives way to another one; check its disk, its firewall and the MTU"
+                    );
+                    self.transfer.give_way().await;
+                    due.0 = 0;
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    /// Why the other voters would do better without this leader. They must be a majority by themselves.
+    fn trouble(
+        &self,
+        leadership: &Leadership,
+        served: &BTreeSet<u64>,
+        now: Moment,
+    ) -> Option<&'static str> {
+        let LeadershipTransfer {
+            local,
+            contact,
+            timing,
+            ..
+        } = &*self.transfer;
+        let follows = |id: &&u64| {
+            **id != local.raft_id
+                && contact
+                    .last_of(**id)
+                    .is_some_and(|at| now.since(at) < timing.lease)
+        };
+        let are_majority = |counts: &dyn Fn(&u64) -> bool| {
+            leadership.voters.iter().all(|voters| {
+                let others = voters.iter().filter(follows).filter(|id| counts(id));
+                2 * others.count() > voters.len()
+            })
+        };
+        if are_majority(&|id| !served.contains(id)) {
+            Some("a majority answers its heartbeats, but gets no lease or no commit from it")
+        } else if self.queue_health.is_stalled() && are_majority(&|_| true) {
+            Some("its queues commit nothing")
+        } else {
+            None
+        }
+    }
+}
