@@ -198,6 +198,11 @@ impl Timing {
         self.election_max * 2
     }
 
+    /// The timeout of a TCP handshake with another node. A round trip may take two heartbeats.
+    pub(crate) fn connect(&self) -> Duration {
+        (self.heartbeat * 3).max(Duration::from_millis(300))
+    }
+
     /// Allowance for clock drift, added before a lease counts as expired.
     pub(crate) fn lease_margin(&self) -> Duration {
         self.lease / 15

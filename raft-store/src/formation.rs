@@ -8,6 +8,9 @@
 //!
 //! A node with an empty directory whose peers already form a cluster is new, or has lost its disk. Its empty log must
 //! not vote in place of a lost one. So it reports the reason and waits until an operator admits it (`membership`).
+//!
+//! The list of a cluster that has grown can lack its other members. But these keep calling the lost directory, so a node
+//! that lists only itself listens for a moment before it forms a cluster.
 
 mod waiting_log;
 
@@ -20,14 +23,13 @@ use raftmq_proto::v1 as proto;
 use tokio::sync::watch;
 
 use crate::clock::Moment;
-use crate::config::Peer;
+use crate::config::{Peer, Timing};
 use crate::local::LocalNode;
 use crate::network::cause::cause;
 use crate::network::pool::{PeerPool, Purpose};
 use crate::raft_types::{Member, Raft};
 use waiting_log::WaitingLog;
 
-const HELLO_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LAST: Duration = Duration::from_secs(1);
 
@@ -48,6 +50,9 @@ pub(crate) struct Forming {
     pub(crate) peers: Vec<Peer>,
     /// See [`StoreConfig::joins`](crate::StoreConfig::joins).
     pub(crate) joins: bool,
+    /// Whether another machine can have been a member: the node lists peers, or its address is not a loopback address.
+    pub(crate) is_reachable: bool,
+    pub(crate) timing: Timing,
     pub(crate) state: watch::Sender<Formation>,
 }
 
@@ -66,6 +71,9 @@ impl Forming {
     pub(crate) async fn run(self) {
         let mut pause = RETRY_FIRST;
         let mut log = WaitingLog::default();
+        if self.is_reachable && self.peers.len() == 1 && self.local.cluster_id().is_none() {
+            tokio::time::sleep(self.timing.election_max).await;
+        }
         loop {
             // Mark the current value as seen: a new receiver would report it as a change.
             let mut metrics = self.raft.server_metrics();
@@ -152,7 +160,25 @@ impl Forming {
         if !silent.is_empty() {
             return Finding::Waiting(silent.join("; "));
         }
-        waiting.unwrap_or(Finding::Ready(members))
+        waiting
+            .or_else(|| self.judge_callers())
+            .unwrap_or(Finding::Ready(members))
+    }
+
+    /// Refuses while an unlisted member of a cluster calls an earlier directory of this node. A node without peers
+    /// keeps refusing when the calls end, because it has no other evidence.
+    fn judge_callers(&self) -> Option<Finding> {
+        let (caller, at) = self.local.last_caller()?;
+        let is_current = self.peers.len() == 1 || Moment::now().since(at) < self.timing.answer();
+        is_current.then(|| {
+            Finding::Refused(format!(
+                "node {caller} is part of a cluster in which node {id} is a member with another data directory. To take the \
+                 place of the lost one: raftmq ctl join {id} {address}. If a new cluster was wanted: stop the old nodes, and \
+                 restart this one",
+                id = self.local.node_id,
+                address = self.local.address,
+            ))
+        })
     }
 
     async fn hello(&self, peer: &Peer) -> Result<proto::HelloReply, Finding> {
@@ -167,7 +193,7 @@ impl Forming {
             header,
             peers_hash: self.local.peers_hash,
         };
-        let reply = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
+        let reply = tokio::time::timeout(self.timing.connect() * 2, client.hello(request)).await;
         let reply = reply.map_err(|_| silent("no answer in time"))?;
         if !matches!(&reply, Ok(reply) if reply.get_ref().node_id == peer.id) {
             self.pool.redial(&peer.address, Purpose::Raft);

@@ -72,7 +72,7 @@ impl Group {
             forwards: Arc::default(),
         };
         Ok(Self {
-            read_index: ReadIndex::start(leader.clone()),
+            read_index: ReadIndex::start(leader.clone(), &network.timing),
             leader,
             leader_seen: network.leader_seen,
             contact: network.contact,

@@ -277,6 +277,11 @@ fn new_raft_id(node_id: u64) -> u64 {
     (u64::from(rand::random::<u32>()) << 32) | (node_id & u64::from(u32::MAX))
 }
 
+/// Whether a Raft id is that of some directory of the node.
+pub(crate) fn is_of_node(raft_id: u64, node_id: u64) -> bool {
+    raft_id as u32 == node_id as u32
+}
+
 /// Refuses a directory that has no identity but contains unknown files.
 fn check_unused(path: &Path) -> Result<(), IdentityError> {
     let io_error = |source| IdentityError::Io {

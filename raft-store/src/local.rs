@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use raftmq_proto::v1 as proto;
 use raftmq_proto::versions::Speaker;
 
-use crate::identity::{DataDir, Identity};
+use crate::clock::Moment;
+use crate::identity::{DataDir, Identity, is_of_node};
 use crate::network::peer_versions::PeerVersions;
 use crate::raft_types::{LogId, Member, TABLE_GROUP};
 use crate::rollback::{Doubt, unreachable_floor};
@@ -44,6 +45,8 @@ pub(crate) struct LocalNode {
     dismissed: AtomicU8,
     /// Why the node has excluded itself, with the remedy. It then counts as removed until it restarts.
     kept_out: OnceLock<String>,
+    /// The node that has last called an earlier directory of this node, and when.
+    last_caller: Mutex<Option<(u64, Moment)>>,
     dir: Mutex<DataDir>,
 }
 
@@ -76,6 +79,7 @@ impl LocalNode {
             given_up: AtomicU64::new(0),
             leaving: AtomicBool::new(false),
             dismissed: AtomicU8::new(MEMBER),
+            last_caller: Mutex::default(),
             dir: Mutex::new(dir),
         }
     }
@@ -195,6 +199,21 @@ impl LocalNode {
             true => unreachable_floor(),
             false => self.doubt.floor(group),
         }
+    }
+
+    /// Whether a member of some cluster has sent this request to another directory with this node's id.
+    pub(crate) fn is_for_predecessor(&self, header: &proto::RaftHeader) -> bool {
+        header.to != self.raft_id
+            && is_of_node(header.to, self.node_id)
+            && !header.to_disk_id.is_empty()
+    }
+
+    pub(crate) fn note_caller(&self, node_id: u64) {
+        *self.last_caller.lock() = Some((node_id, Moment::now()));
+    }
+
+    pub(crate) fn last_caller(&self) -> Option<(u64, Moment)> {
+        *self.last_caller.lock()
     }
 
     /// Unlocks the data directory.

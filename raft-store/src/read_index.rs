@@ -11,11 +11,12 @@ use openraft::error::{CheckIsLeaderError, RaftError};
 use raftmq_proto::v1 as proto;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::config::Timing;
 use crate::leader::{Leader, LeaderLink};
 
 /// Limit on queued requests; more are refused.
 const WAITING_MAX: usize = 65_536;
-const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
+const ROUND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(20);
 
 /// The leader is unknown or unreachable, or cannot confirm a read index.
@@ -41,9 +42,13 @@ pub(crate) enum Scope {
 }
 
 impl ReadIndex {
-    pub(crate) fn start(leader: LeaderLink) -> Self {
+    pub(crate) fn start(leader: LeaderLink, timing: &Timing) -> Self {
         let (questions, receiver) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(answer(leader, receiver));
+        tokio::spawn(answer(
+            leader,
+            timing.answer().max(ROUND_TIMEOUT_MIN),
+            receiver,
+        ));
         Self {
             questions,
             is_failing: Arc::default(),
@@ -69,7 +74,11 @@ impl ReadIndex {
     }
 }
 
-async fn answer(leader: LeaderLink, mut questions: mpsc::Receiver<(Scope, Reply)>) {
+async fn answer(
+    leader: LeaderLink,
+    limit: Duration,
+    mut questions: mpsc::Receiver<(Scope, Reply)>,
+) {
     while let Some(first) = questions.recv().await {
         let mut asking = vec![first];
         while let Ok(next) = questions.try_recv() {
@@ -80,7 +89,7 @@ async fn answer(leader: LeaderLink, mut questions: mpsc::Receiver<(Scope, Reply)
         } else {
             Scope::ThisNode
         };
-        let round = tokio::time::timeout(ROUND_TIMEOUT, round(&leader, scope)).await;
+        let round = tokio::time::timeout(limit, round(&leader, scope)).await;
         let index = round.unwrap_or(Err(NoIndex));
         if index.is_err() {
             leader.changed_within(RETRY).await;

@@ -116,8 +116,15 @@ impl ClusterLog {
         }
         let now = Instant::now();
         let sight = sight(engine);
+        let is_starting = self.service.works.is_none();
         for line in self.look(&sight, now) {
-            write(engine, line, &sight);
+            match line {
+                // Peers refuse the links of a node that is catching up, so those say nothing about the majority.
+                Line::Unavailable if is_starting && engine.store.status().leader.is_some() => {
+                    write_reason(engine)
+                }
+                _ => write(engine, line, &sight),
+            }
         }
     }
 
@@ -260,6 +267,10 @@ fn write_unavailable(engine: &Engine, sight: &Sight) {
         );
         return;
     }
+    write_reason(engine);
+}
+
+fn write_reason(engine: &Engine) {
     if let Readiness::NotReady(reason) = engine.store.readiness() {
         tracing::warn!(reason, "this node does not serve clients");
     }

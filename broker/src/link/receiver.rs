@@ -46,7 +46,13 @@ impl LinkService {
         let speaker = origin.and_then(|origin| origin.speaker.as_ref());
         let versions = self.engine.store.peer_versions();
         versions.admit(speaker, from)?;
-        if origin.is_none_or(|origin| origin.cluster_id != self.engine.cluster_id()) {
+        let cluster_id = self.engine.cluster_id();
+        if cluster_id.is_empty() {
+            return Err(Status::failed_precondition(
+                "it has an empty data directory, and is not part of the cluster yet",
+            ));
+        }
+        if origin.is_none_or(|origin| origin.cluster_id != cluster_id) {
             return Err(Status::failed_precondition(
                 "this node is part of another cluster",
             ));

@@ -46,6 +46,7 @@ impl Admission {
         if let Some(reason) = self.local.kept_out() {
             return Err(Status::failed_precondition(reason));
         }
+        self.yield_to_older_cluster(&header);
         let removed = self.local.is_removed();
         let removed = removed.then(|| "this node was removed from the cluster".to_owned());
         if let Some(refusal) = removed.or_else(|| self.receiver_refusal(&header)) {
@@ -77,6 +78,29 @@ impl Admission {
         self.outcome(header, refusal)
     }
 
+    /// A wiped node that lists only itself forms a cluster if the old members cannot reach it at that moment. It stops
+    /// serving when their leader or candidate does.
+    fn yield_to_older_cluster(&self, header: &RaftHeader) {
+        let local = &self.local;
+        let is_foreign = local
+            .cluster_id()
+            .is_some_and(|own| own != header.cluster_id);
+        if is_foreign
+            && local.is_for_predecessor(header)
+            && self.table.read().nodes().count() <= 1
+            && !self.is_removed(header.from)
+        {
+            local.keep_out(&format!(
+                "this node has formed a cluster of its own, but node {} is part of another cluster in which node {id} is a \
+                 member. To return to that one, start this node with an empty data directory and cluster.join = true, then: \
+                 raftmq ctl join {id} {address}. To keep this one, stop the other cluster and restart this node",
+                caller(header),
+                id = local.node_id,
+                address = local.address,
+            ));
+        }
+    }
+
     /// Returns the header if this node and the sender have a protocol version in common.
     fn intelligible(&self, header: Option<RaftHeader>) -> Result<RaftHeader, Status> {
         let missing = || Status::invalid_argument("the request lacks its header");
@@ -86,6 +110,9 @@ impl Admission {
             Some(speaker) => versions.admit(Some(speaker), 0)?,
             // Version 1 identifies the sender only by its data directory.
             None => versions.admit(None, self.node_of(header.from))?,
+        }
+        if self.local.is_for_predecessor(&header) {
+            self.local.note_caller(caller(&header));
         }
         Ok(header)
     }
@@ -100,17 +127,18 @@ impl Admission {
 
     fn receiver_refusal(&self, header: &RaftHeader) -> Option<String> {
         let local = &self.local;
+        let is_other_disk = !header.to_disk_id.is_empty() && header.to_disk_id != local.disk_id;
+        if local.is_for_predecessor(header) || (header.to == local.raft_id && is_other_disk) {
+            return Some(
+                "the request is meant for a data directory that this node does not have any more"
+                    .into(),
+            );
+        }
         if header.to != local.raft_id || header.from == local.raft_id {
             return Some(format!(
                 "the request goes from node {} to node {}, but this is node {}: the lists of peers contradict each other",
                 header.from, header.to, local.raft_id
             ));
-        }
-        if !header.to_disk_id.is_empty() && header.to_disk_id != local.disk_id {
-            return Some(
-                "the request is meant for a data directory that this node does not have any more"
-                    .into(),
-            );
         }
         if header.to_incarnation != 0 && header.to_incarnation != local.incarnation() {
             return Some("the request is meant for an earlier life of this node".into());
@@ -155,11 +183,18 @@ impl Admission {
             return Ok(header);
         };
         let from = header.from;
-        if self.local.cluster_id().is_none() {
+        // Both are normal while a node replaces its lost directory.
+        let is_expected = |own| own == header.cluster_id && self.local.is_for_predecessor(&header);
+        if self.local.cluster_id().is_none_or(is_expected) {
             tracing::debug!(from, reason, "refused a request of another node");
         } else if self.log.admits(from, Instant::now()) {
             tracing::error!(from, reason, "refused a request of another node");
         }
         Err(Status::failed_precondition(reason))
     }
+}
+
+/// The node id of the sender.
+fn caller(header: &RaftHeader) -> u64 {
+    header.speaker.as_ref().map_or(0, |speaker| speaker.node_id)
 }

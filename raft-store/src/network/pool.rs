@@ -10,10 +10,9 @@ use tonic::transport::{Channel, Endpoint};
 use super::MESSAGE_BYTES_MAX;
 use super::dialer::Dialer;
 use super::peer_channel::PeerChannel;
-use crate::config::Peer;
+use crate::config::{Peer, Timing};
 use crate::raft_types::Member;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -36,6 +35,7 @@ pub(crate) struct PeerPool {
     configured: BTreeMap<u64, String>,
     channels: Mutex<HashMap<(String, Purpose), PeerChannel>>,
     dialer: Dialer,
+    connect_timeout: Duration,
 }
 
 impl PeerPool {
@@ -45,11 +45,16 @@ impl PeerPool {
             configured: configured.collect(),
             channels: Mutex::default(),
             dialer: Dialer::default(),
+            connect_timeout: Timing::default().connect(),
         }
     }
 
-    pub(crate) fn dialing(self, dialer: Dialer) -> Self {
-        Self { dialer, ..self }
+    pub(crate) fn dialing(self, dialer: Dialer, timing: &Timing) -> Self {
+        Self {
+            dialer,
+            connect_timeout: timing.connect(),
+            ..self
+        }
     }
 
     /// A member's address. In order of precedence: the address that an operator set at run time, the address in this
@@ -82,7 +87,10 @@ impl PeerPool {
         let channel = match channels.get(&key) {
             Some(channel) => channel.current(),
             None => {
-                let channel = PeerChannel::new(self.dialer.clone(), endpoint(address)?);
+                let channel = PeerChannel::new(
+                    self.dialer.clone(),
+                    endpoint(address)?.connect_timeout(self.connect_timeout),
+                );
                 channels.entry(key).or_insert(channel).current()
             }
         };
@@ -104,7 +112,6 @@ fn endpoint(address: &str) -> Result<Endpoint, tonic::Status> {
         tonic::Status::invalid_argument(format!("{address} is not an address: {error}"))
     })?;
     Ok(endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)

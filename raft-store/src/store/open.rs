@@ -38,6 +38,8 @@ pub(super) struct Opened {
     pub(super) table: Storage<Followers>,
     pub(super) queues: Storage<Replica>,
     pub(super) failure: Failure,
+    /// See [`Forming::is_reachable`](crate::formation::Forming::is_reachable).
+    pub(super) is_reachable: bool,
 }
 
 impl Store {
@@ -59,13 +61,23 @@ impl Store {
     /// [`Store::readiness`] reports progress. Runs on the current tokio runtime, which should have spare threads,
     /// because a late heartbeat can cause an election.
     pub async fn open(config: StoreConfig, observer: impl Observer) -> Result<Self, OpenError> {
+        let address = config.rpc_address.parse::<std::net::SocketAddr>();
+        let is_reachable =
+            !config.peers.is_empty() || !address.is_ok_and(|it| it.ip().is_loopback());
         let config = with_peers(config)?;
         let opening = config.clone();
         let opened =
             tokio::task::spawn_blocking(move || open_dir(&opening, Box::new(observer))).await;
         let opened = opened.map_err(|error| OpenError::Raft(error.to_string()))?;
         let opened = opened.map_err(|error| error.in_cluster_of(config.peers.len()))?;
-        Box::pin(wiring::start(config, opened)).await
+        Box::pin(wiring::start(
+            config,
+            Opened {
+                is_reachable,
+                ..opened
+            },
+        ))
+        .await
     }
 }
 
@@ -119,6 +131,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         table,
         queues: open_group(config, queues, queue_log, replica, &failure)?,
         failure,
+        is_reachable: true,
     })
 }
 

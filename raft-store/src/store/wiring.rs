@@ -50,7 +50,8 @@ const EXPIRE: Duration = Duration::from_millis(100);
 
 /// Starts Raft and the background tasks on an opened data directory.
 pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, OpenError> {
-    let pool = Arc::new(PeerPool::new(&config.peers).dialing(config.dialer.clone()));
+    let pool =
+        Arc::new(PeerPool::new(&config.peers).dialing(config.dialer.clone(), &config.timing));
     let process_exits = ProcessExits::default();
     let network = Network {
         group: TABLE_GROUP,
@@ -68,6 +69,7 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
         table,
         queues,
         failure,
+        is_reachable,
     } = opened;
     let followers = Arc::clone(&table.state);
     let table = Group::start(raft_config(&config.timing)?, &config.limits, network, table).await?;
@@ -75,6 +77,7 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
     let queues = queue_wiring::start(&config, &table, queues).await?;
     let parts = Parts {
         config,
+        is_reachable,
         local,
         followers,
         failure,
@@ -88,6 +91,8 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
 /// The components that the background tasks share.
 struct Parts {
     config: StoreConfig,
+    /// See [`Forming::is_reachable`].
+    is_reachable: bool,
     local: Arc<LocalNode>,
     followers: Arc<Followers>,
     failure: Failure,
@@ -262,6 +267,8 @@ impl Parts {
             pool: Arc::clone(&self.table.leader.pool),
             peers: self.config.peers.clone(),
             joins: self.config.joins,
+            is_reachable: self.is_reachable,
+            timing: self.config.timing.clone(),
             state,
         }
     }

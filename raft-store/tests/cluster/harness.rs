@@ -187,6 +187,7 @@ pub struct Cluster {
     nodes: BTreeMap<u64, Running>,
     pub limits: Limits,
     pub timing: Timing,
+    pub dialer: raftmq_store::Dialer,
     /// Nodes up to this one form the cluster; later ones join it.
     pub founders: u64,
     /// The protocol versions of nodes that do not use [`Spoken::OWN`].
@@ -223,6 +224,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             limits,
             timing: Timing::default(),
+            dialer: raftmq_store::Dialer::default(),
             founders: size,
             protocol: BTreeMap::new(),
         })
@@ -288,7 +290,7 @@ impl Cluster {
                 })
                 .collect(),
             joins: id > self.founders,
-            dialer: raftmq_store::Dialer::default(),
+            dialer: self.dialer.clone(),
             timing: self.timing.clone(),
             limits: self.limits.clone(),
         }

@@ -32,7 +32,7 @@ async fn voters_become(cluster: &Cluster, asked: &[u64], expected: &[u64]) -> Te
     })
 }
 
-async fn says(cluster: &Cluster, id: u64, what: &str) -> TestResult {
+pub async fn says(cluster: &Cluster, id: u64, what: &str) -> TestResult {
     let said = until(&format!("node {id} says {what}"), || async {
         let readiness = cluster.store(id).readiness();
         matches!(&readiness, Readiness::NotReady(why) if why.contains(what)).then_some(())

@@ -6,7 +6,7 @@ use crate::harness::{Cluster, TestResult, until};
 use crate::queues::{all_hold, enqueue};
 
 /// Starts a node with an empty directory, and admits it.
-async fn join(cluster: &mut Cluster, asked: u64, id: u64) -> TestResult {
+pub async fn join(cluster: &mut Cluster, asked: u64, id: u64) -> TestResult {
     cluster.start(id).await?;
     let (store, address) = (cluster.store(asked), cluster.address_for_others(id));
     until("the node joins", || async {

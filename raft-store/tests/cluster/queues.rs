@@ -29,7 +29,7 @@ fn published(at_ms: u64, bytes: usize, targets: &[u8]) -> Records {
 }
 
 /// Proposes numbered messages for a queue without a limit.
-fn propose(store: &Store, numbers: Range<u64>, bytes: usize) -> Vec<RecordsProposal> {
+pub fn propose(store: &Store, numbers: Range<u64>, bytes: usize) -> Vec<RecordsProposal> {
     let (mut targets, options) = (
         Vec::new(),
         Options {
@@ -49,7 +49,7 @@ fn propose(store: &Store, numbers: Range<u64>, bytes: usize) -> Vec<RecordsPropo
         .collect()
 }
 
-async fn applied(proposals: Vec<RecordsProposal>) -> TestResult {
+pub async fn applied(proposals: Vec<RecordsProposal>) -> TestResult {
     timeout(PATIENCE, try_join_all(proposals)).await??;
     Ok(())
 }
@@ -206,6 +206,10 @@ async fn a_replica_that_is_behind_keeps_its_lease_and_can_become_the_leader() ->
         (store.queues().is_behind() && store.lease().is_held()).then_some(())
     })
     .await?;
+    assert_ne!(
+        cluster.store(slow).readiness(),
+        raftmq_store::Readiness::Ready
+    );
     cluster.kill(leader).await?;
     enqueue(cluster.store(slow), 10..20).await?;
     one_node_leads_both_groups(&cluster).await?;
