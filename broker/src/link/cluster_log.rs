@@ -3,6 +3,7 @@
 //! [`ClusterLog::look`] compares the current state with the last logged one. A change is logged only after it has
 //! lasted for a moment, so an election or a quick reconnect logs nothing.
 
+use super::receiver::SENDER_NOT_UP;
 use crate::engine::Engine;
 use raftmq_store::Readiness;
 use std::{
@@ -30,7 +31,7 @@ pub(super) struct Sight {
 #[derive(Clone, Copy)]
 pub(super) struct PeerSight {
     pub node: u64,
-    /// The link to the peer is established.
+    /// The link to the peer is established, or the peer refuses it only until this node has caught up.
     pub answers: bool,
     /// The table shows the peer as up.
     pub is_up: bool,
@@ -116,15 +117,8 @@ impl ClusterLog {
         }
         let now = Instant::now();
         let sight = sight(engine);
-        let is_starting = self.service.works.is_none();
         for line in self.look(&sight, now) {
-            match line {
-                // Peers refuse the links of a node that is catching up, so those say nothing about the majority.
-                Line::Unavailable if is_starting && engine.store.status().leader.is_some() => {
-                    write_reason(engine)
-                }
-                _ => write(engine, line, &sight),
-            }
+            write(engine, line, &sight);
         }
     }
 
@@ -199,7 +193,7 @@ fn sight(engine: &Engine) -> Sight {
     let links = engine.links.at_work();
     let peers = links.iter().map(|link| PeerSight {
         node: link.peer(),
-        answers: link.is_up(),
+        answers: link.is_up() || link.trouble() == SENDER_NOT_UP,
         is_up: table.is_node_up(link.peer().into()),
         is_unresolved: !link.is_up() && link.trouble() == raftmq_store::NAME_UNRESOLVED,
     });
@@ -267,10 +261,6 @@ fn write_unavailable(engine: &Engine, sight: &Sight) {
         );
         return;
     }
-    write_reason(engine);
-}
-
-fn write_reason(engine: &Engine) {
     if let Readiness::NotReady(reason) = engine.store.readiness() {
         tracing::warn!(reason, "this node does not serve clients");
     }

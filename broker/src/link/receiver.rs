@@ -24,6 +24,9 @@ type Sender = (u64, u64);
 /// A peer's node id, and the name of its sequence numbers.
 type Numbering = (u64, u64);
 
+/// The reason for refusing the link of a node that is down, or is catching up.
+pub(super) const SENDER_NOT_UP: &str = "the sender is not up in the table";
+
 /// The node id used for a request that does not name its sender.
 const UNNAMED: u64 = 0;
 
@@ -156,7 +159,7 @@ impl LinkService {
         if alive {
             Ok(())
         } else {
-            Err(Status::unavailable("the sender is not up in the table"))
+            Err(Status::unavailable(SENDER_NOT_UP))
         }
     }
 

@@ -7,3 +7,4 @@ mod doctor_replication;
 mod explain_acl;
 mod non_member;
 mod outages;
+mod replacement_log;
