@@ -28,6 +28,7 @@ const LOSSES = {
   no_session: "the session has ended",
   shard_full: "this node has too much to do",
   link_full: "the link to another node is full",
+  publisher_moved: "the message was late, and its publisher has connected to another node",
 };
 
 /** @type {Record<string, { kind: Kind, word: string, text: (event: any) => string }>} */

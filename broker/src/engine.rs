@@ -14,6 +14,7 @@ use crate::{
     metrics::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
+    moves::Moves,
     plugin::{ExtensionsCell, PluginHost},
     router::{PendingSubscriptions, Resolver},
     shard::event_loop::mailbox::Mailbox,
@@ -23,7 +24,7 @@ use raftmq_store::{Lease, ProposeError, Store, table::Outcome};
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -80,6 +81,10 @@ pub struct Engine {
     pub proposals_max: usize,
     /// Client identifiers that are taken over from connected clients.
     pub takeovers: Arc<Takeovers>,
+    /// The clients that have moved from one node to another.
+    pub moves: Arc<Moves>,
+    /// Set for good when the cluster uses a protocol in which commands and records name the publisher's connection.
+    pub names_publishers: AtomicBool,
     /// Counts the node's lives in the cluster.
     pub lives: Arc<AtomicU64>,
     /// Notified when delayed messages are due.
@@ -186,7 +191,7 @@ impl Engine {
         &self,
         node: u64,
         request: v1::HearOutRequest,
-    ) -> Result<(), tonic::Status> {
+    ) -> Result<v1::HearOutReply, tonic::Status> {
         let place = self.links.place_of(node);
         link::hear_out(self, &self.links.list()[place], request).await
     }

@@ -1,4 +1,4 @@
-//! The numbers of shards, and which shard owns a client identifier.
+//! The numbers of shards, and the hashes of a client identifier.
 
 /// Number of a shard within its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,4 +19,12 @@ pub fn shard_of(client_id: &str, shards: usize) -> ShardId {
     // The upper bits are the well-mixed ones of this hash.
     let spread = (hasher.finish() >> 32) as usize;
     ShardId((spread % shards.max(1)) as u16)
+}
+
+/// The name of a publisher in the queues, equal on all nodes and in all versions. The hash is cryptographic, because a
+/// client with the same name could have the messages of another refused.
+pub fn publisher_key(client_id: &str) -> u64 {
+    use sha2::{Digest, Sha256};
+    let hash = Sha256::digest(client_id);
+    u64::from_le_bytes(std::array::from_fn(|at| hash[at]))
 }

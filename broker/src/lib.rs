@@ -29,6 +29,7 @@ mod listener;
 mod log_limit;
 pub mod logging;
 mod metrics;
+mod moves;
 mod mqtt_client;
 pub mod node;
 pub mod passwords;

@@ -9,6 +9,7 @@ use crate::{
     events::{Notice, NoticeKind, What},
     ids::shard_of,
     metrics::{counters::ShardCounters, gauges::Gauges, takeovers::Takeovers},
+    moves::Moves,
     plugin::{BrokenOn, ExtensionsView},
     shard::event_loop::{
         mailbox::{Mail, Mailbox},
@@ -40,6 +41,8 @@ pub struct TableObserver {
     pub lives: Arc<AtomicU64>,
     /// Counts session takeovers from connected clients.
     pub takeovers: Arc<Takeovers>,
+    /// Told of every claim, and of every end of a session.
+    pub moves: Arc<Moves>,
     /// Notified when another node goes down.
     pub links: Arc<crate::link::Links>,
     /// Counts table events, once for the whole cluster.
@@ -73,8 +76,15 @@ impl Observer for TableObserver {
         let lost = dead_node::lost_clients(self.node_id, events, phase);
         for event in events {
             // This node had no clients when these entries were committed. Other nodes have delivered and counted their
-            // wills.
-            let is_past = matches!(event, TableEvent::WillDue(_) | TableEvent::Counted { .. });
+            // wills. A restarted node counts the wills of its own lost clients.
+            let is_past = match event {
+                TableEvent::Counted {
+                    what: Countable::WillPublished(will),
+                    ..
+                } => !lost.contains_key(&*will.client_id),
+                TableEvent::WillDue(_) | TableEvent::Counted { .. } => true,
+                _ => false,
+            };
             if phase == Phase::CatchingUp && is_past {
                 continue;
             }
@@ -87,6 +97,7 @@ impl Observer for TableObserver {
             self.event(index, event, &lost);
         }
         self.tell_lost(lost);
+        self.follow_moves(index, events);
     }
 
     fn measured(&mut self, counts: Counts) {
@@ -110,6 +121,16 @@ impl Observer for TableObserver {
 }
 
 impl TableObserver {
+    /// The mail follows the events of the entry. So a shard has closed the connections of the moved clients before its
+    /// batches name this index.
+    fn follow_moves(&self, index: u64, events: &[TableEvent]) {
+        if self.links.count() > 0 && self.moves.follow(index, events) {
+            for mailbox in &self.mailboxes {
+                mailbox.put(Mail::Moved { index });
+            }
+        }
+    }
+
     fn count_takeover(&self, event: &TableEvent) {
         if let TableEvent::SessionTaken {
             client_id,

@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 5] = [
+pub const VERSIONS: [Version; 6] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -53,8 +53,17 @@ pub const VERSIONS: [Version; 5] = [
         since: "0.2.0",
         changes: "as version 4, with the commands of version 3",
     },
+    Version {
+        number: 6,
+        since: "0.2.0",
+        changes: "log entries use a gRPC stream; \
+                  retained messages, records and the batches of links name the connection of their publisher; \
+                  NodeUp publishes the wills of the earlier life",
+    },
 ];
 
+/// The version from which the table and the queues refuse the messages of a replaced connection.
+pub const WITH_PUBLISHER_EPOCHS: u32 = 6;
 /// The first version with a gRPC stream for log entries.
 pub const WITH_APPEND_STREAM: u32 = 6;
 /// The version that the import of a backup needs.
@@ -98,7 +107,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 5,
+        newest: 6,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

@@ -99,7 +99,7 @@ pub enum EventKind {
     /// Messages were not delivered. Reported at most once a second for each client, topic and reason.
     Dropped {
         /// One of a closed set: `offline`, `queue_full`, `slow_reader`, `too_large`, `expired`,
-        /// `no_session` of the subscriber; `shard_full`, `link_full` with the publisher as client.
+        /// `no_session` of the subscriber; `shard_full`, `link_full`, `publisher_moved` with the publisher as client.
         reason: Cow<'static, str>,
         /// Topic name; `None` for messages dropped from a queue, whose topic is unknown.
         topic: Option<String>,

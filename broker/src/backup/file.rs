@@ -14,9 +14,12 @@ use std::io::{self, Read};
 
 const MAGIC: [u8; 8] = *b"RAFTMQBK";
 const FORMAT_VERSION: u32 = 1;
-// The file contains both layouts. A change of either needs a new format, and a reader for this one.
-const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 1);
+// The file contains frames and imported deliveries. A change of either layout needs a new format, and a reader for this
+// one. Formats 1 and 2 of the queues have the same deliveries.
+const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 2);
 const ITEM_BYTES_MAX: usize = 280 << 20;
+/// [`write()`] passes on its output at this size.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// Encodes a file.
 pub struct Writer {
@@ -123,6 +126,21 @@ fn is_valid(kind: &Kind) -> bool {
         all.iter()
             .all(|d| d.stage == Stage::Received || Publication::parse(d.frame).is_ok())
     })
+}
+
+/// Encodes a whole file, and passes it to `out` in chunks.
+pub fn write(
+    items: impl Iterator<Item = Kind>,
+    mut out: impl FnMut(Vec<u8>) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut writer = Writer::begin();
+    for item in items {
+        writer.push(item)?;
+        if writer.bytes.len() >= CHUNK_BYTES {
+            out(std::mem::take(&mut writer.bytes))?;
+        }
+    }
+    out(writer.finish())
 }
 
 /// Checks a whole file, and passes each item to `visit`.

@@ -4,9 +4,16 @@
 use parking_lot::Mutex;
 use std::{
     collections::VecDeque,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 use tokio::sync::Notify;
+
+/// Polling interval while waiting for the task.
+const FINISHED_POLL: Duration = Duration::from_millis(1);
 
 /// Bounds of an inbox.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +38,8 @@ struct State<T> {
     bytes: usize,
     /// The number of entries that the task has taken and not finished.
     taken: usize,
+    /// The number of entries that were ever queued.
+    queued: u64,
 }
 
 impl<T> Inbox<T> {
@@ -42,6 +51,7 @@ impl<T> Inbox<T> {
                 entries: VecDeque::new(),
                 bytes: 0,
                 taken: 0,
+                queued: 0,
             }),
             filled: Notify::new(),
             lost: AtomicU64::new(0),
@@ -66,6 +76,7 @@ impl<T> Inbox<T> {
                 continue;
             }
             state.bytes += bytes;
+            state.queued += 1;
             state.entries.push_back((bytes, entry));
         }
         let has_begun = was_empty && !state.entries.is_empty();
@@ -110,6 +121,21 @@ impl<T> Inbox<T> {
     pub fn unfinished(&self) -> usize {
         let state = self.state.lock();
         state.entries.len() + state.taken
+    }
+
+    /// Resolves when the task has finished the entries that are queued now.
+    pub fn all_finished(self: &Arc<Self>) -> impl Future<Output = ()> + use<T> {
+        let (inbox, wanted) = (self.clone(), self.state.lock().queued);
+        async move {
+            while inbox.finished_count() < wanted {
+                tokio::time::sleep(FINISHED_POLL).await;
+            }
+        }
+    }
+
+    fn finished_count(&self) -> u64 {
+        let state = self.state.lock();
+        state.queued - (state.entries.len() + state.taken) as u64
     }
 
     /// Discards all entries and counts them as lost. For use when the task is gone.

@@ -169,6 +169,9 @@ fn cause(reason: &str) -> &str {
         "shard_full" => {
             "the node is overloaded, and QoS 0 messages that this client publishes do not wait"
         }
+        "publisher_moved" => {
+            "they were still on a broken link when this client connected to another node"
+        }
         "no_session" => "its session had ended or moved when they arrived",
         other => other,
     }

@@ -4,6 +4,7 @@
 //! node, and has all fields of the corresponding RMQTT hook. A notice copies its message, so it is built only if a
 //! plugin wants this kind with this topic ([`Interest`]).
 
+use futures::future::{BoxFuture, JoinAll, join_all};
 use raftmq_api::event::EventClient;
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
@@ -128,11 +129,15 @@ pub(crate) enum What {
     Connack(Introduction, ReasonCode),
     Connected {
         introduction: Introduction,
+        /// The claim of the connection. Later connections of a client have higher epochs.
+        epoch: u64,
         session_present: bool,
         /// The User Properties of CONNECT; MQTT 5 only.
         user_properties: Vec<(String, String)>,
     },
     Disconnected {
+        /// As in [`What::Connected`].
+        epoch: u64,
         reason: String,
     },
     Subscribe(v1::Subscription),
@@ -262,7 +267,7 @@ impl Notice {
     /// The approximate size in memory.
     pub fn size_bytes(&self) -> usize {
         let texts = match &self.what {
-            What::Disconnected { reason } | What::SessionTerminated { reason } => reason.len(),
+            What::Disconnected { reason, .. } | What::SessionTerminated { reason } => reason.len(),
             What::Connected {
                 user_properties: properties,
                 ..
@@ -330,6 +335,9 @@ pub(crate) trait NoticeListener: Send + Sync {
 
     /// Whether the plugin can queue many more notices. Only callers that can wait check this.
     fn has_room(&self) -> bool;
+
+    /// Resolves when the plugin has passed on the notices that it has heard so far. The caller sets a deadline.
+    fn passed_on(&self) -> BoxFuture<'static, ()>;
 }
 
 /// All plugins that receive notices.
@@ -362,6 +370,15 @@ impl NoticeListeners {
     /// Whether every plugin can queue many more notices.
     pub fn have_room(&self) -> bool {
         self.all.iter().all(|listener| listener.has_room())
+    }
+
+    /// See [`NoticeListener::passed_on`]. Leaves out the plugins that do not report the end of a connection.
+    pub fn passed_on(&self) -> JoinAll<BoxFuture<'static, ()>> {
+        let concerned = self
+            .all
+            .iter()
+            .filter(|l| l.interest().has(NoticeKind::ClientDisconnected));
+        join_all(concerned.map(|listener| listener.passed_on()))
     }
 
     /// Passes the notices to every plugin.

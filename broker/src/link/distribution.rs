@@ -1,18 +1,21 @@
 //! Gives each shard the publications of a peer that it has subscribers for.
+//!
+//! The messages of a client that has moved to another node meanwhile are dropped. They could otherwise follow the
+//! messages of its next connection (G6).
 
 use super::progress::{BatchGate, Progress};
 use crate::{
     engine::Engine,
     ids::{ShardId, shard_of},
     router::{ShardSet, TopicCache},
-    shard::event_loop::visit::Budget,
+    shard::event_loop::{mailbox::Mail, visit::Budget},
 };
 use raftmq_mqtt::{
     codec::QoS,
-    publication::{FrameError, FrameSeries},
+    publication::{FrameError, FrameSeries, Origin, Publication},
 };
 use raftmq_proto::v1;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 /// The distribution of one stream.
 pub(super) struct Distribution {
@@ -44,7 +47,16 @@ impl Distribution {
         let bytes = batches.iter().map(|batch| batch.frames.len()).sum();
         let mut qos = QoS::AtMostOnce;
         for batch in batches {
-            qos = qos.max(self.sort(&batch.frames, bytes)?);
+            let timely;
+            let frames = match batch.owned_at > 0 && self.engine.moves.has_any_after(batch.owned_at)
+            {
+                true => {
+                    timely = self.drop_late(batch)?;
+                    &timely[..]
+                }
+                false => &batch.frames,
+            };
+            qos = qos.max(self.sort(frames, bytes)?);
         }
         self.progress.arrived(last.seq, bytes, qos);
         let count = self.parts.iter().filter(|part| !part.is_empty()).count();
@@ -60,6 +72,42 @@ impl Distribution {
             }
         }
         Ok(())
+    }
+
+    /// The frames of a batch without those of clients that have left its sender.
+    #[cold]
+    fn drop_late(&self, batch: &v1::LinkBatch) -> Result<Vec<u8>, FrameError> {
+        let (mut timely, mut late) = (Vec::with_capacity(batch.frames.len()), Vec::new());
+        let (mut rest, mut series) = (&batch.frames[..], FrameSeries::default());
+        while !rest.is_empty() {
+            let (publication, behind) = series.parse(rest)?;
+            let frame = &rest[..rest.len() - behind.len()];
+            rest = behind;
+            let moved_at = match publication.origin {
+                Origin::Client | Origin::Bridge => {
+                    self.engine.moves.moved_at(publication.publisher)
+                }
+                _ => 0,
+            };
+            if moved_at > batch.owned_at {
+                self.progress
+                    .dropped_for
+                    .fetch_max(moved_at, Ordering::AcqRel);
+                late.extend_from_slice(frame);
+            } else {
+                timely.extend_from_slice(frame);
+            }
+        }
+        if !late.is_empty() {
+            self.engine.mailboxes[0].put(Mail::Run(Box::new(move |shard| {
+                let mut rest = &late[..];
+                while let Ok((publication, behind)) = Publication::parse(rest) {
+                    shard.lock().deliverer().lose_late(&publication);
+                    rest = behind;
+                }
+            })));
+        }
+        Ok(timely)
     }
 
     /// Appends each frame to the parts of its shards, and returns the highest QoS. All frames have `total_bytes`.

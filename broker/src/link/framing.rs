@@ -56,6 +56,7 @@ pub(super) fn put_head(batch: &v1::LinkBatch, out: &mut Vec<u8>) {
     let without_frames = v1::LinkBatch {
         seq: batch.seq,
         routed_at: batch.routed_at,
+        owned_at: batch.owned_at,
         frames: bytes::Bytes::new(),
     };
     put(&without_frames, out);
@@ -146,6 +147,7 @@ mod tests {
             seq,
             frames: vec![seq as u8; bytes].into(),
             routed_at: 300,
+            owned_at: 200,
         }
     }
 
@@ -174,8 +176,9 @@ mod tests {
     fn other_bytes_on_a_link_need_a_new_protocol_version() {
         let mut bytes = crate::cluster_port::LINK_PREFACE.to_vec();
         put_head(&batch(1, 3), &mut bytes);
-        let of_version_4 = b"LINK\x0a\0\0\0\x08\x01\x18\xac\x02\x12\x03";
-        assert_eq!(bytes, of_version_4);
+        // Version 4 lacks field 4, and skips it.
+        let of_version_6 = b"LINK\x0d\0\0\0\x08\x01\x18\xac\x02\x20\xc8\x01\x12\x03";
+        assert_eq!(bytes, of_version_6);
     }
 
     #[tokio::test]

@@ -34,6 +34,8 @@ pub struct Chunk {
     pub upto: u64,
     /// The applied log index of the table by which the publications were routed.
     pub routed_at: u64,
+    /// A log index at which the publishers were connected to this node; 0: the publications are relayed.
+    pub owned_at: u64,
     /// The publications, back to back.
     pub frames: Vec<u8>,
 }
@@ -42,6 +44,7 @@ pub struct Chunk {
 struct Batch {
     seq: u64,
     routed_at: u64,
+    owned_at: u64,
     frames: Bytes,
     /// The shard and the `upto` of each chunk. The acknowledgement advances the shards to these positions.
     parts: Vec<(ShardId, u64)>,
@@ -55,6 +58,7 @@ impl Batch {
             seq: self.seq,
             frames: self.frames.clone(),
             routed_at: self.routed_at,
+            owned_at: self.owned_at,
         }
     }
 }
@@ -236,17 +240,17 @@ impl Link {
         !self.queues.lock().waiting.is_empty()
     }
 
-    /// Builds the next batch from queued chunks that were routed at the same log index, up to the size limit. `None` if
+    /// Builds the next batch from queued chunks with the same log indexes, up to the size limit. `None` if
     /// the queue is empty.
     pub(super) fn next_batch(&self) -> Option<v1::LinkBatch> {
         let mut queues = self.queues.lock();
         let first = queues.waiting.pop_front()?;
-        let routed_at = first.routed_at;
+        let (routed_at, owned_at) = (first.routed_at, first.owned_at);
         let mut parts = vec![(first.shard, first.upto)];
         let mut frames = first.frames;
         while frames.len() < BATCH_BYTES {
             let next = queues.waiting.front();
-            if next.is_none_or(|next| next.routed_at != routed_at) {
+            if next.is_none_or(|next| next.routed_at != routed_at || next.owned_at != owned_at) {
                 break;
             }
             let Some(chunk) = queues.waiting.pop_front() else {
@@ -259,6 +263,7 @@ impl Link {
         let batch = Batch {
             seq: queues.last_seq,
             routed_at,
+            owned_at,
             frames: Bytes::from(frames),
             parts,
             sent_at: Instant::now(),
@@ -278,6 +283,7 @@ impl Link {
         let batch = Batch {
             seq: queues.last_seq,
             routed_at: 0,
+            owned_at: 0,
             frames: Bytes::new(),
             parts: Vec::new(),
             sent_at: Instant::now(),

@@ -11,7 +11,7 @@ use std::{
     ops::RangeInclusive,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -27,6 +27,8 @@ pub(super) struct Progress {
     /// Highest sequence number put into mailboxes. Locked while a batch is put in, so that two
     /// streams of one sender (an old one that lingers, and its successor) cannot mix.
     pub received: tokio::sync::Mutex<u64>,
+    /// The log index of the latest move for which a message was dropped. Raised before its batch is taken.
+    pub dropped_for: AtomicU64,
     taken: Mutex<Taken>,
     /// The highest sequence number up to which the shards have accepted all batches.
     acked: watch::Sender<u64>,
@@ -78,6 +80,7 @@ impl Progress {
     pub fn new() -> Progress {
         Progress {
             received: tokio::sync::Mutex::new(0),
+            dropped_for: AtomicU64::new(0),
             taken: Mutex::default(),
             acked: watch::Sender::new(0),
             hurry: Notify::new(),

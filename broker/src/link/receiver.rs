@@ -10,7 +10,7 @@ use crate::{
     engine::Engine,
     shard::serve_hear_out,
 };
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
 use parking_lot::Mutex;
 use raftmq_mqtt::publication::FRAME_VERSION;
 use raftmq_proto::v1::{self, link_reply, link_server};
@@ -116,7 +116,7 @@ impl LinkService {
                 reason: status.message().to_owned(),
                 is_passing: status.code() == Code::Unavailable,
             };
-            reply(&mut writer, link_reply::Kind::Refusal(refusal)).await?;
+            reply(&mut writer, link_reply::Kind::Refusal(refusal), 0).await?;
             return Err(io::Error::other(status));
         }
         let progress = self.progress_of((hello.from_node_id, hello.numbered_since));
@@ -131,7 +131,7 @@ impl LinkService {
         };
         let sender = (hello.from_node_id, hello.from_incarnation);
         // Reading a backlog can use up the task's share of the runtime, and must not hold back the acknowledgements.
-        let replies = send_replies(writer, welcome, progress.clone().acks());
+        let replies = send_replies(writer, welcome, progress.clone());
         tokio::select! {
             biased;
             ended = self.receive(sender, &progress, batches) => ended,
@@ -221,8 +221,7 @@ impl link_server::Link for LinkService {
     ) -> Result<Response<v1::HearOutReply>, Status> {
         let request = request.into_inner();
         self.admit(request.origin.as_ref(), UNNAMED)?;
-        serve_hear_out(&self.engine, request).await;
-        Ok(Response::new(v1::HearOutReply {}))
+        Ok(Response::new(serve_hear_out(&self.engine, request).await))
     }
 }
 
@@ -231,9 +230,10 @@ impl link_server::Link for LinkService {
 async fn send_replies(
     mut writer: impl AsyncWrite + Unpin,
     welcome: v1::LinkWelcome,
-    acks: impl Stream<Item = u64>,
+    progress: Arc<Progress>,
 ) -> io::Result<Infallible> {
-    reply(&mut writer, link_reply::Kind::Welcome(welcome)).await?;
+    reply(&mut writer, link_reply::Kind::Welcome(welcome), 0).await?;
+    let acks = progress.clone().acks();
     let (mut acks, mut beats, mut acked) = (std::pin::pin!(acks), framing::beats(), 0);
     loop {
         tokio::select! {
@@ -241,13 +241,26 @@ async fn send_replies(
             Some(seq) = acks.next() => acked = seq,
             _ = beats.tick() => {}
         }
-        reply(&mut writer, link_reply::Kind::AckedSeq(acked)).await?;
+        let dropped_for = progress
+            .dropped_for
+            .load(std::sync::atomic::Ordering::Acquire);
+        reply(&mut writer, link_reply::Kind::AckedSeq(acked), dropped_for).await?;
     }
 }
 
-async fn reply(writer: &mut (impl AsyncWrite + Unpin), kind: link_reply::Kind) -> io::Result<()> {
+async fn reply(
+    writer: &mut (impl AsyncWrite + Unpin),
+    kind: link_reply::Kind,
+    dropped_for: u64,
+) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(16);
-    framing::put(&v1::LinkReply { kind: Some(kind) }, &mut bytes);
+    framing::put(
+        &v1::LinkReply {
+            kind: Some(kind),
+            dropped_for,
+        },
+        &mut bytes,
+    );
     writer.write_all(&bytes).await?;
     writer.flush().await
 }
@@ -266,11 +279,7 @@ mod tests {
             speaker: None,
         };
         let (writer, reader) = tokio::io::duplex(100);
-        tokio::spawn(send_replies(
-            writer,
-            welcome.clone(),
-            progress.clone().acks(),
-        ));
+        tokio::spawn(send_replies(writer, welcome.clone(), progress.clone()));
         let mut replies = Incoming::new(reader);
         let mut next = async || replies.next::<v1::LinkReply>().await.unwrap().kind.unwrap();
         assert_eq!(next().await, Welcome(welcome));

@@ -23,6 +23,8 @@ const REST: Duration = Duration::from_millis(200);
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// How long a peer may take to accept the connection and answer its hello.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(3);
+/// Polling interval while the table catches up with the peer's.
+const CATCH_UP_POLL: Duration = Duration::from_millis(1);
 
 /// Keeps the stream to a peer going until the node ends.
 pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
@@ -82,7 +84,7 @@ async fn stream(engine: &Engine, link: &Link, address: &str) -> Status {
     let transmitting = link.transmit(stream.writer, welcome.last_seq);
     let error = tokio::select! {
         error = transmitting.run() => error,
-        error = read_acks(link, stream.reader, welcome.last_seq) => error,
+        error = read_acks(engine, link, stream.reader, welcome.last_seq) => error,
     };
     tracing::debug!(peer = link.peer(), %error, "the link is down");
     Status::unavailable(error.to_string())
@@ -136,20 +138,39 @@ async fn open(
 }
 
 /// `come_before` is the last batch that an earlier stream has carried.
-async fn read_acks(link: &Link, mut replies: Incoming<LinkReader>, come_before: u64) -> io::Error {
+async fn read_acks(
+    engine: &Engine,
+    link: &Link,
+    mut replies: Incoming<LinkReader>,
+    come_before: u64,
+) -> io::Error {
+    let mut closed_upto = 0;
     loop {
-        let seq = match replies
-            .next::<v1::LinkReply>()
-            .await
-            .map(|reply| reply.kind)
-        {
-            Ok(Some(link_reply::Kind::AckedSeq(seq))) => seq,
-            Ok(_) => continue,
+        let reply = match replies.next::<v1::LinkReply>().await {
+            Ok(reply) => reply,
             Err(error) => return error,
         };
+        let Some(link_reply::Kind::AckedSeq(seq)) = reply.kind else {
+            continue;
+        };
+        if reply.dropped_for > closed_upto {
+            closed_upto = reply.dropped_for;
+            Box::pin(until_closed(engine, closed_upto)).await;
+        }
         // For a batch of an earlier stream, the time would include the outage.
         if let Some(round_trip) = link.acknowledge(seq).filter(|_| seq > come_before) {
             link.measured(round_trip);
         }
+    }
+}
+
+/// Waits until the shards have closed the connections that the table has ended up to the entry `index`. Their publishers
+/// would otherwise get acknowledgements for the messages that the peer has dropped.
+async fn until_closed(engine: &Engine, index: u64) {
+    while engine.store.status().applied_index < index {
+        tokio::time::sleep(CATCH_UP_POLL).await;
+    }
+    for mailbox in &engine.mailboxes {
+        mailbox.ask(|_| ()).await;
     }
 }

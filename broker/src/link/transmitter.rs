@@ -157,6 +157,7 @@ mod tests {
             shard: ShardId(0),
             upto,
             routed_at: 7,
+            owned_at: 0,
             frames: vec![upto as u8; bytes],
         });
     }

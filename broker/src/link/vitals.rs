@@ -10,6 +10,9 @@ use std::{
 /// A new round trip has a weight of 1 / `WEIGHT` in the moving average.
 const WEIGHT: u64 = 8;
 
+/// A link that has been down or has kept a batch for this long is not merely busy.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+
 /// The measurements of a link.
 #[derive(Default)]
 pub(super) struct Vitals {
@@ -117,6 +120,13 @@ impl Link {
     /// Counts a QoS 0 publication that was dropped because the link is full.
     pub fn count_dropped(&self) {
         self.vitals.dropped.fetch_add(1, Relaxed);
+    }
+
+    /// Whether its publications cannot be expected to arrive soon.
+    pub fn is_stalled(&self) -> bool {
+        let status = self.status();
+        status.oldest_unacknowledged >= STALLED_AFTER
+            || (!status.up && status.steady >= STALLED_AFTER)
     }
 
     /// The current status of the link.

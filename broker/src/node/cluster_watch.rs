@@ -1,8 +1,12 @@
-//! Tasks that follow the leader and the cluster id, which a node learns only at run time.
+//! Tasks that follow the leader, the protocol version and the cluster id, which a node learns only at run time.
 
 use crate::engine::Engine;
 use raftmq_api::Identity;
-use std::{sync::Arc, time::Duration};
+use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 /// Polling interval for the current leader.
 const LEADER_POLL: Duration = Duration::from_millis(100);
@@ -21,6 +25,30 @@ pub(super) async fn tell_leader(engine: Arc<Engine>) {
             tracing::info!(leader, term = status.term, "the cluster has a leader");
         }
         let _ = tokio::time::timeout(LEADER_POLL, ended.changed()).await;
+    }
+}
+
+/// Makes the cluster use the protocol that keeps the order across connections, as soon as all members speak it.
+pub(super) async fn raise_protocol(engine: Arc<Engine>) {
+    let store = &engine.store;
+    let raising = async {
+        while store.table().read().protocol_in_use() < WITH_PUBLISHER_EPOCHS {
+            // An error is the normal result while a member is older or down.
+            if !store.leads() || store.use_protocol(WITH_PUBLISHER_EPOCHS).await.is_err() {
+                tokio::time::sleep(LEADER_POLL).await;
+            }
+        }
+        engine.names_publishers.store(true, Ordering::Relaxed);
+        let version = store.table().read().protocol_in_use();
+        tracing::info!(
+            version,
+            "the protocol between nodes is settled: older nodes cannot join"
+        );
+    };
+    let mut stopping = engine.stopping.clone();
+    tokio::select! {
+        () = raising => {}
+        _ = stopping.wait_for(|stops| *stops) => {}
     }
 }
 

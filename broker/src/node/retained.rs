@@ -76,6 +76,7 @@ pub(super) fn deletion(topic: &str, now_ms: u64) -> v1::Op {
     v1::Op {
         kind: Some(v1::op::Kind::SetRetained(v1::SetRetained {
             message: Some(message),
+            epoch: 0,
         })),
     }
 }

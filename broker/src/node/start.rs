@@ -103,6 +103,7 @@ impl Node {
         let counters = Counters::new(mailboxes.len());
         let gauges = Gauges::default();
         let takeovers = Arc::new(Takeovers::default());
+        let moves = Arc::new(crate::moves::Moves::default());
         let delayed_due = Arc::new(Notify::new());
         let queue_duties = Arc::new(Duties::default());
         let observer = TableObserver {
@@ -110,6 +111,7 @@ impl Node {
             mailboxes: mailboxes.clone(),
             lives: lives.clone(),
             takeovers: takeovers.clone(),
+            moves: moves.clone(),
             links: links.clone(),
             counters: counters.table(),
             delayed_due: delayed_due.clone(),
@@ -147,6 +149,8 @@ impl Node {
             proposals: Semaphore::new(config.cluster.proposal_queue),
             proposals_max: config.cluster.proposal_queue,
             takeovers,
+            moves,
+            names_publishers: false.into(),
             lives,
             delayed_due,
             queue_duties,
@@ -395,6 +399,7 @@ fn servers(
         ),
     ];
     servers.extend(periodic.map(|(name, task)| tokio::spawn(permanent(name, stopping, task))));
+    servers.push(tokio::spawn(cluster_watch::raise_protocol(engine.clone())));
     let learning = cluster_watch::learn_cluster_id(engine.clone(), identity.clone());
     let mut ended = engine.ended.clone();
     servers.push(tokio::spawn(async move {

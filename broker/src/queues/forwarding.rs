@@ -16,7 +16,7 @@ use raftmq_mqtt::{
 use raftmq_proto::v1;
 use raftmq_store::{
     queues::{Delivery, Message, Queues, Record, Records, Source, TABLE_LOG},
-    table::{OutgoingKind, Table},
+    table::{Outgoing, OutgoingKind, Table},
 };
 
 /// A round carries no further message when its records have this size.
@@ -27,31 +27,43 @@ const ROUND_ORPHANS: usize = 512;
 
 /// Appends the next messages of the table's outbox.
 pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) {
-    let mut frame = Vec::new();
     for outgoing in table.outbox_after(queues.carried(TABLE_LOG)) {
-        let origin = match outgoing.kind {
-            OutgoingKind::Will => Origin::Will,
-            OutgoingKind::Delayed => Origin::Client,
-            OutgoingKind::DelayedByApi => Origin::Admin,
-        };
-        let Some(publication) = publication_of(&outgoing.message, origin) else {
-            continue;
-        };
-        frame.clear();
-        publication.append_to(&mut frame);
-        records.push(&Record::Published {
-            source: Source::Carried {
-                log: TABLE_LOG,
-                place: outgoing.place,
-            },
-            at_ms: outgoing.message.received_at_ms,
-            frame: &frame,
-            targets: &outgoing.targets,
-        });
+        carry_one(outgoing, records);
         if records.as_bytes().len() >= ROUND_BYTES {
             return;
         }
     }
+}
+
+/// Appends the messages of the outbox behind the place `after`, up to `upto`. The queues then ignore all earlier places,
+/// so those must be carried before.
+pub(crate) fn carry_places(table: &Table, after: u64, upto: u64, records: &mut Records) {
+    let wanted = table
+        .outbox_after(after)
+        .take_while(|outgoing| outgoing.place <= upto);
+    wanted.for_each(|outgoing| carry_one(outgoing, records));
+}
+
+fn carry_one(outgoing: &Outgoing, records: &mut Records) {
+    let origin = match outgoing.kind {
+        OutgoingKind::Will => Origin::Will,
+        OutgoingKind::Delayed => Origin::Client,
+        OutgoingKind::DelayedByApi => Origin::Admin,
+    };
+    let Some(publication) = publication_of(&outgoing.message, origin) else {
+        return;
+    };
+    let mut frame = Vec::new();
+    publication.append_to(&mut frame);
+    records.push(&Record::Published {
+        source: Source::Carried {
+            log: TABLE_LOG,
+            place: outgoing.place,
+        },
+        at_ms: outgoing.message.received_at_ms,
+        frame: &frame,
+        targets: &outgoing.targets,
+    });
 }
 
 /// Removes the carried messages from the table's outbox. A later round repeats the command if it is lost.
@@ -209,6 +221,32 @@ mod tests {
         assert_eq!(queued(&cluster, claim), [(Origin::Will, "")]);
         carry(&cluster.queues, &cluster.table, &mut later);
         assert!(later.is_empty());
+    }
+
+    #[test]
+    fn a_shard_can_put_a_will_before_its_own_records_when_the_leader_is_late() {
+        let mut cluster = Cluster::up().formed();
+        let claim = subscriber(&mut cluster, "a", "t");
+        for client_id in ["first", "second", "third"] {
+            let dying = v1::ClaimSession {
+                client_id: client_id.into(),
+                node_id: 2,
+                will: Some(v1::Will {
+                    message: Some(message(1)),
+                    delay_seconds: 0,
+                }),
+                ..Default::default()
+            };
+            cluster.run(2, v1::op::Kind::ClaimSession(dying));
+        }
+        cluster.lose_node_2();
+        let (mut of_shard, mut of_leader) = (Records::default(), Records::default());
+        carry(&cluster.queues, &cluster.table, &mut of_leader);
+        carry_places(&cluster.table, 0, 2, &mut of_shard);
+        for (records, wills) in [(of_shard, 2), (of_leader, 3)] {
+            cluster.apply(&records);
+            assert_eq!(queued(&cluster, claim).len(), wills);
+        }
     }
 
     #[test]

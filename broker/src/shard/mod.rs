@@ -25,8 +25,8 @@
 //! | [`connection`] | packets in, bytes out, back-pressure |
 //! | [`subscribe`] | SUBSCRIBE and UNSUBSCRIBE |
 //! | [`publish`] | from PUBLISH to its destinations; acknowledgements; share groups; retained and delayed messages; wills |
-//! | [`proposals`] | the commands of a turn for the replicated table |
 //! | [`disconnect`] | the end of a connection, and the release of its session |
+//! | [`proposals`] | the commands of a turn for the replicated table |
 //! | [`deliver`] | into the sessions of this shard: send, queue, replicated queues, retained messages |
 //! | [`policy`] | access rules, topic rewriting, full disk |
 //! | [`report`] | events for `/tail`, plugins and metrics |
@@ -76,7 +76,7 @@ pub use admin::{
     explain::ReceiverState,
     live_sessions::{DrainLoad, LiveSession, SubscribeRefusal},
 };
-pub(crate) use connect::{handshake::AcceptedSocket, old_connection::serve_hear_out};
+pub(crate) use connect::{handshake::AcceptedSocket, hear_out::serve_hear_out};
 pub(crate) use deliver::retained::publication_of;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
 pub use policy::retain_limits::NotRetained;

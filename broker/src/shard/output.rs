@@ -17,7 +17,11 @@ use crate::{
 };
 use answers::Answers;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
-use std::{collections::VecDeque, sync::Arc, task::Waker};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering},
+    task::Waker,
+};
 
 /// The most that a buffer of publications reserves in advance.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
@@ -46,6 +50,10 @@ pub(super) struct Output {
     has_staged: bool,
     /// The log index of the table state that routed all staged publications.
     routed_at: u64,
+    /// A log index at which the table has all connected clients of the shard on this node. 0 while the shard relays.
+    owned_at: u64,
+    /// The `owned_at` of all staged publications.
+    staged_owned_at: u64,
     /// The budget of the visits up to the next hand-over, and in it.
     budget: Budget,
     flusher: Option<Waker>,
@@ -110,6 +118,8 @@ impl Output {
             links: Vec::new(),
             has_staged: false,
             routed_at: 0,
+            owned_at: 0,
+            staged_owned_at: 0,
             budget: Budget::default(),
             flusher: None,
         }
@@ -275,12 +285,34 @@ impl Output {
         is_over.then(|| self.large_buffers.pop_front())?
     }
 
-    /// Hands over the staged frames if the routes have changed, because a batch has only one `routed_at`.
+    /// Notes that the table has all connected clients of the shard on this node at this log index.
+    pub fn owns_clients_at(&mut self, index: u64) {
+        self.owned_at = self.owned_at.max(index);
+    }
+
+    /// The next publications do not come from their publisher's connection, so no move makes them late. Pass the result
+    /// to [`Output::owns_clients_at`] behind the last one.
+    #[must_use]
+    pub fn begin_relay(&mut self) -> u64 {
+        std::mem::take(&mut self.owned_at)
+    }
+
+    /// Each link that has not confirmed all publications so far, with the position of the last.
+    pub fn unconfirmed(&self) -> Vec<(Arc<Link>, u64)> {
+        let all = self.peers.iter().zip(&self.links);
+        all.filter(|(link, staged)| {
+            link.acknowledged(self.id).load(Ordering::Acquire) < staged.position
+        })
+        .map(|(link, staged)| (link.clone(), staged.position))
+        .collect()
+    }
+
+    /// Hands over the staged frames if the table has changed, because a batch has only one `routed_at` and `owned_at`.
     #[inline]
     fn begin_staging(&mut self, routed_at: u64) {
-        if self.routed_at != routed_at {
+        if self.routed_at != routed_at || self.staged_owned_at != self.owned_at {
             self.hand_over();
-            self.routed_at = routed_at;
+            (self.routed_at, self.staged_owned_at) = (routed_at, self.owned_at);
         }
         self.has_staged = true;
         self.wake();
@@ -299,6 +331,7 @@ impl Output {
                     shard: self.id,
                     upto: staged.position,
                     routed_at,
+                    owned_at: self.staged_owned_at,
                     frames,
                 });
             }

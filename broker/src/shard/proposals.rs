@@ -61,6 +61,8 @@ pub(super) type Decision = Option<Result<Outcome, ProposeError>>;
 pub(super) struct Proposals {
     /// The unanswered SUBSCRIBE and UNSUBSCRIBE packets of all clients.
     requests: usize,
+    /// The undecided retained messages of all clients.
+    retained: usize,
     staged: Group,
     /// The pledge that the retained messages of `staged` share.
     pledge: Weak<Pledge>,
@@ -118,6 +120,10 @@ impl Proposals {
         for group in self.stage(op, continuation) {
             group.send(engine, me);
         }
+        // A larger group would get its permits in several steps, and later commands could overtake its end.
+        if self.staged.ops.len() >= engine.proposals_max {
+            self.submit_staged(engine, me);
+        }
     }
 
     /// Proposes the staged commands now.
@@ -148,6 +154,15 @@ impl Proposals {
         }
     }
 
+    /// Whether the table has yet to decide on a retained message.
+    pub fn has_retained(&self) -> bool {
+        self.retained > 0
+    }
+
+    pub fn retained_decided(&mut self) {
+        self.retained -= 1;
+    }
+
     pub fn requests(&self) -> usize {
         self.requests
     }
@@ -161,6 +176,7 @@ impl Proposals {
     #[must_use]
     fn stage(&mut self, mut op: Option<v1::Op>, continuation: Continuation) -> Vec<Group> {
         self.requests += usize::from(continuation.subscriber().is_some());
+        self.retained += usize::from(matches!(continuation, Continuation::Retain { .. }));
         if let Some(op) = op.take_if(|op| is_large(op) || self.is_behind_large(op)) {
             // Earlier commands are decided first.
             let mut groups = Vec::from_iter(self.take_staged());
@@ -225,13 +241,13 @@ pub(super) async fn ask(shard: &ShardRef, op: v1::Op) -> Result<Outcome, Propose
     decided.await.unwrap_or(Err(ProposeError::Stopped))
 }
 
-/// The publisher and the topic of a command that sets a retained message.
-fn retained_by(op: &v1::Op) -> Option<(&str, &str)> {
+/// The publisher, its epoch and the topic of a command that sets a retained message.
+fn retained_by(op: &v1::Op) -> Option<(&str, u64, &str)> {
     let Some(Kind::SetRetained(set)) = &op.kind else {
         return None;
     };
     let message = set.message.as_ref()?;
-    Some((&message.client_id, &message.topic))
+    Some((&message.client_id, set.epoch, &message.topic))
 }
 
 fn is_large(op: &v1::Op) -> bool {
@@ -274,7 +290,7 @@ mod tests {
                 payload: payload.into(),
                 ..Default::default()
             });
-            let kind = Some(Kind::SetRetained(v1::SetRetained { message }));
+            let kind = Some(Kind::SetRetained(v1::SetRetained { message, epoch: 0 }));
             v1::Op { kind }
         };
         let proposals = &mut Proposals::default();

@@ -44,6 +44,8 @@ pub(super) struct RecordBuffer {
     waits: VecDeque<(u64, Wait)>,
     /// Connections whose output waits for a proposal.
     held: Vec<SessionKey>,
+    /// The last place of the table's outbox that was staged here.
+    carried: u64,
     /// The encoded targets of the current [`Draft`].
     targets: Vec<u8>,
     frame: Vec<u8>,
@@ -58,6 +60,7 @@ impl Default for RecordBuffer {
             applied: 0,
             waits: VecDeque::new(),
             held: Vec::new(),
+            carried: 0,
             targets: Vec::new(),
             frame: Vec::new(),
         }
@@ -81,6 +84,13 @@ impl RecordBuffer {
     pub fn append(&mut self, records: &Records) {
         self.urgency = Urgency::Awaited;
         self.staged.append(records);
+    }
+
+    /// Notes that the caller stages the table's outbox up to `place`. Returns the last place that was staged before.
+    pub fn carry_upto(&mut self, place: u64) -> u64 {
+        let before = self.carried;
+        self.carried = before.max(place);
+        before
     }
 
     /// Begins the record of a message.

@@ -28,6 +28,7 @@ pub(super) fn lost_clients(own: u64, events: &[TableEvent], phase: Phase) -> Los
                     node_id: (*node).into(),
                     at_ms,
                     client: named(client),
+                    epoch: client.epoch.into(),
                     reason,
                     terminated: None,
                 });
@@ -94,6 +95,7 @@ mod tests {
             reason: "its node went down",
             clients: vec![table::LostClient {
                 client_id: "c".into(),
+                epoch: 7.into(),
                 username: String::new(),
                 peer_address: "10.0.0.9:1234".into(),
             }],

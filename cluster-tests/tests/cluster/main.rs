@@ -19,6 +19,7 @@ mod t23_slow_disk;
 mod t30_one_session_per_client_id;
 mod t31_takeover;
 mod t32_before_connack;
+mod t33_successors;
 mod t40_kill;
 mod t41_start_order;
 mod t42_dead_node;

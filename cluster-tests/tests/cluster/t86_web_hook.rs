@@ -209,7 +209,7 @@ async fn each_event_is_reported_once_by_the_node_where_it_happens_with_all_its_f
 fn check_fields(events: &[Value]) {
     let connected = fixed(
         found(events, "client_connected of pub"),
-        &["ipaddress", "connected_at", "keepalive"],
+        &["ipaddress", "connected_at", "keepalive", "epoch"],
     );
     let expected = json!({"action": "client_connected", "node": 2, "clientid": "pub",
         "username": "u", "proto_ver": 4, "clean_session": true, "session_present": false});

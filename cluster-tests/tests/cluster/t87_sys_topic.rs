@@ -48,6 +48,7 @@ fn fixed(message: &Message) -> (String, Value) {
         "connected_at",
         "disconnected_at",
         "created_at",
+        "epoch",
     ] {
         fields.remove(changing);
     }

@@ -263,6 +263,7 @@ mod tests {
         Op {
             kind: Some(Kind::SetRetained(SetRetained {
                 message: Some(message),
+                epoch: 0,
             })),
         }
     }

@@ -139,12 +139,20 @@ impl Queues {
     fn admit(&mut self, source: Source) -> Result<bool, Refusal> {
         Ok(match source {
             Source::Unchecked => true,
-            Source::Session { claim, packet_id } => {
-                let queue = owned(&mut self.sessions, claim)?;
-                packet_id == 0
-                    || self
-                        .offline
-                        .change(queue, |queue| queue.unreleased.insert(packet_id))
+            Source::Session { claim, packet_id } => self.admit_packet(claim, packet_id)?,
+            Source::Ordinary { client, epoch } => {
+                // An ordinary session has only one claim.
+                let session = SessionId(epoch);
+                self.admit_publisher(client, Claim { session, epoch })?;
+                true
+            }
+            Source::Persistent {
+                client,
+                claim,
+                packet_id,
+            } => {
+                self.admit_publisher(client, claim)?;
+                self.admit_packet(claim, packet_id)?
             }
             Source::Carried { log, place } => {
                 let last = self.carried.entry(log).or_default();
@@ -153,6 +161,31 @@ impl Queues {
                 is_new
             }
         })
+    }
+
+    #[inline(always)]
+    fn admit_packet(&mut self, claim: Claim, packet_id: u16) -> Result<bool, Refusal> {
+        let queue = owned(&mut self.sessions, claim)?;
+        Ok(packet_id == 0
+            || self
+                .offline
+                .change(queue, |queue| queue.unreleased.insert(packet_id)))
+    }
+
+    /// Refuses a message that a later connection of its client has overtaken (G6).
+    #[inline(always)]
+    fn admit_publisher(&mut self, client: u64, claim: Claim) -> Result<(), Refusal> {
+        if !self.publishers.is_current(client, claim.epoch) {
+            if self
+                .publishers
+                .get(client)
+                .is_some_and(|latest| latest > claim.epoch)
+            {
+                return Err(Refusal::Stale(claim));
+            }
+            self.publishers.insert(client, claim.epoch);
+        }
+        Ok(())
     }
 
     fn distribute(

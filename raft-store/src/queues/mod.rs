@@ -8,6 +8,7 @@
 //! | `batches` | which batches of the log count |
 //! | `apply` | the effect of each record |
 //! | `queue` | one session: its claim, its limit, and the deliveries that its client may have seen |
+//! | `recent` | the bounded map of publishers |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
 //! | `counts` | message counts for operators |
@@ -22,6 +23,7 @@ mod messages;
 mod packet_ids;
 mod queue;
 mod reader;
+mod recent;
 mod record;
 mod slots;
 mod snapshot;
@@ -43,6 +45,7 @@ pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;
 pub use self::queue::{DropPolicy, Queue, QueueLimits};
 pub use self::reader::Malformed;
+pub use self::recent::Recent;
 pub use self::record::{Claim, ImportedDelivery, Owner, Record, Records, Source};
 pub use self::snapshot::QUEUES_FORMAT;
 pub use self::target::{Options, Path, Target};
@@ -61,6 +64,8 @@ pub struct Queues {
     last_orphan: u64,
     /// The last place that was carried from each log.
     carried: BTreeMap<u64, u64>,
+    /// The highest epoch under which each client has published.
+    publishers: Recent<u64>,
     offline: Offline,
     id_space: IdSpace,
 }
@@ -130,6 +135,14 @@ impl Queues {
     /// The last place that was carried from a log; 0: none.
     pub fn carried(&self, log: u64) -> u64 {
         self.carried.get(&log).copied().unwrap_or(0)
+    }
+
+    /// The latest position of the table's log that the state names, as an epoch; 0: none.
+    pub(crate) fn highest_epoch(&self) -> u64 {
+        let claims = self.iter().map(|(id, queue)| id.0.max(queue.epoch()));
+        let generations = self.publishers.generations.iter();
+        let publishers = generations.flat_map(|generation| generation.values().copied());
+        claims.chain(publishers).max().unwrap_or(0)
     }
 
     /// The memory of all messages and deliveries. Equal on all nodes.

@@ -28,13 +28,30 @@ pub struct Owner<'a> {
 /// The origin of a message, which decides whether the message counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// An ordinary session or the broker. Always counts.
+    /// The broker. Until protocol version 6 is in use, also an ordinary session. Always counts.
     Unchecked,
     /// A persistent session. Counts while the claim is the latest, which keeps the order across reconnects.
     Session {
         /// The publisher.
         claim: Claim,
         /// The identifier of a QoS 2 message, which counts once until its release; 0 for QoS 1.
+        packet_id: u16,
+    },
+    /// An ordinary session. Counts unless a later connection of its client has published.
+    Ordinary {
+        /// A hash of the client identifier, equal on all nodes.
+        client: u64,
+        /// The claim of the connection.
+        epoch: u64,
+    },
+    /// A persistent session. Counts if it would as [`Source::Session`] and as [`Source::Ordinary`], which also keeps the
+    /// order when the client begins a new session.
+    Persistent {
+        /// As in [`Source::Ordinary`].
+        client: u64,
+        /// The publisher.
+        claim: Claim,
+        /// As in [`Source::Session`].
         packet_id: u16,
     },
     /// Another log, read in its order. Each place counts once.
@@ -336,6 +353,21 @@ impl Source {
                 put_u64(out, log);
                 put_u64(out, place);
             }
+            Source::Ordinary { client, epoch } => {
+                out.push(3);
+                put_u64(out, client);
+                put_u64(out, epoch);
+            }
+            Source::Persistent {
+                client,
+                claim,
+                packet_id,
+            } => {
+                out.push(4);
+                put_u64(out, client);
+                claim.append_to(out);
+                put_u16(out, packet_id);
+            }
         }
     }
 
@@ -349,6 +381,15 @@ impl Source {
             2 => Source::Carried {
                 log: from.u64()?,
                 place: from.u64()?,
+            },
+            3 => Source::Ordinary {
+                client: from.u64()?,
+                epoch: from.u64()?,
+            },
+            4 => Source::Persistent {
+                client: from.u64()?,
+                claim: Claim::read(from)?,
+                packet_id: from.u16()?,
             },
             _ => return Err(Malformed),
         })

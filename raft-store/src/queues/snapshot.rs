@@ -1,7 +1,7 @@
 //! The queues as a stream of items, each a 32-bit length, a tag byte and fields.
 //!
 //! Equal states give equal bytes, so a hash of the stream compares replicas. A message stands once, before its first
-//! delivery. The orphans come before the first queue.
+//! delivery. The orphans come before the first queue, and the publishers before the orphans.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -11,17 +11,25 @@ use rustc_hash::FxHashMap;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
+use super::recent::GENERATION_MAX;
 use super::slots::Slot;
 use super::{Claim, Delivery, IdSpace, Options, Owner, Queue, Queues, SessionId, Stage};
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 1;
+pub const QUEUES_FORMAT: u16 = 2;
+/// The format of a state without publishers. Nodes of protocol versions 4 and 5 read and hash only this one.
+const WITHOUT_PUBLISHERS: u16 = 1;
 
 const HEADER: u8 = 1;
 const QUEUE: u8 = 2;
 const MESSAGE: u8 = 3;
 const DELIVERY: u8 = 4;
 const END: u8 = 5;
+const PUBLISHERS: u8 = 6;
+
+fn is_known(format: u16) -> bool {
+    (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
+}
 
 impl Queues {
     /// Whether this program reads the format that the first item names.
@@ -29,7 +37,7 @@ impl Queues {
         let mut start = [0; 7];
         input.read_exact(&mut start)?;
         let [.., tag, low, high] = start;
-        Ok(tag == HEADER && u16::from_le_bytes([low, high]) == QUEUES_FORMAT)
+        Ok(tag == HEADER && is_known(u16::from_le_bytes([low, high])))
     }
 
     /// Writes the state.
@@ -39,8 +47,12 @@ impl Queues {
             item: Vec::new(),
             written: FxHashMap::default(),
         };
+        let format = match self.publishers.is_empty() {
+            true => WITHOUT_PUBLISHERS,
+            false => QUEUES_FORMAT,
+        };
         writer.item(HEADER, |out| {
-            put_u16(out, QUEUES_FORMAT);
+            put_u16(out, format);
             put_u16(out, self.id_space.highest);
             put_u16(out, self.id_space.front as u16);
             put_u64(out, self.last_orphan);
@@ -49,6 +61,21 @@ impl Queues {
                 put_u64(out, *place);
             }
         })?;
+        for generation in self
+            .publishers
+            .generations
+            .iter()
+            .filter(|all| !all.is_empty())
+        {
+            let mut publishers = Vec::from_iter(generation.iter());
+            publishers.sort_unstable();
+            writer.item(PUBLISHERS, |out| {
+                for (client, epoch) in publishers {
+                    put_u64(out, *client);
+                    put_u64(out, *epoch);
+                }
+            })?;
+        }
         self.orphans()
             .try_for_each(|orphan| writer.delivery(self, orphan))?;
         let mut sessions: Vec<_> = self.iter().collect();
@@ -178,6 +205,7 @@ impl Loader {
         match from.u8()? {
             HEADER if !self.has_header => self.header(from)?,
             _ if !self.has_header => return Err(Malformed),
+            PUBLISHERS => self.publishers(from)?,
             QUEUE => self.queue(from)?,
             MESSAGE => {
                 let at_ms = from.u64()?;
@@ -192,6 +220,15 @@ impl Loader {
         } else {
             Err(Malformed)
         }
+    }
+
+    fn publishers(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        let mut generations = self.state.publishers.generations.iter_mut();
+        let generation = Arc::make_mut(generations.find(|all| all.is_empty()).ok_or(Malformed)?);
+        while !from.is_empty() && generation.len() < GENERATION_MAX {
+            generation.insert(from.u64()?, from.u64()?);
+        }
+        Ok(())
     }
 
     fn queue(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
@@ -231,7 +268,7 @@ impl Loader {
 
     fn header(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
         let (format, highest, front) = (from.u16()?, from.u16()?, from.u16()?);
-        if format != QUEUES_FORMAT || front >= highest {
+        if !is_known(format) || front >= highest {
             return Err(Malformed);
         }
         self.has_header = true;

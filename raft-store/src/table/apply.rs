@@ -8,8 +8,7 @@ mod queues;
 mod restore;
 mod retained;
 mod subscriptions;
-
-use std::sync::Arc;
+mod wills;
 
 use raftmq_proto::v1::{self, Batch, Entry, Message, Op, Will, op::Kind};
 
@@ -26,8 +25,8 @@ struct Run<'t> {
     /// The entry's log index.
     index: u64,
     applied: Applied,
-    /// If set, due wills become delayed messages, which one node publishes when it is up.
-    wills_wait: bool,
+    /// Set while a `NodeUp` ends the earlier life of its node.
+    is_restart: bool,
     /// Set while the command was assembled from parts, so that nothing else shares its buffer.
     owns_content: bool,
 }
@@ -40,7 +39,7 @@ impl Table {
             table: self,
             index,
             applied: Applied::default(),
-            wills_wait: false,
+            is_restart: false,
             owns_content: false,
         };
         let mut place = 0;
@@ -430,30 +429,6 @@ impl Run<'_> {
             Some(session) if session.epoch.0 != epoch => Err(Refusal::StaleEpoch),
             Some(session) => Ok(session),
         }
-    }
-
-    /// Publishes the will of `claim` on `node`. Every node delivers it when it applies this entry. The same entry
-    /// stores a retained will [MQTT-3.1.2-14], [MQTT-3.1.2-15].
-    fn publish_will(&mut self, will: &Will, (node, claim): (NodeId, Epoch), now_ms: u64) {
-        let Some(message) = &will.message else { return };
-        let message = Arc::new(Message {
-            received_at_ms: now_ms,
-            ..message.clone()
-        });
-        if self.wills_wait {
-            self.leave_to_one_node(claim, message, now_ms);
-            return;
-        }
-        if message.retain {
-            // An invalid will topic is already refused at CONNECT, so the error can be ignored.
-            let _ = self.table.retained.set(message.clone());
-        }
-        // The number of earlier events distinguishes the wills of one entry.
-        let turn = self.index.wrapping_add(self.applied.events.len() as u64);
-        let mut due = self.table.due_will(message.clone(), turn);
-        self.send_out_will(&mut due);
-        self.applied.events.push(TableEvent::WillDue(due));
-        self.counted(node, Countable::WillPublished(message));
     }
 
     fn tick(&mut self, now_ms: u64) -> Outcome {

@@ -98,6 +98,7 @@ mod tests {
                 payload: "x".into(),
                 ..Default::default()
             }),
+            epoch: 0,
         })
     }
 

@@ -261,6 +261,8 @@ pub enum TableEvent {
 pub struct LostClient {
     /// Client identifier.
     pub client_id: Arc<str>,
+    /// The claim of the connection.
+    pub epoch: Epoch,
     /// User name; empty: none.
     pub username: String,
     /// "ip:port" of the client.

@@ -18,6 +18,7 @@ mod parts;
 mod persistence;
 mod restore;
 mod snapshots;
+mod successors;
 mod wills;
 
 /// A table with its log.
@@ -447,6 +448,7 @@ fn the_last_retained_message_in_the_log_wins_and_an_empty_one_deletes() {
     for (node, payload) in [(1, "x"), (2, "y")] {
         let set = v1::SetRetained {
             message: Some(message("t", payload)),
+            epoch: 0,
         };
         assert_eq!(world.run(node, Kind::SetRetained(set)).0, Outcome::Retained);
     }
@@ -458,6 +460,7 @@ fn the_last_retained_message_in_the_log_wins_and_an_empty_one_deletes() {
         1,
         Kind::SetRetained(v1::SetRetained {
             message: Some(message("t", "")),
+            epoch: 0,
         }),
     );
     assert!(world.table.retained("t").is_none());
@@ -840,6 +843,7 @@ fn retained_messages_are_read_in_the_order_of_their_topics() {
     for (topic, payload) in [("b", "x"), ("a/b", "x"), ("c", "x"), ("a", "x"), ("c", "")] {
         let set = v1::SetRetained {
             message: Some(message(topic, payload)),
+            epoch: 0,
         };
         world.run(1, Kind::SetRetained(set));
     }

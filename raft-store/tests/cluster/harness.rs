@@ -539,6 +539,7 @@ pub fn note(topic: &str, text: &str) -> Op {
     Op {
         kind: Some(Kind::SetRetained(SetRetained {
             message: Some(message),
+            epoch: 0,
         })),
     }
 }

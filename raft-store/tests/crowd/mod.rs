@@ -101,7 +101,7 @@ impl Crowd {
             received_at_ms: NOW_MS,
             ..Default::default()
         });
-        self.run(Kind::SetRetained(SetRetained { message }));
+        self.run(Kind::SetRetained(SetRetained { message, epoch: 0 }));
     }
 }
 

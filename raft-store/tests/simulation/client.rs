@@ -234,8 +234,12 @@ impl Client {
             if fate.qos != qos || fate.stream.is_none() || (qos == 1 && !has_all_copies) {
                 continue;
             }
+            // The queues also keep the order across the sessions of a publisher. The model's links do not.
+            let stream = fate
+                .stream
+                .map(|(client, session)| (client, (!is_queued).then_some(session)));
             if latest
-                .insert((fate.stream, fate.topic, is_queued), place)
+                .insert((stream, fate.topic, is_queued), place)
                 .is_some_and(|older| older > place)
             {
                 ledger.fail_message(

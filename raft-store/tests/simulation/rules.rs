@@ -43,6 +43,8 @@ rules! {
     RecordNamesPacketId: 1 => "came twice",
     /// The record of a persistent publisher's QoS 1 message names its claim.
     RecordNamesClaim: 756 => "overtook an older one",
+    /// The record of a message names its client, so that it cannot follow one of the client's next session.
+    RecordNamesClient: 38 => "overtook an older one",
     /// QoS 2 of a persistent publisher reaches all subscribers through the log.
     Qos2GoesByLog: 2 => "came twice",
     /// The limit of all queues is checked before any subscriber gets the message.

@@ -62,6 +62,10 @@ fn explained(reason: &str) -> (&str, &'static str) {
             "it published them with QoS 0, and the node was overloaded",
             "Publish with QoS 1, or add nodes.",
         ),
+        "publisher_moved" => (
+            "it published them, and connected to another node while they were held up on a link",
+            "raftmq ctl doctor names slow links. A persistent session repeats its QoS 1 and 2 messages.",
+        ),
         "no_session" => (
             "its session had ended or moved when they arrived",
             "If the client is in a share group: keep at least two clients in the group.",

@@ -10,6 +10,7 @@ fn chunk(bytes: usize, upto: u64, routed_at: u64) -> Chunk {
         shard: ShardId(0),
         upto,
         routed_at,
+        owned_at: 1,
         frames: vec![0; bytes],
     }
 }
@@ -21,6 +22,18 @@ async fn a_batch_holds_only_chunks_routed_at_the_same_log_index() {
     link.send(chunk(1, 2, 8));
     assert_eq!(link.next_batch().map(|batch| batch.routed_at), Some(7));
     assert_eq!(link.next_batch().map(|batch| batch.routed_at), Some(8));
+}
+
+#[tokio::test]
+async fn a_relayed_chunk_shares_no_batch_with_one_that_a_move_can_make_late() {
+    let link = link();
+    link.send(chunk(1, 1, 7));
+    link.send(Chunk {
+        owned_at: 0,
+        ..chunk(1, 2, 7)
+    });
+    assert_eq!(link.next_batch().map(|batch| batch.owned_at), Some(1));
+    assert_eq!(link.next_batch().map(|batch| batch.owned_at), Some(0));
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Converts a notice to JSON, with the same fields as RMQTT's web hooks.
+//! Converts a notice to JSON, with the fields of RMQTT's web hooks. The events of a connection also have its epoch.
 
 use crate::{
     config::Compatibility,
@@ -44,6 +44,7 @@ pub(in crate::plugin) fn body(
         }
         What::Connected {
             introduction,
+            epoch,
             session_present,
             user_properties,
         } => {
@@ -51,10 +52,12 @@ pub(in crate::plugin) fn body(
             if introduction.version == Version::V5 {
                 add(&mut body, "user_properties", json!(user_properties));
             }
+            add(&mut body, "epoch", json!(epoch));
             add(&mut body, "connected_at", json!(notice.at_ms));
             add(&mut body, "session_present", json!(session_present));
         }
-        What::Disconnected { reason } => {
+        What::Disconnected { epoch, reason } => {
+            add(&mut body, "epoch", json!(epoch));
             add(&mut body, "disconnected_at", json!(notice.at_ms));
             add(&mut body, "reason", json!(worded(reason, compatibility)));
         }
@@ -293,12 +296,14 @@ pub(in crate::plugin) mod tests {
         assert_eq!(refused["clean_session"], true);
         let what = |introduction| What::Connected {
             introduction,
+            epoch: 9,
             session_present: true,
             user_properties: vec![("site".to_owned(), "7".to_owned())],
         };
         let connected = made(&notice(what(introduction)));
         assert_eq!(connected["connected_at"], 1_700_000_000_123_u64);
         assert_eq!(connected["session_present"], true);
+        assert_eq!(connected["epoch"], 9);
         assert!(connected.get("user_properties").is_none(), "not in 3.1.1");
         introduction.version = Version::V5;
         let connected = made(&notice(what(introduction)));

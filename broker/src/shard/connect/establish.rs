@@ -52,7 +52,7 @@ pub(in crate::shard) struct WonClaim {
     pub session_present: bool,
     /// The claim of a persistent session's queue.
     pub queue: Option<Claim>,
-    /// The previous owner of a resumed session.
+    /// The previous claim of the client identifier, if the table still had its session.
     pub previous: Option<Previous>,
 }
 
@@ -253,7 +253,7 @@ async fn win_session(
         }) => WonClaim {
             epoch: epoch.into(),
             session_present,
-            previous: previous.filter(|_| session_present),
+            previous,
             queue: is_persistent.then_some(Claim {
                 session,
                 epoch: epoch.into(),

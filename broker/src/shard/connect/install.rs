@@ -25,6 +25,7 @@ use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, ReasonCode, Version},
     topic_alias::OutboundAliases,
 };
+use raftmq_store::table::Epoch;
 use std::sync::Arc;
 
 /// Creates connections. It cannot route, subscribe or read from a socket.
@@ -76,15 +77,19 @@ impl Installer<'_> {
         let key = in_flight.key();
         self.claimant.own(in_flight, request, won, settings)?;
         self.count_connected(request);
+        let output = &mut *self.claimant.deliverer.output;
+        output.owns_clients_at(Epoch(won.epoch).index());
         let peer = authorized.identity.peer;
         self.claimant
             .deliverer
             .reporter()
             .notify_connack(request, peer, ReasonCode::Success);
-        self.claimant
-            .deliverer
-            .reporter()
-            .notify_connected(request, peer, won.session_present);
+        self.claimant.deliverer.reporter().notify_connected(
+            request,
+            peer,
+            won.epoch,
+            won.session_present,
+        );
         let id = self.arrivals.connection_id();
         let (authentication, proof) = authorized.authentication.unzip();
         let cluster_id = request.is_bridge.then(|| self.engine.cluster_id());

@@ -12,6 +12,7 @@
 //! | `bans` | banned clients |
 //! | `auth_exchange` | enhanced authentication with AUTH packets |
 //! | `old_connection` | waits for the last packets of the client's previous connection |
+//! | `hear_out` | the old node's side of that wait |
 //! | `claim` | the command that claims the client identifier in the table |
 //! | `queue_claim` | claims the replicated queue of a persistent session |
 //! | `ownership` | updates the session entry when a claim is won or lost |
@@ -27,6 +28,7 @@ mod claim;
 mod connack;
 pub(super) mod establish;
 pub(super) mod handshake;
+pub(super) mod hear_out;
 mod install;
 pub(super) mod old_connection;
 mod ownership;

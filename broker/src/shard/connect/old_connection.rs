@@ -5,22 +5,34 @@
 //! session that the client has ended, or publish a will that the client has discarded. So if the table shows the client
 //! as connected, the new node first asks the old node to *hear out* the old connection: to finish reading it.
 //! [MQTT-3.14.4-3], [MQTT-3.1.2-10]
+//!
+//! Messages of the old connection that arrive after the claim are refused (G6). So a connection that has just ended is
+//! heard out, too. `hear_out` has the old node's side.
 
 use crate::{
+    clock::wall_clock_ms,
     engine::Engine,
     scheduler,
     shard::{
         ShardRef,
         connection::{read_barrier, state::ConnectionId},
-        event_loop::mailbox::Mail,
     },
 };
 use raftmq_proto::v1;
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-/// How long to wait for the old connection. After that the claim is proposed anyway. If the old node is dead, the fence
+/// How long to wait for an answer of the old node. After that the claim is proposed anyway. If the old node is dead, the fence
 /// still waits for its lease to expire.
 const OLD_CONNECTION_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long to ask again while the old node answers that messages are still on their way. The 64 MiB of large commands
+/// that a node can hold take 2.5 s.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The messages of a connection that ended earlier than this have arrived, or are held up by a fault.
+const JUST_ENDED_MS: u64 = 10_000;
 /// Yields to the runtime that let a connection read the bytes already in the kernel. One pass polls the sockets, and
 /// the next runs the woken tasks.
 const YIELDS: u32 = 3;
@@ -87,14 +99,7 @@ pub(super) async fn finish_old_connection(shard: &ShardRef, client_id: &str, arr
 async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
     until_claimed(shard, client_id).await;
     let engine = shard.lock().engine.clone();
-    let node = {
-        let table = engine.store.table().read();
-        let session = table.session(client_id);
-        session
-            .filter(|session| session.connected)
-            .map(|s| u64::from(s.node))
-    };
-    match node {
+    match old_node(&engine, client_id) {
         None => {}
         // Reading is enough here, because the log keeps the order of one node's proposals.
         Some(node) if node == engine.node_id => {
@@ -104,20 +109,46 @@ async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
             )
             .await;
         }
-        Some(node) => request_hear_out(&engine, node, client_id).await,
+        Some(node) => {
+            let deadline = Instant::now() + BUSY_TIMEOUT;
+            while request_hear_out(&engine, node, client_id).await.is_busy
+                && Instant::now() < deadline
+            {}
+        }
     }
 }
 
+/// The node of the client's connection, or another running node on which its last connection has just ended.
+fn old_node(engine: &Engine, client_id: &str) -> Option<u64> {
+    let table = engine.store.table().read();
+    let (node, ended_at_ms) = match table.session(client_id) {
+        Some(session) if session.connected => return Some(session.node.into()),
+        Some(session) => (session.node, session.disconnected_at_ms),
+        None => engine.moves.last_end(client_id)?,
+    };
+    let has_just_ended = wall_clock_ms().saturating_sub(ended_at_ms) < JUST_ENDED_MS;
+    (has_just_ended && node.0 != engine.node_id && table.is_node_up(node)).then_some(node.0)
+}
+
 /// Waits until the packets of the client's old connection on another node have taken effect, or that node is too slow.
-pub(super) async fn request_hear_out(engine: &Engine, node: u64, client_id: &str) {
+pub(super) async fn request_hear_out(
+    engine: &Engine,
+    node: u64,
+    client_id: &str,
+) -> v1::HearOutReply {
     let request = v1::HearOutRequest {
         origin: engine.link_origin(),
         client_id: client_id.to_owned(),
     };
     let asking = engine.hear_out(node, request);
-    if let Ok(Err(error)) = tokio::time::timeout(OLD_CONNECTION_TIMEOUT, asking).await {
-        tracing::debug!(client_id, node, %error, "the client's old connection was not heard out");
+    match tokio::time::timeout(OLD_CONNECTION_TIMEOUT, asking).await {
+        Ok(Ok(reply)) => return reply,
+        Ok(Err(error)) => {
+            tracing::debug!(client_id, node, %error, "the client's old connection was not heard out")
+        }
+        Err(_) => {}
     }
+    v1::HearOutReply::default()
 }
 
 /// Waits until the client has no claim in flight on this node.
@@ -133,23 +164,8 @@ async fn until_claimed(shard: &ShardRef, client_id: &str) {
     }
 }
 
-/// Serves the request of the client's new node: reads the rest of the old connection, and waits for its release.
-pub(crate) async fn serve_hear_out(engine: &Engine, request: v1::HearOutRequest) {
-    let (answer, answered) = tokio::sync::oneshot::channel();
-    engine
-        .mailbox_of(&request.client_id)
-        .put(Mail::Run(Box::new(move |shard| {
-            let shard = shard.clone();
-            scheduler::spawn(async move {
-                hear_out(&shard, &request.client_id).await;
-                let _ = answer.send(());
-            });
-        })));
-    let _ = answered.await;
-}
-
 /// Lets the client's connection handle all bytes received so far, including packets held at the read barrier.
-async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
+pub(super) async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
     loop {
         for _ in 0..YIELDS {
             scheduler::yield_now().await;
@@ -159,31 +175,6 @@ async fn read_received_bytes(shard: &ShardRef, client_id: &str) {
         }
         tokio::time::sleep(ARRIVAL_POLL).await;
     }
-}
-
-/// Runs on the shard of the client, for at most [`OLD_CONNECTION_TIMEOUT`].
-async fn hear_out(shard: &ShardRef, client_id: &str) {
-    let finishing = async {
-        read_received_bytes(shard, client_id).await;
-        let engine = shard.lock().engine.clone();
-        let is_persistent = engine
-            .store
-            .table()
-            .read()
-            .session(client_id)
-            .is_some_and(|session| session.is_persistent);
-        if is_persistent {
-            let applied = shard.lock().records_applied();
-            let _ = applied.await;
-        }
-        loop {
-            let Some(decided) = shard.lock().releases.awaited(client_id) else {
-                return;
-            };
-            decided.notified().await;
-        }
-    };
-    let _ = tokio::time::timeout(OLD_CONNECTION_TIMEOUT, finishing).await;
 }
 
 #[cfg(test)]

@@ -12,11 +12,13 @@ use crate::{
     connect_request::ConnectRequest,
     engine::Engine,
     engine_settings::EngineSettings,
-    shard::{ShardRef, sessions::SessionKey},
+    events::NoticeKind,
+    queues::carry_places,
+    shard::{Shard, ShardRef, sessions::SessionKey},
 };
 use raftmq_mqtt::{codec::ReasonCode, session::QueueDrop};
 use raftmq_store::{
-    queues::{Claim, DropPolicy, Owner, QueueLimits, Record, TABLE_LOG},
+    queues::{Claim, DropPolicy, Owner, QueueLimits, Record, Records, TABLE_LOG},
     table::Previous,
 };
 use std::time::Duration;
@@ -25,7 +27,7 @@ use tokio::time::{Instant, timeout};
 /// How long a CONNECT waits for the queues. An election takes less.
 const QUEUE_CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a CONNECT waits for the will of the client's previous connection.
+/// How long a CONNECT waits for the leader to carry the will of the client's previous connection.
 const WILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Refuses a CONNECT whose queue is behind on this node, or is not imported in time. Call it before the claim, which ends
@@ -53,17 +55,26 @@ pub(super) async fn claim_queue(
     settings: &EngineSettings,
 ) -> Result<(), Refusal> {
     let (engine, client_id) = (shard.lock().engine.clone(), &*request.client_id);
-    await_will(&engine, client_id).await;
+    await_will(shard, &engine, client_id).await;
+    // The old connection's last records come first. Without them, more messages would be resent than were sent. Plugins
+    // hear of its end before they hear of this connection.
+    if let Some(previous) = won
+        .previous
+        .filter(|previous| is_on_other_node(&engine, *previous))
+    {
+        let resumed = won.queue.filter(|_| won.session_present);
+        let is_reported = previous.connected
+            && shard
+                .lock()
+                .reporter()
+                .wants(NoticeKind::ClientDisconnected);
+        if is_reported || resumed.is_some_and(|claim| !is_end_recorded(&engine, claim, previous)) {
+            Box::pin(request_hear_out(&engine, previous.node.into(), client_id)).await;
+        }
+    }
     let Some(claim) = won.queue else {
         return Ok(());
     };
-    // The old connection's last records come first. Without them, more messages would be resent than were sent.
-    if let Some(node) = won
-        .previous
-        .and_then(|previous| unfinished_on(&engine, claim, previous))
-    {
-        Box::pin(request_hear_out(&engine, node, client_id)).await;
-    }
     let applied = {
         let mut shard = shard.lock();
         shard.claimant().replace_connection(key, won.epoch);
@@ -85,25 +96,40 @@ pub(super) async fn claim_queue(
 
 /// Waits until persistent subscribers have the will of the client's previous connection. Otherwise its "offline" could
 /// follow the "online" that the client publishes after CONNACK.
-async fn await_will(engine: &Engine, client_id: &str) {
+async fn await_will(shard: &ShardRef, engine: &Engine, client_id: &str) {
     let Some(place) = engine.store.table().read().last_outgoing_will(client_id) else {
         return;
     };
     let is_carried = || engine.store.queues().read().carried(TABLE_LOG) >= place;
     let deadline = Instant::now() + WILL_TIMEOUT;
-    while !is_carried() && Instant::now() < deadline {
+    while !is_carried() {
+        if Instant::now() >= deadline {
+            return carry_outbox(shard, engine, place);
+        }
         tokio::time::sleep(ARRIVAL_POLL).await;
     }
 }
 
-/// The other running node that has not yet recorded the end of the session's previous connection.
-fn unfinished_on(engine: &Engine, claim: Claim, previous: Previous) -> Option<u64> {
-    let (queues, node) = (engine.store.queues().read(), u64::from(previous.node));
-    let is_recorded = queues
+/// Stages the table's outbox up to a place, so that it precedes the shard's later records. Each place counts once.
+fn carry_outbox(shard: &ShardRef, engine: &Engine, upto: u64) {
+    let (mut shard, mut records) = (Shard::enter(shard), Records::default());
+    let carried = engine.store.queues().read().carried(TABLE_LOG);
+    let after = shard.records.carry_upto(upto).max(carried);
+    carry_places(&engine.store.table().read(), after, upto, &mut records);
+    shard.records.append(&records);
+}
+
+/// Whether the claim was made on another node that is still running.
+fn is_on_other_node(engine: &Engine, previous: Previous) -> bool {
+    previous.node.0 != engine.node_id && engine.store.table().read().is_node_up(previous.node)
+}
+
+/// Whether the queues have the end of the session's previous connection.
+fn is_end_recorded(engine: &Engine, claim: Claim, previous: Previous) -> bool {
+    let queues = engine.store.queues().read();
+    queues
         .queue(claim.session)
-        .is_some_and(|queue| queue.epoch() >= previous.epoch.0 && !queue.is_connected());
-    (!is_recorded && node != engine.node_id && engine.store.table().read().is_node_up(node.into()))
-        .then_some(node)
+        .is_some_and(|queue| queue.epoch() >= previous.epoch.0 && !queue.is_connected())
 }
 
 fn limits(request: &ConnectRequest, settings: &EngineSettings) -> QueueLimits {

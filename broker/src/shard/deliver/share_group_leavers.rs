@@ -193,6 +193,11 @@ impl Deliverer<'_> {
         self.drop_unaddressed(publication, "no_session");
     }
 
+    /// Counts and reports a message that has arrived after its publisher moved to another node.
+    pub(crate) fn lose_late(&mut self, publication: &Publication<'_>) {
+        self.drop_unaddressed(publication, "publisher_moved");
+    }
+
     /// Counts and reports a message that was dropped before it reached the shard of its subscribers.
     #[cold]
     pub(in crate::shard) fn drop_unaddressed(

@@ -6,6 +6,7 @@ use crate::{
     scheduler,
     shard::{
         connection::state::Connection,
+        proposals,
         report::{plugins::client_of, reasons},
         sessions::SessionKey,
     },
@@ -200,18 +201,20 @@ impl Disconnector<'_> {
 
     /// Proposes the release, and retries until it is decided. Gives up when the node's life ends, because the cluster
     /// then releases all sessions of the node.
+    ///
+    /// The release follows the commands of this turn, because the table refuses a retained message behind it.
     pub(in crate::shard) fn release(&mut self, client_id: &Arc<str>, release: v1::ReleaseSession) {
         let engine = self.engine.clone();
         let life = engine.life();
         let under_way = self.releases.begin(client_id);
         let (me, client_id, epoch) = (self.me.clone(), client_id.clone(), release.epoch);
-        scheduler::spawn(async move {
+        self.me.spawn(|shard| async move {
             let _under_way = under_way;
             let op = v1::Op {
                 kind: Some(v1::op::Kind::ReleaseSession(release)),
             };
             while engine.life() == life && !*engine.stopping.borrow() {
-                match engine.propose(op.clone()).await {
+                match proposals::ask(&shard, op.clone()).await {
                     Ok(Outcome::Refused(Refusal::NodeNotUp)) | Err(_) => {
                         tokio::time::sleep(RELEASE_RETRY).await;
                     }

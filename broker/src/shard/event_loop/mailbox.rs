@@ -46,6 +46,8 @@ pub(crate) enum Mail {
     Adopt(Box<HandedOver>),
     /// A session changed in the replicated table.
     Session(SessionEvent),
+    /// This entry of the table has moved clients between nodes.
+    Moved { index: u64 },
     /// The replicated queues have applied records.
     Queues(Box<crate::queues::News>),
     /// The node's life in the cluster ended: all connections end.
@@ -186,6 +188,7 @@ fn open(shard: &ShardRef, mail: Mail) {
         Mail::Queues(news) => shard.lock().queues_changed(&news),
         Mail::Adopt(handed_over) => crate::shard::connect::establish::adopt(shard, *handed_over),
         Mail::Session(event) => shard.lock().session_event(event),
+        Mail::Moved { index } => shard.lock().output.owns_clients_at(index),
         Mail::LostLife => shard.lock().lost_life(),
         Mail::LinksAcknowledged => shard.lock().publishing().links_acknowledged(),
         // All mail begins a turn.

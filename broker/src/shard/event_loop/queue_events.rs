@@ -56,10 +56,11 @@ impl Shard {
     /// Closes connections whose records did not count, before their acknowledgements are sent.
     fn silence(&mut self, stale: &[Claim]) {
         let affected = self.sessions.iter().filter(|(_, entry)| {
-            entry
-                .cursor
-                .as_ref()
-                .is_some_and(|cursor| stale.contains(&cursor.claim))
+            let epoch = entry.ownership.epoch();
+            stale.contains(&Claim {
+                session: entry.id(),
+                epoch,
+            })
         });
         for key in affected.map(|(key, _)| key).collect::<Vec<_>>() {
             self.disconnector()

@@ -174,7 +174,9 @@ impl Publishing<'_> {
         let from = route
             .get()
             .publisher_session(&publication, self.deliverer.sessions);
+        let owned_at = self.deliverer.output.begin_relay();
         self.publish(&publication, route, from, ReplyTo::Delayed(answer));
+        self.deliverer.output.owns_clients_at(owned_at);
     }
 }
 

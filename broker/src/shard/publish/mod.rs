@@ -36,7 +36,7 @@ use super::{
     disconnect::{Disconnector, releases::Releases},
     policy::Policy,
     proposals::{Continuation, Proposals},
-    sessions::SessionKey,
+    sessions::{SessionEntry, SessionKey},
 };
 use crate::{
     clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters, plugin::Extensions,
@@ -45,7 +45,7 @@ use parked::Parked;
 use pending_acks::PendingAcks;
 use raftmq_proto::v1;
 use route::{Route, Routes};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 /// Routes the messages that begin in this shard, and answers their publishers. It cannot subscribe, claim a session or
 /// pause a connection.
@@ -86,6 +86,13 @@ impl Publishing<'_> {
     #[inline(never)]
     pub(super) fn disconnector(&mut self) -> Disconnector<'_> {
         Disconnector::new(self.releases, self.deliverer.reborrow(), self.engine)
+    }
+
+    /// The publisher's session, if its commands and records may name its connection.
+    #[inline(always)]
+    fn named_publisher(&self, client: Option<SessionKey>) -> Option<&SessionEntry> {
+        let key = client.filter(|_| self.engine.names_publishers.load(Ordering::Relaxed))?;
+        self.deliverer.sessions.get(key)
     }
 
     /// Proposes the command at the end of this turn.

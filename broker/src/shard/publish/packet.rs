@@ -68,7 +68,7 @@ impl Publishing<'_> {
         let retain = match self.policy(key).admit_publish(publish) {
             PublishDecision::Accepted => publish.retain,
             PublishDecision::WithoutRetaining => {
-                self.delete_retained(publish.topic, client_id);
+                self.delete_retained(publish.topic, key, client_id);
                 false
             }
             PublishDecision::Refused(reason) => {

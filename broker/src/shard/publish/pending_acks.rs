@@ -37,6 +37,17 @@ pub(crate) enum ReplyTo {
     Delayed(oneshot::Sender<PublishOutcome>),
 }
 
+impl ReplyTo {
+    /// The session whose connection has sent the message.
+    #[inline(always)]
+    pub(super) fn client(&self) -> Option<SessionKey> {
+        match self {
+            ReplyTo::Client { key, .. } => Some(*key),
+            ReplyTo::Admin(_) | ReplyTo::Delayed(_) => None,
+        }
+    }
+}
+
 /// A `ReplyTo` after a client's acknowledgement has reserved its position in the session's order.
 pub(super) enum ReservedReply {
     Client { key: SessionKey, ticket: AckTicket },

@@ -10,7 +10,11 @@ use super::{
     pending_acks::{AckId, ReplyTo},
     route::Route,
 };
-use crate::{config::Durability, log_limit::LogLimit, shard::sessions::SessionKey};
+use crate::{
+    config::Durability,
+    log_limit::LogLimit,
+    shard::sessions::{SessionEntry, SessionKey},
+};
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     publication::Publication,
@@ -30,14 +34,21 @@ pub(super) struct PersistentPublisher {
     /// 0 with QoS 1.
     pub packet_id: u16,
     claim: Claim,
+    /// The name of the client, if the record may have it.
+    client: Option<u64>,
     durability: Durability,
 }
 
 impl PersistentPublisher {
     pub fn source(self) -> Source {
-        Source::Session {
-            claim: self.claim,
-            packet_id: self.packet_id,
+        let (claim, packet_id) = (self.claim, self.packet_id);
+        match self.client {
+            Some(client) => Source::Persistent {
+                client,
+                claim,
+                packet_id,
+            },
+            None => Source::Session { claim, packet_id },
         }
     }
 }
@@ -61,6 +72,9 @@ impl Publishing<'_> {
                 0
             },
             claim: cursor.claim,
+            client: self
+                .named_publisher(Some(key))
+                .map(SessionEntry::publisher_key),
             durability: cursor.durability,
         })
     }
@@ -96,12 +110,14 @@ impl Publishing<'_> {
             return self.refuse_pending_ack(reply_to);
         }
         let publisher = self.persistent_publisher(&reply_to);
+        let client = reply_to.client();
         let open = self.acknowledger().defer(reply_to);
         let ack = open.id();
         if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
             self.propose_for_everybody(publisher, publication, route, ack);
         } else if let Some(queued) = queued {
-            let source = publisher.map_or(Source::Unchecked, PersistentPublisher::source);
+            let source =
+                publisher.map_or_else(|| self.ordinary_source(client), PersistentPublisher::source);
             let mut draft = self.deliverer.records.draft(publication);
             for subscriber in queued.subscribers.iter().filter(|_| !is_delayed) {
                 draft.add_subscriber(subscriber);
@@ -114,9 +130,17 @@ impl Publishing<'_> {
             self.publish_to_groups(publication, route, source, Some(ack));
         }
         if publication.retain {
-            self.retain(publication, Some(ack), pledge);
+            self.retain(publication, client, Some(ack), pledge);
         }
         self.all_conditions_added(open, reason);
+    }
+
+    fn ordinary_source(&self, client: Option<SessionKey>) -> Source {
+        self.named_publisher(client)
+            .map_or(Source::Unchecked, |entry| Source::Ordinary {
+                client: entry.publisher_key(),
+                epoch: entry.ownership.epoch(),
+            })
     }
 
     fn propose_for_everybody(

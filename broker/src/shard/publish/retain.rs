@@ -6,14 +6,17 @@ use super::{
 };
 use crate::{
     log_limit::LogLimit,
-    shard::proposals::{Continuation, Decision},
+    shard::{
+        proposals::{Continuation, Decision},
+        sessions::SessionKey,
+    },
 };
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Expiry, Origin, Publication},
 };
 use raftmq_proto::v1;
-use raftmq_store::{Pledge, ProposeError};
+use raftmq_store::{Pledge, ProposeError, table::Outcome};
 use std::{sync::Arc, time::Instant};
 
 /// Rate-limited, because every message fails while the cluster has no majority.
@@ -34,7 +37,7 @@ impl Publishing<'_> {
 
     /// Deletes the topic's retained message, which is outdated when a newer message cannot be retained.
     /// [MQTT-3.3.1-5], 3.1.1 [MQTT-3.3.1-7]
-    pub(super) fn delete_retained(&mut self, topic: &str, publisher: &str) {
+    pub(super) fn delete_retained(&mut self, topic: &str, key: SessionKey, publisher: &str) {
         let pledge = Some(self.proposals.pledge(self.engine));
         let nothing = Publication {
             topic,
@@ -47,7 +50,7 @@ impl Publishing<'_> {
             publisher,
             target: None,
         };
-        self.retain(&nothing, None, pledge);
+        self.retain(&nothing, Some(key), None, pledge);
     }
 
     /// Proposes the retained message; the publisher's acknowledgement waits for it.
@@ -55,6 +58,7 @@ impl Publishing<'_> {
     pub(in crate::shard) fn retain(
         &mut self,
         publication: &Publication<'_>,
+        client: Option<SessionKey>,
         ack: Option<AckId>,
         pledge: Option<Arc<Pledge>>,
     ) {
@@ -68,17 +72,21 @@ impl Publishing<'_> {
             seconds,
             received_at_ms,
         });
-        let op = set_retained(&kept, received_at_ms);
+        let epoch = self
+            .named_publisher(client)
+            .map_or(0, |entry| entry.ownership.epoch());
+        let op = set_retained(&kept, epoch, received_at_ms);
         self.propose(op, Continuation::Retain { ack, pledge });
     }
 
     /// Answers the publisher of a retained message when the table has decided.
     pub(in crate::shard) fn retain_decided(&mut self, ack: Option<AckId>, decision: Decision) {
+        self.proposals.retained_decided();
         if let Some(Err(error)) = &decision {
             log_not_stored(error);
         }
         match (ack, decision) {
-            (Some(ack), Some(Ok(_))) => self.table_decided(ack, Condition::Met),
+            (Some(ack), Some(Ok(Outcome::Retained))) => self.table_decided(ack, Condition::Met),
             (Some(ack), _) => self.table_decided(ack, Condition::Failed),
             (None, _) => {}
         }
@@ -92,7 +100,7 @@ fn log_not_stored(error: &ProposeError) {
     }
 }
 
-fn set_retained(publication: &Publication<'_>, now_ms: u64) -> v1::Op {
+fn set_retained(publication: &Publication<'_>, epoch: u64, now_ms: u64) -> v1::Op {
     let message = v1::Message {
         topic: publication.topic.to_owned(),
         payload: publication.payload.to_vec().into(),
@@ -106,6 +114,7 @@ fn set_retained(publication: &Publication<'_>, now_ms: u64) -> v1::Op {
     v1::Op {
         kind: Some(v1::op::Kind::SetRetained(v1::SetRetained {
             message: Some(message),
+            epoch,
         })),
     }
 }

@@ -55,6 +55,7 @@ impl Publishing<'_> {
         // Only these can add a condition. Without one, the answer needs no entry in `PendingAcks`.
         let may_get_conditions =
             publication.retain || !route.lanes.links.is_empty() || !route.others.groups.is_empty();
+        let client = reply_to.client();
         let mut reply_to = Some(reply_to);
         let open = reply_to
             .take_if(|_| is_acknowledged && may_get_conditions)
@@ -68,7 +69,7 @@ impl Publishing<'_> {
             self.publish_to_groups(publication, route, Source::Unchecked, ack);
         }
         if publication.retain {
-            self.retain(publication, ack, pledge);
+            self.retain(publication, client, ack, pledge);
         }
         match (open, reply_to) {
             (Some(open), _) => self.all_conditions_added(open, reason),

@@ -47,6 +47,8 @@ impl Publishing<'_> {
             target: None,
             ..*publication
         };
+        let owned_at = self.deliverer.output.begin_relay();
         self.publish_to_member(&undirected, name, member, Source::Unchecked, None);
+        self.deliverer.output.owns_clients_at(owned_at);
     }
 }

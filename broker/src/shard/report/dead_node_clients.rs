@@ -33,6 +33,8 @@ pub(crate) struct LostClient {
     /// When the cluster declared the node down, in Unix milliseconds.
     pub at_ms: u64,
     pub client: EventClient,
+    /// The claim of the connection.
+    pub epoch: u64,
     /// Why the connection ended.
     pub reason: &'static str,
     /// Why the session ended, if it ended with the connection.
@@ -93,6 +95,7 @@ impl Reporter<'_> {
                 at_ms: lost.at_ms,
                 client: Some(lost.client.clone()),
                 what: What::Disconnected {
+                    epoch: lost.epoch,
                     reason: reason.clone(),
                 },
             });

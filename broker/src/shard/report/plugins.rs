@@ -102,6 +102,7 @@ impl Reporter<'_> {
         &mut self,
         request: &ConnectRequest,
         peer: SocketAddr,
+        epoch: u64,
         session_present: bool,
     ) {
         self.report_if_lost(&request.client_id);
@@ -109,6 +110,7 @@ impl Reporter<'_> {
             let introduction = introduction(request);
             let what = What::Connected {
                 introduction,
+                epoch,
                 session_present,
                 user_properties: request.user_properties.clone(),
             };
@@ -128,8 +130,8 @@ impl Reporter<'_> {
         }
         if let Some(entry) = self.sessions.get(key) {
             let client = named(&entry.client_id, Some(connection));
-            let reason = reason.to_owned();
-            self.note(Some(client), What::Disconnected { reason });
+            let (epoch, reason) = (entry.ownership.epoch(), reason.to_owned());
+            self.note(Some(client), What::Disconnected { epoch, reason });
         }
     }
 

@@ -7,12 +7,12 @@ use super::{
     deliver::{cursor::Cursor, retained::Replay},
     report::gauges::{self, Held, Load},
 };
-use crate::plugin::ReadFilter;
+use crate::{ids::publisher_key, plugin::ReadFilter};
 use ownership::{ClaimInFlight, Ownership};
 use raftmq_mqtt::session::{OutboundLimits, Session};
 use raftmq_store::table::SessionId;
 use rustc_hash::FxHashMap;
-use std::sync::Arc;
+use std::{cell::OnceCell, sync::Arc};
 
 /// Identifies a session entry in its shard. Indexes are reused, and the generation detects a stale key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -35,6 +35,8 @@ pub(crate) struct SessionEntry {
     pub replay: Option<Box<Replay>>,
     /// The topics that the client may receive, as of its latest connection. `None` allows all.
     pub read_filter: Option<Box<ReadFilter>>,
+    /// Computed for the first message that needs a record.
+    pub(super) publisher_key: OnceCell<u64>,
 }
 
 impl SessionEntry {
@@ -49,6 +51,7 @@ impl SessionEntry {
             connection: None,
             replay: None,
             read_filter: None,
+            publisher_key: OnceCell::new(),
         }
     }
 
@@ -58,6 +61,14 @@ impl SessionEntry {
         self.read_filter
             .as_deref()
             .is_none_or(|filter| filter.allows(topic))
+    }
+
+    /// See [`publisher_key`].
+    #[inline]
+    pub fn publisher_key(&self) -> u64 {
+        *self
+            .publisher_key
+            .get_or_init(|| publisher_key(&self.client_id))
     }
 
     /// The session's id. An ordinary session has only one claim.

@@ -57,7 +57,7 @@ async fn another_node_reports_the_clients_of_a_killed_node_as_disconnected_once(
         "session_terminated of clean",
     ];
     assert_eq!(clean_ends, expected, "in this order");
-    let changing = ["ipaddress", "disconnected_at"];
+    let changing = ["ipaddress", "disconnected_at", "epoch"];
     let told = fixed(found(&events, "client_disconnected of clean"), &changing);
     let expected = json!({"action": "client_disconnected", "node": 2, "clientid": "clean",
         "username": "u", "reason": "its node went down"});

@@ -209,7 +209,7 @@ fn a_snapshot_with_misplaced_items_is_refused() {
 #[test]
 fn a_newer_format_is_refused() {
     let mut newer = bytes(SNAPSHOT);
-    newer[5] += 1;
+    newer[5..7].copy_from_slice(&(QUEUES_FORMAT + 1).to_le_bytes());
     let error = Queues::read_from(&mut &newer[..]).unwrap_err();
     assert!(error.to_string().contains("newer version"), "{error}");
     assert_eq!(Queues::default().apply(&[10], &mut ()), Err(Malformed));

@@ -5,6 +5,7 @@ mod counts;
 mod encoding;
 mod limits;
 mod packet_ids;
+mod publishers;
 mod sessions;
 
 use super::*;

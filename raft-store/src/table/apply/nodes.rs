@@ -21,11 +21,10 @@ impl Run<'_> {
         } else if op.incarnation == 0 {
             return Outcome::Refused(Refusal::StaleIncarnation);
         }
-        // A node applies its own `NodeUp` before it is up, so it would miss the wills of its previous life.
-        self.wills_wait = true;
+        self.is_restart = true;
         // The restarted node reports the lost connections: after a power cut, others may be up only in the table.
         self.end_life(node, op.now_ms, "its node was started anew", Some(node));
-        self.wills_wait = false;
+        self.is_restart = false;
         self.replace_directory(node, op.raft_id);
         let known = self.table.nodes.get(&node);
         let entry = NodeEntry {
@@ -101,9 +100,11 @@ impl Run<'_> {
     }
 
     fn lost_client(&self, client_id: &Arc<str>) -> Option<LostClient> {
-        let attributes = self.table.sessions.get(client_id)?.attributes();
+        let session = self.table.sessions.get(client_id)?;
+        let attributes = session.attributes();
         Some(LostClient {
             client_id: client_id.clone(),
+            epoch: session.epoch,
             username: attributes.username,
             peer_address: attributes.peer_address,
         })

@@ -41,7 +41,7 @@ impl Run<'_> {
             return Ok(Restored::Expired);
         }
         let message = Some(message.clone());
-        added(&self.set_retained(&v1::SetRetained { message }))
+        added(&self.set_retained(&v1::SetRetained { message, epoch: 0 }))
     }
 
     fn restore_ban(&mut self, saved: &v1::Ban, now_ms: u64) -> Effect {

@@ -12,6 +12,12 @@ impl Run<'_> {
         let Some(message) = &op.message else {
             return Outcome::Refused(Refusal::Malformed);
         };
+        // A node proposes the release of a connection behind its messages. So only a late message finds another epoch.
+        if op.epoch != 0
+            && let Err(refusal) = self.owned(&message.client_id, op.epoch)
+        {
+            return Outcome::Refused(refusal);
+        }
         let kept = Message {
             payload: self.to_keep(&message.payload),
             properties: self.to_keep(&message.properties),

@@ -9,7 +9,7 @@ const MALFORMED: Outcome = Outcome::Refused(Refusal::Malformed);
 
 fn retain(payload: &'static str) -> Kind {
     let message = Some(message("large", payload));
-    Kind::SetRetained(v1::SetRetained { message })
+    Kind::SetRetained(v1::SetRetained { message, epoch: 0 })
 }
 
 /// The command in parts of at most this many bytes.

@@ -130,7 +130,7 @@ fn everything() -> World {
             ..message(&format!("home/{number}"), "on")
         };
         let message = Some(kept.clone());
-        world.run(1, Kind::SetRetained(v1::SetRetained { message }));
+        world.run(1, Kind::SetRetained(v1::SetRetained { message, epoch: 0 }));
         let later = v1::DelayPublish {
             message: Some(kept),
             due_ms: world.now_ms + 1_000 * u64::from(number),

@@ -131,7 +131,7 @@ fn left_to_one_node(world: &World) -> Vec<&str> {
     clients
 }
 
-/// The node was never declared down, and it applies its own `NodeUp` before it is up.
+/// The node was never declared down. A log from before protocol version 6 must keep this effect.
 #[test]
 fn wills_of_a_restarted_node_are_assigned_to_one_node_that_is_up() {
     for nodes in [&[1][..], &[1, 2, 3]] {

@@ -147,15 +147,23 @@ impl Cluster {
         targets: &[u8],
     ) {
         let served = &self.nodes[node].memory.served[&epoch];
-        let source = match served.claim {
-            Some(claim) if qos == 2 && self.keeps(Rule::RecordNamesPacketId) => {
-                Source::Session { claim, packet_id }
-            }
-            Some(claim) if self.keeps(Rule::RecordNamesClaim) => Source::Session {
+        let client = served.client as u64;
+        let named_id = match served.claim {
+            Some(_) if qos == 2 && self.keeps(Rule::RecordNamesPacketId) => Some(packet_id),
+            _ => self.keeps(Rule::RecordNamesClaim).then_some(0),
+        };
+        let source = match (
+            served.claim.zip(named_id),
+            self.keeps(Rule::RecordNamesClient),
+        ) {
+            (Some((claim, packet_id)), true) => Source::Persistent {
+                client,
                 claim,
-                packet_id: 0,
+                packet_id,
             },
-            _ => Source::Unchecked,
+            (Some((claim, packet_id)), false) => Source::Session { claim, packet_id },
+            (None, true) if served.claim.is_none() => Source::Ordinary { client, epoch },
+            (None, _) => Source::Unchecked,
         };
         let record = Record::Published {
             source,

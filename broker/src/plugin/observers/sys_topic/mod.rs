@@ -177,4 +177,8 @@ impl NoticeListener for Office {
     fn has_room(&self) -> bool {
         self.inbox.has_room()
     }
+
+    fn passed_on(&self) -> futures::future::BoxFuture<'static, ()> {
+        Box::pin(self.inbox.all_finished())
+    }
 }

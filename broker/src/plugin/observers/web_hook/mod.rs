@@ -159,4 +159,8 @@ impl NoticeListener for Ear {
     fn has_room(&self) -> bool {
         self.service.has_room()
     }
+
+    fn passed_on(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.service.clone().until_idle())
+    }
 }

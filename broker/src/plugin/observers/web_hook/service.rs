@@ -197,6 +197,17 @@ impl Service {
         self.inbox.has_room() && outboxes.all(|outbox| outbox.waiting() <= waiting_max)
     }
 
+    /// Waits until all requests are answered. A busy or failing server would delay every client that moves between nodes,
+    /// so the wait is short.
+    pub async fn until_idle(self: Arc<Self>) {
+        const LONGEST: Duration = Duration::from_millis(100);
+        const POLL: Duration = Duration::from_millis(1);
+        let deadline = Instant::now() + LONGEST;
+        while !self.is_idle() && Instant::now() < deadline {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
     fn is_idle(&self) -> bool {
         let outboxes: Vec<_> = self.state.lock().outboxes.values().cloned().collect();
         self.inbox.unfinished() == 0 && outboxes.iter().all(|outbox| outbox.waiting() == 0)

@@ -1,0 +1,54 @@
+//! The order of one client's messages across its connections and sessions.
+
+use super::*;
+
+fn ordinary(client: u64, epoch: u64) -> Source {
+    Source::Ordinary { client, epoch }
+}
+
+fn publish(replica: &mut Replica, source: Source) -> Vec<Claim> {
+    replica.publish(source, &[target(FIRST, 1)])
+}
+
+#[test]
+fn a_message_is_refused_only_behind_one_of_a_later_connection_of_its_client() {
+    let mut replica = Replica::connected(ROOMY);
+    for source in [ordinary(7, 10), ordinary(7, 20), ordinary(8, 10)] {
+        assert_eq!(publish(&mut replica, source), []);
+    }
+    assert_eq!(publish(&mut replica, ordinary(7, 10)), [claim(10, 10)]);
+    assert_eq!(publish(&mut replica, ordinary(7, 20)), []);
+    assert_eq!(replica.serials(), [1, 2, 3, 5]);
+}
+
+#[test]
+fn a_persistent_session_publishes_once_and_not_behind_the_next_session_of_its_client() {
+    let mut replica = Replica::connected(ROOMY);
+    replica.connect(OTHER, ROOMY);
+    let persistent = |packet_id| Source::Persistent {
+        client: 7,
+        claim: OTHER,
+        packet_id,
+    };
+    for source in [persistent(1), persistent(1), ordinary(7, 20)] {
+        assert_eq!(publish(&mut replica, source), []);
+    }
+    assert_eq!(publish(&mut replica, persistent(2)), [OTHER]);
+    assert_eq!(replica.serials(), [1, 3]);
+}
+
+#[test]
+fn a_snapshot_keeps_both_generations_and_has_format_2_only_with_publishers() {
+    let mut replica = Replica::connected(ROOMY);
+    assert_eq!(snapshot(&replica.queues)[5], 1);
+    let last = recent::GENERATION_MAX as u64;
+    (0..=last).for_each(|client| replica.queues.publishers.insert(client, 20));
+    let bytes = snapshot(&replica.queues);
+    assert_eq!(bytes[5], 2);
+    assert!(Queues::knows_format(&mut &bytes[..]).unwrap());
+    replica.queues = Queues::read_from(&mut &bytes[..]).unwrap();
+    assert!(snapshot(&replica.queues) == bytes);
+    for client in [0, last] {
+        assert_eq!(publish(&mut replica, ordinary(client, 10)), [claim(10, 10)]);
+    }
+}
