@@ -124,6 +124,7 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn import(
         &self,
         file: Vec<u8>,
+        expiry: crate::SessionExpiry,
     ) -> BoxFuture<'_, Result<crate::ImportReport, crate::ImportError>>;
     /// Whether this node may serve, else why not.
     fn readiness(&self) -> Result<(), String>;

@@ -41,6 +41,7 @@ mod scheduler;
 mod scram;
 mod shard;
 pub mod startup;
+pub mod stopped;
 mod table_observer;
 mod transport;
 mod upgrade;

@@ -24,6 +24,8 @@ fn main() -> ExitCode {
         Ok(Job::Health(question)) => report(health::run(&question)),
         Ok(Job::Control(plan)) => report(ctl::run(*plan)),
         Ok(Job::Verify(plan)) => report(verify::run(*plan)),
+        Ok(Job::Export(export)) => report(export.run()),
+        Ok(Job::Recover(recover)) => report(recover.run()),
         Ok(Job::Convert(request)) => convert::run(&request),
         Ok(Job::Passwd(change)) => report(passwords::change(&change)),
         Ok(Job::ClusterCa(request)) => match raftmq::cluster_ca::run(&request) {

@@ -258,7 +258,8 @@ impl Forming {
             Some(_) => Finding::Refused(format!(
                 "node {id} is already a member of cluster {cluster}, with another data directory. This node's \
                  directory is empty, and an empty log must not vote in the place of a lost one. Give the node its \
-                 old directory back, or have it take the place of the lost one: raftmq ctl join {id} {address}",
+                 old directory back, or have it take the place of the lost one: raftmq ctl join {id} {address}. That \
+                 needs a majority of the members with their data; without one, see 'raftmq recover --help'",
                 id = local.node_id,
                 cluster = reply.cluster_id,
                 address = local.address,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// Version 1 stores the Raft log in a database, version 2 in segments. Version 3 has the queues in that log.
 /// ARCHITECTURE.md lists all formats.
-pub(crate) const FORMAT_VERSION: u32 = 3;
+const FORMAT_VERSION: u32 = 3;
 /// The oldest format that can be migrated.
 const OLDEST_FORMAT_VERSION: u32 = 1;
 
@@ -85,6 +85,9 @@ pub enum IdentityError {
         "the directory {0} is not empty, and it is not a data directory of raftmq. Set node.data_dir to an empty directory, or to the one of this node"
     )]
     Foreign(PathBuf),
+    /// A crash has left the directory between two clusters.
+    #[error("the recovery of {0} was interrupted. To complete it: raftmq recover --data-dir {0}")]
+    RecoveryInterrupted(PathBuf),
     /// Reading or writing failed.
     #[error("{path}: {source}")]
     Io {
@@ -103,6 +106,15 @@ const OF_AN_UNUSED_DIRECTORY: [&str; 3] = ["lock", "identity.new", "lost+found"]
 const OF_A_VOLUME: [char; 4] = ['.', '~', '#', '@'];
 
 impl Identity {
+    /// The identity of the same directory in a new cluster.
+    pub(crate) fn in_new_cluster(self) -> Self {
+        Self {
+            format_version: FORMAT_VERSION,
+            cluster_id: Some(uuid::Uuid::new_v4().to_string()),
+            ..self
+        }
+    }
+
     /// Reads the identity without changing or locking the directory. `None` if the directory is missing or unused.
     ///
     /// # Errors
@@ -284,6 +296,9 @@ pub(crate) fn is_of_node(raft_id: u64, node_id: u64) -> bool {
 
 /// Refuses a directory that has no identity but contains unknown files.
 fn check_unused(path: &Path) -> Result<(), IdentityError> {
+    if crate::stopped::is_interrupted(path) {
+        return Err(IdentityError::RecoveryInterrupted(path.to_owned()));
+    }
     let io_error = |source| IdentityError::Io {
         path: path.to_owned(),
         source,

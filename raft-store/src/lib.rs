@@ -52,6 +52,7 @@ mod settled;
 mod snapshot;
 mod state_machine;
 mod status;
+mod stopped;
 mod store;
 pub mod table;
 mod wire;
@@ -76,4 +77,5 @@ pub use queue_log::{
 pub use reserve::free_bytes;
 pub use settled::Pledge;
 pub use status::{ClusterStatus, MemberStatus, Readiness, Role};
+pub use stopped::{LogEnd, RecoverableDir, Recovered, StoppedDir, StoppedError, StoppedNode};
 pub use store::Store;

@@ -51,10 +51,22 @@ pub enum ImportError {
     Refused(String),
 }
 
+/// From when the expiry interval of an imported session runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionExpiry {
+    /// From the end of its last connection. A session whose time is over is skipped.
+    Continues,
+    /// From the import.
+    Restarts,
+}
+
 #[derive(Deserialize, JsonSchema)]
 struct BackupBody {
     /// A backup file in base64. `raftmq ctl import` splits a large file into small ones.
     file: String,
+    /// Whether the expiry interval of each session starts again with the import, so that none is skipped as expired.
+    #[serde(default)]
+    restart_expiry: bool,
 }
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
@@ -87,7 +99,11 @@ async fn import(State(api): State<Api>, request: Request) -> Result<Response, Ap
     let JsonBody(body) = JsonBody::<BackupBody>::up_to(BODY_BYTES_MAX, request, &api).await?;
     let file = BASE64_STANDARD.decode(body.file);
     let file = file.map_err(|_| ApiError::new(Code::InvalidBase64, "The file is not base64."))?;
-    let (code, why) = match api.replicated().import(file).await {
+    let expiry = match body.restart_expiry {
+        true => SessionExpiry::Restarts,
+        false => SessionExpiry::Continues,
+    };
+    let (code, why) = match api.replicated().import(file, expiry).await {
         Ok(report) => return Ok(reply::json(&report)),
         Err(ImportError::Invalid(why)) => (Code::Refused, why),
         Err(ImportError::Refused(why)) => (Code::ChangeRefused, why),

@@ -5,7 +5,7 @@
 
 use super::file;
 use crate::{clock::wall_clock_ms, engine::Engine, upgrade};
-use raftmq_api::{ImportError, ImportReport};
+use raftmq_api::{ImportError, ImportReport, SessionExpiry};
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
     versions::WITH_RESTORE,
@@ -23,7 +23,11 @@ fn refused(why: impl std::fmt::Display) -> ImportError {
     ImportError::Refused(why.to_string())
 }
 
-pub async fn import(engine: &Engine, bytes: Vec<u8>) -> Result<ImportReport, ImportError> {
+pub async fn import(
+    engine: &Engine,
+    bytes: Vec<u8>,
+    expiry: SessionExpiry,
+) -> Result<ImportReport, ImportError> {
     file::read(&bytes[..], drop).map_err(|error| ImportError::Invalid(error.to_string()))?;
     engine
         .store
@@ -38,7 +42,7 @@ pub async fn import(engine: &Engine, bytes: Vec<u8>) -> Result<ImportReport, Imp
         has_more = item.is_some();
         items.extend(item);
         if items.len() == ITEMS_AT_ONCE || !has_more {
-            add_to_table(engine, &items, &mut report).await?;
+            add_to_table(engine, &items, expiry, &mut report).await?;
             add_to_queues(engine, &items).await?;
             items.clear();
         }
@@ -49,14 +53,17 @@ pub async fn import(engine: &Engine, bytes: Vec<u8>) -> Result<ImportReport, Imp
 async fn add_to_table(
     engine: &Engine,
     items: &[Kind],
+    expiry: SessionExpiry,
     report: &mut ImportReport,
 ) -> Result<(), ImportError> {
     let (now_ms, mut proposals) = (wall_clock_ms(), Vec::new());
     for saved in items {
         if !matches!(saved, Kind::Queue(_)) {
-            let item = Some(v1::BackupItem {
-                kind: Some(saved.clone()),
-            });
+            let mut kind = saved.clone();
+            if let (Kind::Session(session), SessionExpiry::Restarts) = (&mut kind, expiry) {
+                session.disconnected_at_ms = now_ms;
+            }
+            let item = Some(v1::BackupItem { kind: Some(kind) });
             let kind = Some(v1::op::Kind::Restore(v1::Restore { item, now_ms }));
             proposals.push((saved, engine.store.propose(v1::Op { kind })));
         }

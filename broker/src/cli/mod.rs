@@ -25,7 +25,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::cluster_ca;
 use crate::config::{self, Loaded, Sources};
 use crate::passwords;
-use crate::{dev, health};
+use crate::{dev, health, stopped};
 pub use flags::ConfigArgs;
 pub use manual::Manual;
 pub use refusal::Refusal;
@@ -45,6 +45,10 @@ pub enum Job {
     Control(Box<crate::ctl::Plan>),
     /// Check the guarantees against a running cluster.
     Verify(Box<crate::verify::Plan>),
+    /// Write a backup from the data directory of a stopped node.
+    Export(stopped::Export),
+    /// Make a stopped node a cluster of one.
+    Recover(stopped::Recover),
     /// Convert another broker's configuration.
     Convert(crate::convert::Request),
     /// Change a file of passwords.
@@ -120,6 +124,10 @@ enum Command {
     Ctl(ctl::CtlArgs),
     /// Check RaftMQ's guarantees against a running cluster
     Verify(verify::VerifyArgs),
+    /// Write a backup from the data directory of a stopped node
+    Export(stopped::Export),
+    /// Make a stopped node a new cluster of one, after the loss of the majority
+    Recover(stopped::Recover),
     /// Set or delete a user's password in a file for the plugin rmqtt-auth-file
     Passwd(PasswdArgs),
     /// Print a user's entry for the file of the plugin raftmq-auth-scram
@@ -247,6 +255,8 @@ pub fn parse(
         Command::Health(args) => health(args, environment),
         Command::Ctl(args) => Ok(Job::Control(Box::new(args.plan(&environment)?))),
         Command::Verify(args) => args.job(&environment).map_err(Refusal::Usage),
+        Command::Export(export) => Ok(Job::Export(export)),
+        Command::Recover(recover) => Ok(Job::Recover(recover)),
         Command::Scram(args) => args.job(),
         Command::Passwd(args) => Ok(Job::Passwd(args.change())),
         Command::ClusterCa(request) => Ok(Job::ClusterCa(request)),

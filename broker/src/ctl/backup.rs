@@ -5,15 +5,16 @@ use super::{
     output::note,
     request::{Server, json},
 };
-use crate::backup::file::{self, Reader, Writer};
+use crate::backup::{
+    Contents, Partial,
+    file::{Reader, Writer},
+};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use raftmq_proto::v1::backup_item::Kind;
-use serde_json::Value;
+use raftmq_api::SessionExpiry;
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, BufReader, Seek, Write},
-    os::unix::fs::OpenOptionsExt,
+    fs::File,
+    io::{self, BufReader, Write},
     path::Path,
     time::Duration,
 };
@@ -22,54 +23,18 @@ use std::{
 const PIECE_BYTES: usize = 128 << 10;
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 const KINDS: [&str; 4] = ["sessions", "retained_messages", "delayed_messages", "bans"];
+const EXPIRED_ADVICE: &str =
+    "To get the expired sessions, too, import again with --restart-expiry.\n";
 
 fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(&format!("{}: {error}", path.display()))
 }
 
-fn lines(text: impl Fn(&str) -> String) -> String {
-    KINDS
-        .map(|kind| format!("{}: {}\n", kind.replace('_', " "), text(kind)))
-        .concat()
-}
-
-/// Checks the whole file, and counts its items.
-fn check(mut input: &File) -> io::Result<Value> {
-    let (mut sessions, mut retained, mut delayed, mut bans) = (0_u64, 0, 0, 0);
-    input.rewind()?;
-    file::read(BufReader::new(input), |kind| match kind {
-        Kind::Session(_) => sessions += 1,
-        Kind::Retained(_) => retained += 1,
-        Kind::Delayed(_) => delayed += 1,
-        Kind::Ban(_) => bans += 1,
-        Kind::Queue(_) => {}
-    })?;
-    input.rewind()?;
-    Ok(KINDS
-        .into_iter()
-        .zip([sessions, retained, delayed, bans])
-        .collect())
-}
-
 pub async fn export(server: &Server, path: &Path) -> Result<(), Failure> {
-    if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
-        return Err(about(path)(io::Error::other("not a regular file")));
-    }
-    let partial = path.with_extension(format!("{:08x}.partial", rand::random::<u32>()));
-    let out = File::options()
-        .read(true)
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&partial)
-        .map_err(about(path))?;
-    let saved = download(server, &out, path).await.and_then(|()| {
-        let counts = check(&out).map_err(about(path))?;
-        fs::rename(&partial, path).map_err(about(path))?;
-        Ok(counts)
-    });
-    let counts = saved.inspect_err(|_| drop(fs::remove_file(&partial)))?;
-    server.show(&counts, |counts| lines(|kind| counts[kind].to_string()))
+    let partial = Partial::create(path).map_err(about(path))?;
+    download(server, &partial.file, path).await?;
+    let contents = partial.finish().map_err(about(path))?;
+    server.show(&serde_json::json!(contents), |_| contents.to_string())
 }
 
 async fn download(server: &Server, mut out: &File, path: &Path) -> Result<(), Failure> {
@@ -83,12 +48,12 @@ async fn download(server: &Server, mut out: &File, path: &Path) -> Result<(), Fa
     {
         out.write_all(&chunk).map_err(about(path))?;
     }
-    out.sync_all().map_err(about(path))
+    Ok(())
 }
 
-pub async fn import(server: &Server, path: &Path) -> Result<(), Failure> {
+pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Result<(), Failure> {
     let input = File::open(path).map_err(about(path))?;
-    check(&input).map_err(about(path))?;
+    Contents::of(&input).map_err(about(path))?;
     let mut reader = Reader::open(BufReader::new(input)).map_err(about(path))?;
     let mut totals: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     let mut has_more = true;
@@ -100,7 +65,10 @@ pub async fn import(server: &Server, path: &Path) -> Result<(), Failure> {
                 None => has_more = false,
             }
         }
-        let body = serde_json::json!({"file": BASE64_STANDARD.encode(piece.finish())});
+        let mut body = serde_json::json!({"file": BASE64_STANDARD.encode(piece.finish())});
+        if expiry == SessionExpiry::Restarts {
+            body["restart_expiry"] = true.into();
+        }
         let reply = server.post_patiently("/backup", &body).await;
         let report = json(&reply.inspect_err(|_| {
             note("The import is not complete. The same command continues it.")
@@ -113,12 +81,16 @@ pub async fn import(server: &Server, path: &Path) -> Result<(), Failure> {
         }
     }
     server.show(&serde_json::json!(totals), |totals| {
-        lines(|kind| {
-            let of = &totals[kind];
+        let lines = KINDS.map(|kind| {
+            let (name, of) = (kind.replace('_', " "), &totals[kind]);
             format!(
-                "{} imported, {} existing and kept, {} expired",
+                "{name}: {} imported, {} existing and kept, {} expired\n",
                 of["imported"], of["existing"], of["expired"]
             )
-        })
+        });
+        match expiry == SessionExpiry::Continues && totals["sessions"]["expired"] != 0 {
+            true => lines.concat() + EXPIRED_ADVICE,
+            false => lines.concat(),
+        }
     })
 }

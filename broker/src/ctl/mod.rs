@@ -70,7 +70,7 @@ fn unless_reader_left(failure: Failure) -> Result<(), Failure> {
 async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
     match command {
         Command::Export(file) => backup::export(server, &file).await,
-        Command::Import(file) => backup::import(server, &file).await,
+        Command::Import(file, expiry) => backup::import(server, &file, expiry).await,
         Command::Nodes => nodes::nodes(server).await,
         Command::Cluster(detail) => cluster::cluster(server, detail).await,
         Command::Doctor(detail) => doctor::doctor(server, detail).await,

@@ -142,7 +142,7 @@ pub enum Command {
     /// Writes a backup.
     Export(PathBuf),
     /// Adds the content of a backup.
-    Import(PathBuf),
+    Import(PathBuf, raftmq_api::SessionExpiry),
     /// Follows events.
     Tail(Parameters),
     /// Rates of each node.

@@ -59,8 +59,9 @@ impl ReplicatedView for TableView {
     fn import(
         &self,
         file: Vec<u8>,
+        expiry: raftmq_api::SessionExpiry,
     ) -> BoxFuture<'_, Result<raftmq_api::ImportReport, raftmq_api::ImportError>> {
-        Box::pin(crate::backup::import(&self.engine, file))
+        Box::pin(crate::backup::import(&self.engine, file, expiry))
     }
 
     fn nodes(&self) -> Vec<KnownNode> {

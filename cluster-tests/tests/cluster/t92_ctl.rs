@@ -4,6 +4,7 @@ mod backup;
 mod changes;
 mod log_filter;
 mod outage;
+mod recovery;
 mod rolling_upgrade;
 mod streams;
 mod terminal;

@@ -70,6 +70,15 @@ pub(super) fn file_name(group: u32) -> String {
     }
 }
 
+/// Like [`AckedFile::open`], but only reads.
+pub(super) fn peek(path: &Path) -> io::Result<Option<Acked>> {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(bytes.first_chunk().and_then(decode)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 fn encode(acked: Acked) -> [u8; LENGTH] {
     let vote = acked.vote.unwrap_or_default();
     let flags = u64::from(acked.vote.is_some()) | (u64::from(vote.committed) << 1);

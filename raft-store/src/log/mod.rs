@@ -9,6 +9,7 @@
 //! | `writer` | the thread that writes for all groups |
 //! | `disk`, `record` | entries in [segments](crate::segments) |
 //! | `state`, `acked` | votes, and the last acknowledged position |
+//! | `offline` | the logs of a stopped node |
 //! | `sled_import` | migration of the log of version 0.1.0 |
 //!
 //! Entries are opaque to this module.
@@ -17,6 +18,7 @@ mod acked;
 mod disk;
 mod flush_times;
 mod memory;
+pub(crate) mod offline;
 mod reader;
 mod record;
 mod sled_import;

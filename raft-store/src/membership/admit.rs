@@ -84,11 +84,20 @@ impl Members {
         if !matches!(&reply, Ok(reply) if reply.get_ref().node_id == node_id) {
             self.leader.pool.redial(address, Purpose::Raft);
         }
-        let failed =
-            |status: tonic::Status| match self.local.peer_versions.refusal(node_id, &status) {
-                Some(reason) => refused("other_protocol", reason),
-                None => silent(status.message()),
-            };
+        let failed = |status: tonic::Status| match self
+            .local
+            .peer_versions
+            .refusal(node_id, &status)
+        {
+            Some(reason) => refused("other_protocol", reason),
+            None if status.code() == tonic::Code::FailedPrecondition => refused(
+                "part_of_a_cluster",
+                format!(
+                    "node {node_id} is part of another cluster; start it with an empty data directory"
+                ),
+            ),
+            None => silent(status.message()),
+        };
         let reply = reply.map_err(failed)?.into_inner();
         if reply.node_id != node_id {
             let other = reply.node_id;

@@ -18,11 +18,13 @@
 //! - `queues`: the same changes in the group of the queues.
 //! - `rescue`: reverts such a change if it has cost that group its majority.
 //! - `recall`: the side of a leaving node.
+//! - `removal_watch`: stops the old members of a recovered cluster.
 
 mod admit;
 mod queues;
 pub(crate) mod recall;
 pub(crate) mod reconcile;
+pub(crate) mod removal_watch;
 mod remove;
 pub(crate) mod request;
 mod rescue;
@@ -35,6 +37,7 @@ use openraft::ChangeMembers;
 use raftmq_proto::v1 as proto;
 
 use crate::batcher::ProposalQueue;
+use crate::clock::Moment;
 use crate::groups::Group;
 use crate::leader::LeaderLink;
 use crate::leadership_transfer::LeadershipTransfer;
@@ -165,14 +168,18 @@ async fn confirmed<T, E: std::fmt::Display>(
 }
 
 impl Members {
-    /// Executes a request as the leader. `None` if this node is not the leader.
+    /// Executes a request as the leader. `None` if this node is not the leader of a majority.
     pub(crate) async fn fulfil(
         &self,
         wish: &Wish,
         mode: Mode,
     ) -> Option<Result<MembershipChange, MembershipError>> {
         let alone = self.changing.lock().await;
-        self.leader.leadership()?;
+        // Without a majority the table is outdated, so refusals and forecasts would mislead.
+        let (leadership, now) = (self.leader.leadership()?, Moment::now());
+        let (own, contact) = (self.local.raft_id, &self.hand_over.contact);
+        let contact = contact.last(own, leadership.term, &leadership.voters, now);
+        contact.filter(|at| now.since(*at) < self.hand_over.timing.answer() * 2)?;
         Some(match wish {
             Wish::Admit { node_id, address } => {
                 let admitted = self.admit(*node_id, address, mode).await;

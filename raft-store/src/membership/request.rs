@@ -14,6 +14,9 @@ const FIND_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 const RETRY: Duration = Duration::from_millis(50);
 
+const NO_LEADER: &str = "there is no leader with a majority, so the members cannot change. Start the missing nodes \
+                         with their data. If that is lost for good, see 'raftmq recover --help'";
+
 impl Store {
     /// Admits a running node: a new node, a node that replaces its lost directory with an empty one, or a node with a
     /// new address. A joining node is a learner until it has caught up. The call returns when the node votes in both
@@ -55,7 +58,7 @@ impl Store {
             };
             may_be_done |= again == Again::LeaderLost;
             if Instant::now() > end {
-                return Err(MembershipError::Unavailable("there is no leader".into()));
+                return Err(MembershipError::Unavailable(NO_LEADER.into()));
             }
             self.inner.leader.changed_within(RETRY).await;
         }

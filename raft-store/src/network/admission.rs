@@ -74,7 +74,8 @@ impl Admission {
         let header = self.intelligible(header)?;
         let own = self.local.cluster_id().unwrap_or_default();
         let foreign = !header.cluster_id.is_empty() && !own.is_empty() && header.cluster_id != own;
-        let refusal = foreign.then(|| self.foreign(&header));
+        // A member of the cluster before a recovery gets an answer, from which it learns that it was removed.
+        let refusal = (foreign && !self.is_removed(header.from)).then(|| self.foreign(&header));
         self.outcome(header, refusal)
     }
 
@@ -166,6 +167,16 @@ impl Admission {
     }
 
     fn foreign(&self, header: &RaftHeader) -> String {
+        if self.is_removed(header.from) {
+            return format!(
+                "node {} has a data directory of the cluster before 'raftmq recover': start it with an empty one, and \
+                 admit it with 'raftmq ctl join'",
+                header
+                    .speaker
+                    .as_ref()
+                    .map_or(header.from, |speaker| speaker.node_id),
+            );
+        }
         format!(
             "node {} belongs to cluster {}, this node to cluster {}: they must not list each other as peers",
             header.from,

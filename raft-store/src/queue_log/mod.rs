@@ -3,7 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `proposals`, `sender` | from a proposal to the leader |
-//! | `state` | the effect of a batch; snapshots and hashes |
+//! | `state`, `offline` | the effect of a batch; snapshots and hashes; the same for a stopped node |
 //! | `replica` | applying on this node: the observer, answers, received snapshots |
 //! | `leadership`, `candidates` | forming the group, elections, heartbeats |
 //! | `health` | disk space, and the lag of this replica |
@@ -14,6 +14,7 @@ pub(crate) mod candidates;
 mod gathering;
 pub(crate) mod health;
 pub(crate) mod leadership;
+pub(crate) mod offline;
 pub(crate) mod proposals;
 pub(crate) mod replica;
 pub(crate) mod sender;

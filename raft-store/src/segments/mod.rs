@@ -26,5 +26,6 @@ pub use active::Growth;
 pub(crate) use blocks::read_blocks;
 pub(crate) use files::{open_synced, open_uncached, sync, sync_dir, write_at};
 pub use header::{Format, Owner, numbers, path_of};
+pub(crate) use recovery::scan;
 pub use recovery::{Found, Recovered, SegmentError, recover};
 pub use writing::{Place, SEGMENT_BYTES, SegmentLog};

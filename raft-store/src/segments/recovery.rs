@@ -76,11 +76,32 @@ pub fn recover(
     owner: &Owner,
     replay: impl FnMut(Found<'_>) -> Result<(), String>,
 ) -> Result<Recovered, SegmentError> {
-    let io_error = |path: &Path| {
-        let path = path.to_owned();
-        move |error| SegmentError::Io { path, error }
-    };
     std::fs::create_dir_all(dir).map_err(io_error(dir))?;
+    read_all(dir, format, owner, read_synced, replay)
+}
+
+/// Like [`recover`], but creates and flushes nothing, so that it works on a disk that is read-only.
+pub(crate) fn scan(
+    dir: &Path,
+    format: Format,
+    owner: &Owner,
+    replay: impl FnMut(Found<'_>) -> Result<(), String>,
+) -> Result<Recovered, SegmentError> {
+    read_all(dir, format, owner, |path| std::fs::read(path), replay)
+}
+
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> SegmentError + use<> {
+    let path = path.to_owned();
+    move |error| SegmentError::Io { path, error }
+}
+
+fn read_all(
+    dir: &Path,
+    format: Format,
+    owner: &Owner,
+    read: fn(&Path) -> io::Result<Vec<u8>>,
+    replay: impl FnMut(Found<'_>) -> Result<(), String>,
+) -> Result<Recovered, SegmentError> {
     let numbers = header::numbers(dir).map_err(io_error(dir))?;
     let mut reading = Reading {
         format,
@@ -118,7 +139,7 @@ pub fn recover(
     })
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+fn read_synced(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     open_synced(path)?.read_to_end(&mut bytes)?;
     Ok(bytes)

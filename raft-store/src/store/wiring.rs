@@ -32,7 +32,7 @@ use crate::lease::renewal::Renewal;
 use crate::life::LifeCycle;
 use crate::local::LocalNode;
 use crate::membership::recall::Recall;
-use crate::membership::Members;
+use crate::membership::{Members, removal_watch};
 use crate::network::admission::Admission;
 use crate::network::pool::PeerPool;
 use crate::network::process_exits::ProcessExits;
@@ -130,6 +130,10 @@ impl Parts {
             tokio::spawn(self.forming(formation).run()),
         ];
         tasks.extend(self.life_tasks(&queue, formed.clone()));
+        tasks.push(tokio::spawn(removal_watch::run(
+            self.table.leader.clone(),
+            self.followers.lives.clone(),
+        )));
         tasks.extend(self.upkeep_tasks());
         tasks.extend(self.queue_tasks(&queue));
         let inner = Inner {

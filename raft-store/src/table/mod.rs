@@ -12,6 +12,7 @@
 //! | `wills` | the recipients of a will |
 //! | `query`, `listing` | routing and single rows; paginated lists |
 //! | `snapshot`, `backup` | the state as a file; as the items of a backup |
+//! | `recovery` | the first table of a recovered cluster |
 //! | `hash` | a hash of the state |
 //! | `shared` | concurrent access: locks and generations |
 //!
@@ -32,6 +33,7 @@ mod outcome;
 mod parts;
 mod persistence;
 mod query;
+mod recovery;
 mod retained;
 mod retained_search;
 mod sessions;
@@ -60,6 +62,7 @@ pub use outcome::{
 };
 pub use persistence::QueuesFormed;
 pub use query::{ShareMember, Subscriber, Visitor};
+pub(crate) use recovery::Recovery;
 pub use sessions::{Session, Subscription};
 pub use shared::{Newest, NodeLife, Overflowed, SharedTable, TableGuard};
 pub use snapshot::{Frozen, RestoreError};

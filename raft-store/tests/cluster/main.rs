@@ -12,6 +12,7 @@ mod membership;
 mod queue_members;
 mod queue_storage;
 mod queues;
+mod recovery;
 mod restart;
 mod rollback;
 mod slow_links;

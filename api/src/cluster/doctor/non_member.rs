@@ -1,11 +1,14 @@
 //! The asked node is not a member of the cluster: it waits to join, or it was removed. It cannot judge the members, so
 //! this is the one finding about the cluster.
 
-use super::naming::list;
+use super::naming::{list, nodes};
 use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::{NodeEvidence, answered, leadership, members, outsider};
 use crate::cluster::reason::parts;
 use crate::node::InspectReply;
+
+/// The beginning of the reason that a removed node gives.
+const REMOVED: &str = "removed: this node is not part of the cluster";
 
 /// The asked node and its finding; `None` if that node is a member.
 pub(super) fn finding(evidence: &Evidence) -> Option<(&NodeEvidence, Finding)> {
@@ -14,12 +17,35 @@ pub(super) fn finding(evidence: &Evidence) -> Option<(&NodeEvidence, Finding)> {
         let finding = nameless(evidence, node).unwrap_or_else(|| waiting(node, answer));
         return Some((node, finding.at(node.id)));
     }
+    if let Some(found) = left_behind(nodes) {
+        return Some(found);
+    }
     // All other queried nodes are members, so a node that the leader does not know is the asked node.
     let is_member = |id: u64| members(nodes).iter().any(|member| member.node_id == id);
     let has_leader = leadership(nodes).leader.is_some() && !members(nodes).is_empty();
     let mut strangers = answered(nodes).filter(|(node, _)| has_leader && !is_member(node.id));
     let (node, answer) = strangers.next()?;
     Some((node, removed(node, answer).at(node.id)))
+}
+
+/// Every node that answers was removed, as the old members are after `raftmq recover`. They still list each other.
+fn left_behind(all: &[NodeEvidence]) -> Option<(&NodeEvidence, Finding)> {
+    let (first, answer) = answered(all).next()?;
+    if !answered(all).all(|(_, answer)| answer.not_ready.starts_with(REMOVED)) {
+        return None;
+    }
+    let ids: Vec<_> = answered(all).map(|(node, _)| node.id).collect();
+    let joins =
+        answered(all).map(|(node, _)| format!("raftmq ctl join {} {}", node.id, node.address()));
+    let message = format!("The cluster goes on without the data of {}.", nodes(&ids));
+    let finding = Finding::new(Severity::Critical, "node_removed", message)
+        .shown_by("state", answer.not_ready.as_str())
+        .fixed_by(format!(
+            "Restart {} with an empty data directory. Then, on a node that serves: {}.",
+            nodes(&ids),
+            list(&joins.collect::<Vec<_>>())
+        ));
+    Some((first, finding.at(first.id)))
 }
 
 fn waiting(node: &NodeEvidence, answer: &InspectReply) -> Finding {

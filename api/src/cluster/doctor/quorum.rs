@@ -15,6 +15,9 @@ const INTERRUPTION_FIX: &str = "Wait a few seconds: after a start or a failure t
     leader and catch up. If it lasts, the nodes do not reach each other: test each connection with \
     nc -z HOST 5363.";
 
+const RECOVERY: &str = "If the data of these nodes is lost for good: stop the node with the latest \
+    data, and make it a new cluster with raftmq recover --data-dir DIR.";
+
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let service = evidence.service();
     let finding = if service.running < service.needed {
@@ -116,6 +119,9 @@ fn bring_back(missing: &[(&NodeEvidence, &Silence)], lacking: usize) -> String {
                 node.id
             ));
         }
+    }
+    if !missing.iter().all(is_foreign) {
+        steps.push(RECOVERY.to_owned());
     }
     steps.join(" ")
 }
@@ -222,7 +228,7 @@ mod tests {
         let fix = of(vec![two(1), silent(2)])[0].fix.clone();
         let expected = "Start node 2: systemctl start raftmq on its machine. If it runs, this \
              node is cut off from it: nc -z n2 7000 tests the connection.";
-        assert_eq!(fix, expected);
+        assert_eq!(fix, format!("{expected} {RECOVERY}"));
     }
 
     /// A single node was upgraded although the versions have to be the same.
@@ -249,6 +255,7 @@ mod tests {
             fix.contains("old data directory") && fix.contains("getent hosts mq3"),
             "{fix}"
         );
+        assert!(fix.ends_with("raftmq recover --data-dir DIR."), "{fix}");
         assert!(
             !fix.contains("systemctl") && !fix.contains("ctl join"),
             "{fix}"

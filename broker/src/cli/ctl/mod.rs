@@ -16,6 +16,7 @@ use clap::{Args, Subcommand};
 use super::{Environment, Refusal};
 use crate::ctl::{Command, Consent, Detail, Format, Parameters, Plan};
 pub(super) use nodes::without_the_word_node;
+use raftmq_api::SessionExpiry;
 use raftmq_api::client::{Address, Client, ClientError};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:6060";
@@ -106,8 +107,11 @@ enum CtlCommand {
     },
     /// Add the content of a backup; existing sessions, messages and bans are kept
     Import {
-        /// A file that 'export' wrote
+        /// A file that 'raftmq ctl export' or 'raftmq export' wrote
         file: PathBuf,
+        /// Start the expiry interval of each session again, so that none is skipped as expired
+        #[arg(long)]
+        restart_expiry: bool,
     },
     /// Move the clients of a node to the other nodes, for example before maintenance
     Drain(nodes::DrainArgs),
@@ -214,7 +218,13 @@ impl CtlCommand {
             Self::Plugins => Command::Plugins,
             Self::Plugin(command) => command.command(),
             Self::Export { file } => Command::Export(file),
-            Self::Import { file } => Command::Import(file),
+            Self::Import {
+                file,
+                restart_expiry,
+            } => match restart_expiry {
+                true => Command::Import(file, SessionExpiry::Restarts),
+                false => Command::Import(file, SessionExpiry::Continues),
+            },
             Self::Log(args) => args.command(),
             Self::Drain(args) => args.command(),
             Self::Undrain(args) => args.command(),

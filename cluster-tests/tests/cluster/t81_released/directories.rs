@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use raftmq_cluster_tests::{
     Client, Cluster, Message, Released, ReleasedSession, SOON, START, Setup, eventually,
+    run_program,
 };
 
 use super::reference::versions;
@@ -27,6 +28,40 @@ async fn the_data_of_three_stopped_nodes_opens_without_loss() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_three_killed_nodes_opens_without_loss() {
     open_whole(3, "sigkill").await;
+}
+
+/// Node 1 is left, and has only its own journal. The refusals name the steps.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_of_three_directories_of_the_first_version_is_recovered() {
+    let mut cluster = Setup::nodes(3).build();
+    let released = Released::unpack(&versions()[0].join("3-sigkill.tar.gz"), &cluster);
+    let dir = cluster.node(1).data_dir().display().to_string();
+    let recover = ["recover", "--data-dir", &dir];
+    let refused = run_program(&recover, &[]).await;
+    assert!(
+        refused.stderr.contains("start its node once"),
+        "{refused:?}"
+    );
+    cluster.node_mut(1).start();
+    cluster.not_ready(1, START).await;
+    cluster.node_mut(1).sigterm_and_wait(START).await;
+    let refused = run_program(&["export", "--data-dir", &dir, "-"], &[]).await;
+    assert!(refused.stderr.contains("raftmq recover"), "{refused:?}");
+    let recovered = run_program(&recover, &[]).await;
+    assert_eq!(recovered.code, Some(0), "{recovered:?}");
+
+    cluster.node_mut(1).start();
+    cluster.ready(&[1]).await;
+    let kept = retained(&cluster, 1, released.retained.len()).await;
+    assert_eq!(kept, released.retained);
+    for (id, session) in &released.sessions {
+        let own = if session.node == 0 {
+            &session.messages[..]
+        } else {
+            &[]
+        };
+        take_all(&cluster, 1, id, session, own).await;
+    }
 }
 
 /// Starts the nodes three times: on the released version's data, after SIGTERM, and after SIGKILL. Half of the clients

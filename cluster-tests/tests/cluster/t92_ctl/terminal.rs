@@ -13,12 +13,19 @@ const QUESTION: &str = "[y/N] ";
 /// that the terminal showed, with plain line ends.
 pub async fn ctl(cluster: &Cluster, asked: u64, arguments: &str, answer: &str) -> (i32, String) {
     let raftmq = program(&[], &[]).get_program().display().to_string();
-    let line = format!("{raftmq} ctl {arguments}");
+    run(
+        &format!("{raftmq} ctl {arguments}"),
+        &url(cluster, asked),
+        answer,
+    )
+    .await
+}
+
+/// Like [`ctl`], for a whole command line. `url` is the value of `RAFTMQ_URL`.
+pub async fn run(line: &str, url: &str, answer: &str) -> (i32, String) {
     let mut command = Command::new("script");
-    command.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
-    command
-        .env("RAFTMQ_URL", url(cluster, asked))
-        .env("NO_COLOR", "1");
+    command.args(["--quiet", "--return", "--command", line, "/dev/null"]);
+    command.env("RAFTMQ_URL", url).env("NO_COLOR", "1");
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("script starts");
     let mut keyboard = child.stdin.take().expect("a pipe");

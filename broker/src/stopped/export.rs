@@ -1,0 +1,110 @@
+//! `raftmq export`: a backup from the data directory of a stopped node.
+
+use super::{failed, report};
+use crate::{
+    backup::{Contents, Partial, file, folder_of},
+    clock::wall_clock_ms,
+    ctl::{
+        Failure,
+        output::{Page, count, print},
+    },
+    upgrade::JOURNAL_DIR,
+};
+use clap::Args;
+use raftmq_store::{StoppedDir, StoppedNode};
+use std::{
+    io::{self, IsTerminal, Write},
+    path::{Path, PathBuf},
+};
+
+/// The directory to read, and the file to write.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Needs no other node, and changes nothing in the directory. 'raftmq ctl import' reads the file.\n\
+                  While the cluster serves, use 'raftmq ctl export'."
+)]
+pub struct Export {
+    /// Data directory of the stopped node
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// The file to write, or - for standard output. An existing one is replaced when the backup is complete
+    file: PathBuf,
+}
+
+impl Export {
+    /// Writes the backup, and prints its content and its age.
+    ///
+    /// # Errors
+    /// The directory cannot be read, or the file cannot be written.
+    pub fn run(&self) -> Result<(), Failure> {
+        let dir = StoppedDir::open(&self.data_dir).map_err(failed)?;
+        if self.file == Path::new("-") {
+            return self.to_standard_output(&dir);
+        }
+        let about = |error| failed(format!("{}: {error}", self.file.display()));
+        self.check_is_outside().map_err(about)?;
+        let partial = Partial::create(&self.file).map_err(about)?;
+        let node = self.read(&dir)?;
+        write(&node, &partial.file).map_err(about)?;
+        let contents = partial.finish().map_err(about)?;
+        print(&summary(&node, &contents))
+    }
+
+    fn to_standard_output(&self, dir: &StoppedDir) -> Result<(), Failure> {
+        if io::stdout().is_terminal() {
+            return Err(failed(
+                "standard output is a terminal: redirect it, or name a file",
+            ));
+        }
+        let node = self.read(dir)?;
+        let written = write(&node, io::stdout().lock());
+        let contents = written.map_err(|error| failed(format!("standard output: {error}")))?;
+        eprint!("{}", summary(&node, &contents));
+        Ok(())
+    }
+
+    fn check_is_outside(&self) -> io::Result<()> {
+        let folder = folder_of(&self.file).canonicalize()?;
+        match folder.starts_with(self.data_dir.canonicalize()?) {
+            true => Err(io::Error::other(
+                "this is inside the data directory. Name a file elsewhere, or - for standard output",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn read(&self, dir: &StoppedDir) -> Result<StoppedNode, Failure> {
+        let node = dir.read().map_err(failed)?;
+        if self.data_dir.join(JOURNAL_DIR).exists() {
+            return Err(failed(format!(
+                "the queued messages in {} are still in the journal of version 0.1.0. Run 'raftmq recover' on the \
+                 directory or on a copy, and start that node: it imports them. Then use 'raftmq ctl export'",
+                self.data_dir.display()
+            )));
+        }
+        Ok(node)
+    }
+}
+
+fn write(node: &StoppedNode, mut out: impl Write) -> io::Result<Contents> {
+    let (table, mut contents) = (node.table().freeze(), Contents::default());
+    let items = table.backup(node.queues(), wall_clock_ms());
+    let items = items.inspect(|item| contents.add(item));
+    file::write(items, |bytes| out.write_all(&bytes))?;
+    out.flush()?;
+    Ok(contents)
+}
+
+fn summary(node: &StoppedNode, contents: &Contents) -> String {
+    let (mut sentences, now_ms) = (report::gaps(node), wall_clock_ms());
+    let sessions = node.table().sessions_from(None);
+    let ends = sessions.filter_map(|session| session.expires_at_ms());
+    if let expired @ 1.. = ends.filter(|at_ms| *at_ms <= now_ms).count() {
+        sentences.push(format!(
+            "{} expired since. 'raftmq ctl import --restart-expiry' keeps expired sessions.",
+            count(expired as u64, "session has", "sessions have")
+        ));
+    }
+    let notes = Page::of_terminal().sentences(&sentences);
+    format!("{}{contents}{notes}", report::recency(node))
+}

@@ -1,0 +1,102 @@
+//! `raftmq recover`: makes a stopped node a cluster of one.
+
+use super::{failed, report};
+use crate::{
+    backup::Contents,
+    clock::wall_clock_ms,
+    ctl::{
+        Failure,
+        output::{Page, nodes, print, printable, terminal},
+    },
+    upgrade::JOURNAL_DIR,
+};
+use clap::Args;
+use raftmq_store::{RecoverableDir, Recovered, StoppedDir, StoppedNode};
+use std::path::PathBuf;
+
+/// The directory to recover.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "For a cluster that has lost a majority of its data directories for good. Run it on one node only:\n\
+                  the one with the latest data, as --dry-run shows. Then start that node as before.\n\
+                  The other nodes start with empty data directories, and 'raftmq ctl join' admits them."
+)]
+pub struct Recover {
+    /// Data directory of the stopped node
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// Only show how recent the data is, and what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation. Without a terminal there is no question
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Recover {
+    /// Prints the forecast, asks at a terminal, and recovers the directory.
+    ///
+    /// # Errors
+    /// The directory cannot be read or written, or the user does not agree.
+    pub fn run(&self) -> Result<(), Failure> {
+        if self.dry_run {
+            let node = StoppedDir::open(&self.data_dir).and_then(|dir| dir.read());
+            return print(&self.forecast(&node.map_err(failed)?));
+        }
+        let dir = RecoverableDir::open(&self.data_dir).map_err(failed)?;
+        if let Some(recovered) = dir.resume().map_err(failed)? {
+            print("The interrupted recovery is complete.\n")?;
+            return print(&next_steps(&recovered));
+        }
+        let node = dir.read().map_err(failed)?;
+        print(&self.forecast(&node))?;
+        if !self.yes && terminal::is_interactive() {
+            let id = node.identity().node_id;
+            terminal::confirm(&format!("Make node {id} a new cluster of one?"))?;
+        }
+        print(&next_steps(&dir.recover(node).map_err(failed)?))
+    }
+
+    fn forecast(&self, node: &StoppedNode) -> String {
+        let (id, mut contents) = (node.identity().node_id, Contents::default());
+        let table = node.table().freeze();
+        let items = table.backup(node.queues(), wall_clock_ms());
+        items.for_each(|item| contents.add(&item));
+        let mut sentences = vec![format!(
+            "Node {id} becomes the only member of a new cluster, with this data."
+        )];
+        sentences.extend(report::gaps(node));
+        if self.data_dir.join(JOURNAL_DIR).exists() {
+            sentences.push(
+                "The node also imports its journal of version 0.1.0. The messages in the journals of other nodes \
+                 are lost."
+                    .to_owned(),
+            );
+        }
+        let mut others = node.members();
+        others.retain(|member| *member != id);
+        if !others.is_empty() {
+            sentences.push(format!(
+                "With the old data, {} will stop serving on contact with the new cluster.",
+                nodes(&others)
+            ));
+        }
+        sentences.push("The expiry interval of every session starts again.".to_owned());
+        let notes = Page::of_terminal().sentences(&sentences);
+        format!("{}{contents}{notes}", report::recency(node))
+    }
+}
+
+fn next_steps(recovered: &Recovered) -> String {
+    let identity = &recovered.identity;
+    let (id, cluster) = (identity.node_id, identity.cluster_id.as_deref());
+    let old_files = printable(&recovered.old_files.display().to_string());
+    format!(
+        "Node {id} is now the only member of cluster {}.\n\
+         1. Start it with its usual settings. It serves alone.\n\
+         2. Start each other node with an empty data directory, and admit it:\n   \
+         raftmq ctl join NODE HOST:PORT\n\
+         3. When all is well, delete the old files: {old_files}\n",
+        cluster.unwrap_or_default()
+    )
+}

@@ -1,0 +1,88 @@
+//! Tells the operator how recent the data of a stopped node is.
+
+use crate::{
+    clock::wall_clock_ms,
+    ctl::output::{count, list, printable, shown_ms},
+};
+use raftmq_store::{LogEnd, StoppedNode};
+
+/// The node, the end of each of its logs, and the known losses.
+pub(super) fn recency(node: &StoppedNode) -> String {
+    let (identity, now_ms) = (node.identity(), wall_clock_ms());
+    let mut text = format!(
+        "node: {} of cluster {}\nmembers: {}\n",
+        identity.node_id,
+        printable(identity.cluster_id.as_deref().unwrap_or_default()),
+        list(&node.members()),
+    );
+    let ends = [("table", node.table_end()), ("queues", node.queues_end())];
+    for (name, end) in ends {
+        text += &format!("{name}: {}\n", position(end, now_ms));
+    }
+    text
+}
+
+fn position(end: LogEnd, now_ms: u64) -> String {
+    let entry = format!("term {}, entry {}", end.term, end.index);
+    match shown_ms(end.changed_at_ms).filter(|_| end.changed_at_ms != 0) {
+        Some(time) => {
+            let age = age(now_ms.saturating_sub(end.changed_at_ms) / 1000);
+            format!("{entry}, last change {time} ({age} ago)")
+        }
+        None => entry,
+    }
+}
+
+fn age(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// Sentences about the data that this copy lacks, or may lack.
+pub(super) fn gaps(node: &StoppedNode) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if node.members() != [node.identity().node_id] {
+        sentences.push(
+            "Writes that the cluster accepted without this node are missing, also acknowledged ones."
+                .to_owned(),
+        );
+    }
+    let lost = node.table_end().lost_entries + node.queues_end().lost_entries;
+    if lost > 0 {
+        let lost = count(lost, "entry", "entries");
+        sentences.push(format!(
+            "The end of the log is damaged: it has lost {lost}."
+        ));
+    }
+    if let stranded @ 1.. = node.messages_without_session() {
+        let stranded = count(stranded, "queued message", "queued messages");
+        sentences.push(format!(
+            "Left out: {stranded} for sessions that this node's table does not know yet."
+        ));
+    }
+    sentences
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_has_an_age_only_if_the_log_carries_a_time() {
+        let mut end = LogEnd {
+            term: 3,
+            index: 70,
+            ..LogEnd::default()
+        };
+        assert_eq!(position(end, 9_000), "term 3, entry 70");
+        end.changed_at_ms = 1_000;
+        for (now_ms, age) in [(0, "0 s"), (601_000, "10 min"), (259_201_000, "3 days")] {
+            let shown = position(end, now_ms);
+            assert!(shown.ends_with(&format!("({age} ago)")), "{shown}");
+        }
+    }
+}
