@@ -42,6 +42,9 @@ impl Abdication {
         let timing = &self.transfer.timing;
         // The term, and the earliest time to give way in it.
         let mut due = (0, Moment::now());
+        // A new leader may need an interim leader and two elections before the queues work.
+        let first_grace = timing.answer() * 4;
+        let mut grace = first_grace;
         loop {
             tokio::time::sleep(timing.heartbeat).await;
             let now = Moment::now();
@@ -50,20 +53,22 @@ impl Abdication {
                 continue;
             };
             if due.0 != leadership.term {
-                // A new leader may need an interim leader and two elections before the queues work.
-                due = (leadership.term, now + timing.answer() * 4);
+                due = (leadership.term, now + grace);
             }
             match self.trouble(&leadership, &served, now) {
-                None => due.1 = due.1.max(now + timing.answer()),
+                None if now + timing.answer() > due.1 => {
+                    (due.1, grace) = (now + timing.answer(), first_grace)
+                }
                 Some(reason) if now >= due.1 => {
                     tracing::warn!(
                         reason,
                         "this node leads, but cannot serve, and gives way to another one; check its disk, its firewall and the MTU"
                     );
                     self.transfer.give_way().await;
-                    due.0 = 0;
+                    // If all disks are slow, no leader does better, and each needs more time.
+                    (due.0, grace) = (0, (grace * 2).min(first_grace * 16));
                 }
-                Some(_) => {}
+                _ => {}
             }
         }
     }
