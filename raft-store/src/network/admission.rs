@@ -86,9 +86,17 @@ impl Admission {
         let is_foreign = local
             .cluster_id()
             .is_some_and(|own| own != header.cluster_id);
+        // The table of a node that has just joined is empty.
+        let is_alone = || {
+            self.table
+                .read()
+                .nodes()
+                .map(|(_, node)| node.raft_id)
+                .eq([local.raft_id])
+        };
         if is_foreign
             && local.is_for_predecessor(header)
-            && self.table.read().nodes().count() <= 1
+            && is_alone()
             && !self.is_removed(header.from)
         {
             local.keep_out(&format!(

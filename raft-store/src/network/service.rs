@@ -95,6 +95,7 @@ impl ServiceParts {
                 "the entries do not follow the previous one",
             ));
         }
+        self.local.doubt.check_leader(header.group_id, rpc.vote)?;
         let ids = rpc.entries.iter().map(|entry| entry.log_id);
         contradiction::check(group, rpc.vote, ids.chain(rpc.prev_log_id))?;
         let is_of_leader = is_table && rpc.vote >= self.leases.leader.vote();
@@ -178,6 +179,7 @@ impl ServiceParts {
         let group = self.groups.of(&header)?;
         let last = begin.meta.as_ref().and_then(|meta| meta.last_log_id);
         let leader = required(begin.vote, "vote")?.to_raft();
+        self.local.doubt.check_leader(header.group_id, leader)?;
         contradiction::check(group, leader, last.map(ToRaft::to_raft).into_iter())?;
         let vote = snapshot_stream::receive(group, begin, parts).await?;
         Ok(proto::SnapshotReply {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raftmq_proto::v1::QueuesReport;
 
+use super::leadership::HEARTBEAT;
 use super::replica::Replica;
 use crate::clock::Moment;
 use crate::config::Timing;
@@ -53,7 +54,7 @@ impl Health {
     ) -> Self {
         let health = Self {
             group,
-            stall: timing.answer() * 5 / 2,
+            stall: (timing.answer() * 5 / 2).max(HEARTBEAT * 4),
             uncommitted_since: Mutex::default(),
             replica,
             reserve,

@@ -35,8 +35,9 @@ use crate::wire::{ToRaft, ToWire};
 
 /// The interval between two checks while the groups have different leaders.
 const LOOK: Duration = Duration::from_millis(10);
-/// No timer waits for this group's heartbeats. They only repeat a lost commit index, and reveal a later leader.
-const HEARTBEAT: Duration = Duration::from_millis(500);
+/// No election waits for this group's heartbeats. They repeat a lost commit index, reveal a later leader, and show that
+/// the group is not stalled.
+pub(super) const HEARTBEAT: Duration = Duration::from_millis(500);
 /// An interim leader accepts no batches when the table's leader lacks at most this many entries.
 const ENTRIES_BEHIND_MAX: u64 = 8;
 

@@ -1,8 +1,8 @@
 //! Keeps a data directory that has gone back in time from harming the cluster.
 //!
-//! Such a node has forgotten entries that it has confirmed. A leader sends them again, so the danger lies in elections:
-//! the node could elect a leader that lacks them. A node therefore *doubts* its log when there is a sign of a rollback,
-//! and votes as if it had the latest entries of the other voters.
+//! Such a node has forgotten entries that it has confirmed. A leader sends them again. The danger is a leader that lacks
+//! them: the node could elect one, or follow a deposed one. A node therefore *doubts* its log when there is a sign of a
+//! rollback, and judges leaders and candidates as if it had the latest entries of the other voters.
 //!
 //! | module | concern |
 //! | --- | --- |
@@ -18,8 +18,9 @@ pub(crate) mod review;
 
 use openraft::CommittedLeaderId;
 use tokio::sync::watch;
+use tonic::Status;
 
-use crate::raft_types::LogId;
+use crate::raft_types::{LogId, Vote};
 
 /// For each group, the earliest end of a log that gets this node's vote.
 type Floors = [Option<LogId>; 2];
@@ -50,6 +51,19 @@ impl Doubt {
     pub(crate) fn floor(&self, group: u32) -> Option<LogId> {
         let floors = *self.floors.borrow();
         *floors?.get(group as usize)?
+    }
+
+    /// Refuses a leader that is older than the latest entry of the other voters, or any while that is unknown.
+    pub(crate) fn check_leader(&self, group: u32, leader: Vote) -> Result<(), Status> {
+        match self
+            .floor(group)
+            .is_some_and(|floor| leader.leader_id < floor.leader_id)
+        {
+            true => Err(Status::unavailable(
+                "this node doubts its log, and may have followed a later leader",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Whether the node votes for no log at all.

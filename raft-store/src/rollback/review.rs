@@ -5,14 +5,15 @@ use std::convert::Infallible;
 use std::io;
 
 use futures::future::join_all;
+use raftmq_proto::v1::ProbeReply;
 
 use super::origin::Origin;
 use crate::catch_up::CatchUp;
 use crate::config::Timing;
 use crate::failure::Failure;
 use crate::leader::LeaderLink;
+use crate::queue_log::candidates::log_end;
 use crate::raft_types::{LogId, QUEUES_GROUP, TABLE_GROUP};
-use crate::wire::ToRaft;
 
 pub(crate) struct Review {
     pub(crate) table: LeaderLink,
@@ -56,7 +57,7 @@ impl Review {
     async fn follow_voters(&self) -> Infallible {
         let (local, own) = (&self.table.local, self.table.local.raft_id);
         loop {
-            let (table, queues) = tokio::join!(self.ends(TABLE_GROUP), self.ends(QUEUES_GROUP));
+            let (table, queues) = tokio::join!(self.logs(TABLE_GROUP), self.logs(QUEUES_GROUP));
             let members = self.table.membership();
             let voters = members.membership().get_joint_config();
             if let (Some(table), Some(queues)) =
@@ -68,32 +69,29 @@ impl Review {
         }
     }
 
-    /// The end of the log of each other member that answers, by Raft id.
-    async fn ends(&self, group: u32) -> BTreeMap<u64, Option<LogId>> {
+    /// The log of each other member that answers, by Raft id.
+    async fn logs(&self, group: u32) -> BTreeMap<u64, ProbeReply> {
         let (members, own) = (self.table.membership(), self.table.local.raft_id);
         let others = members.nodes().filter(|(id, _)| **id != own);
         let limit = self.timing.heartbeat * 2;
         let asked = others.map(|(id, member)| self.table.probe(group, *id, member, limit));
-        let answers = join_all(asked).await.into_iter().flatten();
-        answers
-            .map(|(id, reply)| (id, reply.last_log_id.map(ToRaft::to_raft)))
-            .collect()
+        join_all(asked).await.into_iter().flatten().collect()
     }
 }
 
-/// The latest of the `ends`, if they include another member of every majority that `own` can have been part of.
+/// The end of the latest of the `logs`, if they are all, or include an undoubted one from every majority that `own` can
+/// have been part of.
 fn floor(
     own: u64,
     voters: &[BTreeSet<u64>],
-    ends: &BTreeMap<u64, Option<LogId>>,
+    logs: &BTreeMap<u64, ProbeReply>,
 ) -> Option<Option<LogId>> {
     let is_covered = |set: &BTreeSet<u64>| {
-        let silent = set
-            .iter()
-            .filter(|id| **id != own && !ends.contains_key(id));
-        silent.count() < (set.len() / 2).max(1)
+        let others = || set.iter().filter(|id| **id != own).map(|id| logs.get(id));
+        let unsure = others().filter(|log| log.is_none_or(|log| log.votes_from.is_some()));
+        others().all(|log| log.is_some()) || unsure.count() < set.len() / 2
     };
-    let latest = ends.values().copied().max().flatten();
+    let latest = logs.values().map(log_end).max().flatten();
     voters.iter().all(is_covered).then_some(latest)
 }
 
@@ -102,14 +100,28 @@ mod tests {
     use openraft::CommittedLeaderId;
 
     use super::*;
+    use crate::wire::ToWire;
 
     #[test]
     fn the_floor_needs_an_answer_from_every_majority_that_this_node_was_in() {
         let end = |index| Some(LogId::new(CommittedLeaderId::new(1, 1), index));
-        let of = |size: u64, answering: &[u64]| {
-            let ends = answering.iter().map(|id| (*id, end(*id))).collect();
-            floor(1, &[(1..=size).collect()], &ends)
+        // Node 6 and higher doubt their logs, too.
+        let log = |id: u64| ProbeReply {
+            last_log_id: end(id).map(ToWire::to_wire),
+            votes_from: end(0).filter(|_| id >= 6).map(ToWire::to_wire),
+            ..ProbeReply::default()
         };
+        let among = |voters: BTreeSet<u64>, answering: &[u64]| {
+            floor(
+                1,
+                &[voters],
+                &answering.iter().map(|id| (*id, log(*id))).collect(),
+            )
+        };
+        let of = |size: u64, answering: &[u64]| among((1..=size).collect(), answering);
+        assert_eq!(among([1, 2, 3, 4, 6].into(), &[2, 3, 6]), None);
+        assert_eq!(among([1, 2, 3, 4, 6].into(), &[2, 3, 4]), Some(end(4)));
+        assert_eq!(among([1, 6, 7].into(), &[6, 7]), Some(end(7)));
         assert_eq!(of(1, &[]), Some(None));
         assert_eq!((of(2, &[]), of(2, &[2])), (None, Some(end(2))));
         assert_eq!((of(3, &[3]), of(3, &[2, 3])), (None, Some(end(3))));

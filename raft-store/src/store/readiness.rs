@@ -94,7 +94,7 @@ impl Store {
         }
         if local.doubt.abstains() && !named.is_empty() {
             return format!(
-                "the data directory of this node is a copy, or has lost entries. So this node does not vote while {missing} \
+                "the data directory of this node is a copy, or has lost entries. So this node takes no part while {missing} \
                  may have acknowledged data that it lacks. Start {missing}. If the copy is complete, or that data is lost for \
                  good: stop this node, delete {origin}, and start it again",
                 missing = named.join(" or "),

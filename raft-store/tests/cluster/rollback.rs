@@ -12,8 +12,10 @@ use crate::queues::{all_hold, enqueue, log_bytes, numbers};
 
 fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
+    let mut entries = fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()?;
+    // If the node writes meanwhile, the copy must not have confirmed more than its log holds.
+    entries.sort_by_key(|entry| !entry.file_name().to_string_lossy().starts_with("acked"));
+    for entry in entries {
         match entry.file_type()?.is_dir() {
             true => copy_folder(&entry.path(), &to.join(entry.file_name()))?,
             false => drop(fs::copy(entry.path(), to.join(entry.file_name()))?),
@@ -34,6 +36,13 @@ fn volume_copy(cluster: &Cluster, id: u64) -> io::Result<PathBuf> {
     let copy = file_copy(cluster, id)?;
     let _ = fs::remove_file(copy.join("origin"));
     Ok(copy)
+}
+
+fn shows_copies(cluster: &Cluster) -> io::Result<bool> {
+    let created = fs::metadata(cluster.data_dir(1))?.created();
+    Ok(created
+        .inspect_err(|error| println!("left out: {error}"))
+        .is_ok())
 }
 
 async fn restore(cluster: &mut Cluster, id: u64, copy: &Path) -> TestResult {
@@ -133,8 +142,7 @@ async fn with_a_forgetful_majority()
     let mut cluster = Cluster::serving(3).await?;
     let intact = cluster.leader().await?;
     let (restored, down) = (1 + intact % 3, 1 + (intact + 1) % 3);
-    if fs::metadata(cluster.data_dir(intact))?.created().is_err() {
-        println!("left out: the file system has no times of creation");
+    if !shows_copies(&cluster)? {
         return Ok(None);
     }
     cluster.stop(down).await?;
@@ -210,13 +218,31 @@ async fn complete_copies_serve_without_a_command() -> TestResult {
     }
     all_have(&cluster, 1).await?;
 
-    // The leader stays, so the copy need not vote.
-    let leader = cluster.leader().await?;
-    let (moved, dead) = (1 + leader % 3, 1 + (leader + 1) % 3);
-    cluster.kill(moved).await?;
-    cluster.kill(dead).await?;
-    let copy = file_copy(&cluster, moved)?;
-    restore(&mut cluster, moved, &copy).await?;
-    cluster.start(moved).await?;
+    cluster.kill(1).await?;
+    let copy = file_copy(&cluster, 1)?;
+    restore(&mut cluster, 1, &copy).await?;
+    cluster.start(1).await?;
+    all_have(&cluster, 1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_copy_gives_a_deposed_leader_no_majority() -> TestResult {
+    let mut cluster = Cluster::serving(3).await?;
+    let deposed = cluster.leader().await?;
+    let (intact, restored) = (1 + deposed % 3, 1 + (deposed + 1) % 3);
+    if !shows_copies(&cluster)? {
+        return Ok(());
+    }
+    all_have(&cluster, 0).await?;
+    let copy = file_copy(&cluster, restored)?;
+    cluster.isolate(deposed);
+    write(&cluster, intact, 0).await?;
+    restore(&mut cluster, restored, &copy).await?;
+    cluster.kill(intact).await?;
+    cluster.heal_all();
+    cluster.start(restored).await?;
+    says(&cluster, restored, "is a copy").await?;
+    assert_ne!(cluster.store(deposed).readiness(), Readiness::Ready);
+    cluster.start(intact).await?;
     all_have(&cluster, 1).await
 }
