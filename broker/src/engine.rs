@@ -164,22 +164,29 @@ impl Engine {
         outcome
     }
 
-    /// Proposes several commands of clients, as [`Engine::propose`] does with one.
-    pub async fn propose_all(&self, ops: Vec<v1::Op>) -> Vec<Result<Outcome, ProposeError>> {
+    /// Proposes several commands of clients, as [`Engine::propose`] does with one. Calls that share `order` keep it: a
+    /// later one could otherwise take spare permits before an earlier one has woken.
+    pub async fn propose_all(
+        &self,
+        ops: Vec<v1::Op>,
+        order: &tokio::sync::Mutex<()>,
+    ) -> Vec<Result<Outcome, ProposeError>> {
         let (mut outcomes, mut ops) = (Vec::with_capacity(ops.len()), ops.into_iter());
         loop {
             let some: Vec<_> = ops.by_ref().take(self.proposals_max).collect();
             let Ok(count @ 1..) = u32::try_from(some.len()) else {
                 return outcomes;
             };
-            let permit = self.proposals.acquire_many(count);
+            let permit = async { (order.lock().await, self.proposals.acquire_many(count).await) };
             let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
-            let Ok(Ok(_permit)) = permit else {
+            let Ok((turn, Ok(_permit))) = permit else {
                 let refused = some.iter().map(|_| Err(ProposeError::Overloaded));
                 outcomes.extend(refused);
                 continue;
             };
-            outcomes.extend(self.store.propose_all(some).outcomes().await);
+            let proposed = self.store.propose_all(some);
+            drop(turn);
+            outcomes.extend(proposed.outcomes().await);
         }
     }
 

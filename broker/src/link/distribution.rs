@@ -48,8 +48,11 @@ impl Distribution {
         let mut qos = QoS::AtMostOnce;
         for batch in batches {
             let timely;
-            let frames = match batch.owned_at > 0 && self.engine.moves.has_any_after(batch.owned_at)
-            {
+            // An older node claims a session without waiting for the links, so even timely messages would seem late.
+            let may_be_late = batch.owned_at > 0
+                && self.engine.moves.has_any_after(batch.owned_at)
+                && self.engine.names_publishers.load(Ordering::Relaxed);
+            let frames = match may_be_late {
                 true => {
                     timely = self.drop_late(batch)?;
                     &timely[..]

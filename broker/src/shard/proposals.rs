@@ -64,6 +64,8 @@ pub(super) struct Proposals {
     /// The undecided retained messages of all clients.
     retained: usize,
     staged: Group,
+    /// Keeps the order of the groups while they wait for permits.
+    order: Arc<tokio::sync::Mutex<()>>,
     /// The pledge that the retained messages of `staged` share.
     pledge: Weak<Pledge>,
     /// The number of undecided large commands of each client that has any.
@@ -101,10 +103,6 @@ impl Group {
             self.ops.pop();
         }
     }
-
-    fn send(self, engine: &Arc<Engine>, me: &Handle) {
-        scheduler::spawn(propose_group(engine.clone(), me.clone(), self));
-    }
 }
 
 impl Proposals {
@@ -118,7 +116,7 @@ impl Proposals {
         me: &Handle,
     ) {
         for group in self.stage(op, continuation) {
-            group.send(engine, me);
+            self.send(group, engine, me);
         }
         // A larger group would get its permits in several steps, and later commands could overtake its end.
         if self.staged.ops.len() >= engine.proposals_max {
@@ -129,8 +127,17 @@ impl Proposals {
     /// Proposes the staged commands now.
     pub fn submit_staged(&mut self, engine: &Arc<Engine>, me: &Handle) {
         if let Some(group) = self.take_staged() {
-            group.send(engine, me);
+            self.send(group, engine, me);
         }
+    }
+
+    fn send(&self, group: Group, engine: &Arc<Engine>, me: &Handle) {
+        scheduler::spawn(propose_group(
+            engine.clone(),
+            me.clone(),
+            group,
+            self.order.clone(),
+        ));
     }
 
     /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.

@@ -12,8 +12,13 @@ use raftmq_store::ProposeError;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
-pub(in crate::shard) async fn propose_group(engine: Arc<Engine>, me: Handle, group: Group) {
-    let mut outcomes = engine.propose_all(group.ops).await.into_iter();
+pub(in crate::shard) async fn propose_group(
+    engine: Arc<Engine>,
+    me: Handle,
+    group: Group,
+    order: Arc<tokio::sync::Mutex<()>>,
+) {
+    let mut outcomes = engine.propose_all(group.ops, &order).await.into_iter();
     if let Some(client) = group.large_client {
         me.enter(|shard| shard.proposals.large_decided(&client));
     }
