@@ -161,6 +161,6 @@ impl NoticeListener for Ear {
     }
 
     fn passed_on(&self) -> BoxFuture<'static, ()> {
-        Box::pin(self.service.clone().until_idle())
+        Box::pin(self.service.clone().until_sent())
     }
 }

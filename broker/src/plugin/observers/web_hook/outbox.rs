@@ -35,6 +35,8 @@ pub(super) struct Outbox {
 struct Lanes {
     limits: InboxLimits,
     all: Vec<Lane>,
+    /// The number of events that have left each lane.
+    done: [u64; LANES],
     events: usize,
     bytes: usize,
 }
@@ -85,6 +87,7 @@ impl Outbox {
             lanes: Mutex::new(Lanes {
                 limits,
                 all: (0..LANES).map(|_| Lane::default()).collect(),
+                done: [0; LANES],
                 events: 0,
                 bytes: 0,
             }),
@@ -132,6 +135,20 @@ impl Outbox {
         front
     }
 
+    /// The present end of each lane.
+    pub fn mark(&self) -> Vec<u64> {
+        let lanes = self.lanes.lock();
+        let ends = lanes.all.iter().zip(lanes.done);
+        ends.map(|(lane, done)| done + lane.waiting.len() as u64)
+            .collect()
+    }
+
+    /// Whether all events before a [mark](Outbox::mark) are done.
+    pub fn has_passed(&self, mark: &[u64]) -> bool {
+        let lanes = self.lanes.lock();
+        lanes.done.iter().zip(mark).all(|(done, end)| done >= end)
+    }
+
     /// Removes the `count` oldest events of a lane, and counts their outcome.
     pub fn done(&self, lane: usize, count: usize, outcome: Outcome) {
         let mut lanes = self.lanes.lock();
@@ -140,6 +157,7 @@ impl Outbox {
             .drain(..count)
             .map(|body| body.len())
             .sum();
+        lanes.done[lane] += count as u64;
         lanes.events -= count;
         lanes.bytes -= done;
         drop(lanes);
@@ -265,6 +283,19 @@ mod tests {
         let shown = outbox.shown();
         assert_eq!(shown["waiting"], 2);
         assert_eq!((&shown["sent"], &shown["given_up"]), (&json!(1), &json!(1)));
+    }
+
+    #[test]
+    fn a_mark_is_passed_although_later_events_wait() {
+        let outbox = outbox(10, 1_000);
+        outbox.put(1, "early".into());
+        let mark = outbox.mark();
+        outbox.put(1, "late".into());
+        outbox.put(2, "late".into());
+        outbox.done(2, 1, Outcome::Sent);
+        assert!(!outbox.has_passed(&mark));
+        outbox.done(1, 1, Outcome::Sent);
+        assert!(outbox.has_passed(&mark) && outbox.waiting() == 1);
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub(super) type Heard = (Arc<RuleSet>, Arc<Notice>);
 pub(super) struct Service {
     engine_handle: Arc<EngineHandle>,
     compatibility: Compatibility,
-    pub inbox: Inbox<Heard>,
+    pub inbox: Arc<Inbox<Heard>>,
     state: Mutex<State>,
     /// Unsent events that were dropped when the plugin was unloaded.
     abandoned: AtomicU64,
@@ -94,7 +94,7 @@ impl Service {
         Service {
             engine_handle,
             compatibility,
-            inbox: Inbox::new(limits),
+            inbox: Arc::new(Inbox::new(limits)),
             state: Mutex::new(State {
                 limits,
                 sending,
@@ -197,15 +197,22 @@ impl Service {
         self.inbox.has_room() && outboxes.all(|outbox| outbox.waiting() <= waiting_max)
     }
 
-    /// Waits until all requests are answered. A busy or failing server would delay every client that moves between nodes,
-    /// so the wait is short.
-    pub async fn until_idle(self: Arc<Self>) {
+    /// Waits until the events so far are answered. A slow or failing server would delay every client that moves between
+    /// nodes, so the wait is short.
+    pub async fn until_sent(self: Arc<Self>) {
         const LONGEST: Duration = Duration::from_millis(100);
         const POLL: Duration = Duration::from_millis(1);
-        let deadline = Instant::now() + LONGEST;
-        while !self.is_idle() && Instant::now() < deadline {
-            tokio::time::sleep(POLL).await;
-        }
+        let sent = async {
+            self.inbox.all_finished().await;
+            let outboxes: Vec<_> = self.state.lock().outboxes.values().cloned().collect();
+            let marks: Vec<_> = outboxes.iter().map(|outbox| outbox.mark()).collect();
+            for (outbox, mark) in outboxes.iter().zip(&marks) {
+                while !outbox.has_passed(mark) {
+                    tokio::time::sleep(POLL).await;
+                }
+            }
+        };
+        let _ = tokio::time::timeout(LONGEST, sent).await;
     }
 
     fn is_idle(&self) -> bool {
