@@ -44,6 +44,14 @@ pub(crate) fn carry_places(table: &Table, after: u64, upto: u64, records: &mut R
     wanted.for_each(|outgoing| carry_one(outgoing, records));
 }
 
+/// Moves the rest of the outbox into queues that no leader will change any more.
+pub(crate) fn carry_all(table: &Table, queues: &mut Queues) -> std::io::Result<()> {
+    let mut records = Records::default();
+    carry_places(table, queues.carried(TABLE_LOG), u64::MAX, &mut records);
+    let applied = queues.apply(records.as_bytes(), &mut ());
+    applied.map(drop).map_err(std::io::Error::other)
+}
+
 fn carry_one(outgoing: &Outgoing, records: &mut Records) {
     let origin = match outgoing.kind {
         OutgoingKind::Will => Origin::Will,
@@ -221,6 +229,27 @@ mod tests {
         assert_eq!(queued(&cluster, claim), [(Origin::Will, "")]);
         carry(&cluster.queues, &cluster.table, &mut later);
         assert!(later.is_empty());
+    }
+
+    #[test]
+    fn the_outbox_of_a_stopped_node_enters_its_queues_once() {
+        let mut cluster = Cluster::up().formed();
+        let claim = subscriber(&mut cluster, "a", "t");
+        let dying = v1::ClaimSession {
+            client_id: "publisher".into(),
+            node_id: 2,
+            will: Some(v1::Will {
+                message: Some(message(1)),
+                delay_seconds: 0,
+            }),
+            ..Default::default()
+        };
+        cluster.run(2, v1::op::Kind::ClaimSession(dying));
+        cluster.lose_node_2();
+        for _ in 0..2 {
+            carry_all(&cluster.table, &mut cluster.queues).expect("valid records");
+            assert_eq!(queued(&cluster, claim), [(Origin::Will, "")]);
+        }
     }
 
     #[test]

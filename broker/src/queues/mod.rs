@@ -15,7 +15,7 @@ mod gauges;
 mod observer;
 
 pub use duties::Duties;
-pub(crate) use forwarding::carry_places;
+pub(crate) use forwarding::{carry_all, carry_places};
 pub(crate) use gauges::count_offline;
 pub(crate) use observer::{News, Passed};
 

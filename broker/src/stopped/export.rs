@@ -8,6 +8,7 @@ use crate::{
         Failure,
         output::{Page, count, print},
     },
+    queues::carry_all,
     upgrade::JOURNAL_DIR,
 };
 use clap::Args;
@@ -74,7 +75,9 @@ impl Export {
     }
 
     fn read(&self, dir: &StoppedDir) -> Result<StoppedNode, Failure> {
-        let node = dir.read().map_err(failed)?;
+        let mut node = dir.read().map_err(failed)?;
+        let (table, queues) = node.states_mut();
+        carry_all(table, queues).map_err(failed)?;
         if self.data_dir.join(JOURNAL_DIR).exists() {
             return Err(failed(format!(
                 "the queued messages in {} are still in the journal of version 0.1.0. Run 'raftmq recover' on the \

@@ -167,6 +167,11 @@ impl StoppedNode {
         &self.replayed.queues
     }
 
+    /// Both states, for work that the leader would have done next. Only the copy in memory changes.
+    pub fn states_mut(&mut self) -> (&Table, &mut Queues) {
+        (&self.replayed.table, &mut self.replayed.queues)
+    }
+
     /// Where the log of the table ends.
     pub fn table_end(&self) -> LogEnd {
         self.replayed.table_end
