@@ -46,11 +46,6 @@ impl Store {
 
     /// Warns the operator at startup. Before this node is a member, `formation` logs the reason for waiting.
     pub(super) fn warn_of_peers_outside(&self) {
-        if self.inner.peers.len() == 1 && self.members().len() > 1 {
-            tracing::warn!(
-                "cluster.peers names no other member. Add them: if this node loses its disk while they are down, it forms a second cluster"
-            );
-        }
         for peer in self.peers_outside() {
             tracing::warn!(
                 node = peer.id,

@@ -135,6 +135,11 @@ impl Parts {
             self.followers.lives.clone(),
         )));
         tasks.extend(self.upkeep_tasks());
+        if self.config.peers.len() == 1 {
+            tasks.push(tokio::spawn(warn_of_unlisted_members(
+                self.table.leader.raft.clone(),
+            )));
+        }
         tasks.extend(self.queue_tasks(&queue));
         let inner = Inner {
             local: self.local,
@@ -384,6 +389,17 @@ async fn warn_of_peers_outside(inner: Weak<Inner>, mut formed: watch::Receiver<F
         && let Some(inner) = inner.upgrade()
     {
         Store { inner }.warn_of_peers_outside();
+    }
+}
+
+/// Warns once, as soon as a node that lists only itself has other members.
+async fn warn_of_unlisted_members(raft: Raft) {
+    let mut metrics = raft.server_metrics();
+    let grown = metrics.wait_for(|now| now.membership_config.nodes().count() > 1);
+    if grown.await.is_ok() {
+        tracing::warn!(
+            "cluster.peers names no other member. Add them: if this node loses its disk while they are down, it forms a second cluster"
+        );
     }
 }
 
