@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 
-use crate::batcher::ProposalQueue;
+use crate::batcher::{Proposal, ProposalQueue};
 use crate::clock::{Moment, unix_ms};
 use crate::config::Timing;
 use crate::fence::Fence;
@@ -40,6 +41,8 @@ pub(crate) struct LeaderDuties {
     /// Whether the log held a vote or an entry at the start.
     pub(crate) is_restart: bool,
     pub(crate) grantor: Mutex<Option<Grantor>>,
+    /// The time in the latest `Tick`, and its answer.
+    pub(crate) last_tick: Mutex<Option<(u64, Proposal)>>,
 }
 
 impl LeaderDuties {
@@ -198,20 +201,30 @@ impl LeaderDuties {
             );
             self.command(node_down(life), leadership.term);
         }
-        self.let_time_pass(leadership.term);
+        self.let_time_pass();
         silence.next
     }
 
-    fn let_time_pass(&self, term: u64) {
+    /// One `Tick` is under way at a time, and shares its entry with other commands. On a slow disk, more would come
+    /// faster than they are committed, and hold up all other commands.
+    fn let_time_pass(&self) {
         let now_ms = unix_ms();
-        if self.table.next_due_ms().is_some_and(|due| due <= now_ms) {
-            self.command(
-                Op {
-                    kind: Some(Kind::Tick(proto::Tick { now_ms })),
-                },
-                term,
-            );
+        let Some(due_ms) = self.table.next_due_ms().filter(|due| *due <= now_ms) else {
+            return;
+        };
+        let mut last = self.last_tick.lock();
+        // The answer also waits for the fence, so a later deadline shows sooner that the table has the `Tick`.
+        if let Some((tick_ms, answer)) = &mut *last
+            && due_ms <= *tick_ms
+            && answer.now_or_never().is_none()
+        {
+            return;
         }
+        let kind = Some(Kind::Tick(proto::Tick { now_ms }));
+        *last = Some((
+            now_ms,
+            self.queue.propose(Op { kind }, self.local.incarnation()),
+        ));
     }
 
     /// Proposes a command as the leader of `term`. It takes effect in that term or not at all. If it is lost, a later

@@ -187,6 +187,7 @@ impl Parts {
             started: Moment::now(),
             is_restart: !self.table.log.is_pristine(),
             grantor: Mutex::new(None),
+            last_tick: Mutex::new(None),
         })
     }
 

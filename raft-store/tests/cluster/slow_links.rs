@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raftmq_proto::v1::{RaftLogId, RaftVote, VoteRequest, raft_client::RaftClient};
+use raftmq_proto::v1::{
+    Ban, BanOf, Op, RaftLogId, RaftVote, SetBan, VoteRequest, op::Kind, raft_client::RaftClient,
+};
 use raftmq_store::Limits;
 
 use crate::harness::{Cluster, Condition, TestResult, note, noted, propose_until_done, until};
@@ -116,5 +118,39 @@ async fn a_leader_with_a_quorum_votes_for_no_other_node() -> TestResult {
     let reply = client.vote(request).await?.into_inner();
     assert!(!reply.granted);
     assert_eq!(cluster.leader().await?, leader);
+    Ok(())
+}
+
+/// The leader checks for due work several times during one slow commit.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_commits_cause_no_backlog_of_ticks() -> TestResult {
+    let cluster = Cluster::serving(3).await?;
+    let leader = cluster.leader().await?;
+    let store = cluster.store(leader);
+    cluster.set_all(
+        |(from, _)| from == leader,
+        Condition::Slow(Duration::from_millis(100)),
+    );
+    let before = store.status().last_log_index;
+    let ban = Ban {
+        of: BanOf::Client.into(),
+        who: "expired".into(),
+        at_ms: 1,
+        until_ms: Some(2),
+        ..Ban::default()
+    };
+    let kind = Some(Kind::SetBan(SetBan { ban: Some(ban) }));
+    propose_until_done(store, &Op { kind }).await?;
+    until("the ban has expired", || async {
+        store.table().next_due_ms().is_none().then_some(())
+    })
+    .await?;
+    // This command follows all ticks.
+    propose_until_done(store, &note("t", "x")).await?;
+    let entries = store.status().last_log_index - before;
+    assert!(
+        entries <= 4,
+        "{entries} entries for two commands and one tick"
+    );
     Ok(())
 }
