@@ -28,13 +28,13 @@ pub struct Recover {
     /// Only show how recent the data is, and what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation. Without a terminal there is no question
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
 
 impl Recover {
-    /// Prints the forecast, asks at a terminal, and recovers the directory.
+    /// Prints the forecast, asks, and recovers the directory.
     ///
     /// # Errors
     /// The directory cannot be read or written, or the user does not agree.
@@ -50,9 +50,17 @@ impl Recover {
         }
         let node = dir.read().map_err(failed)?;
         print(&self.forecast(&node))?;
-        if !self.yes && terminal::is_interactive() {
+        // Unlike `ctl`, this also asks in a pipeline: a second recovery makes a second cluster.
+        if !self.yes {
             let id = node.identity().node_id;
-            terminal::confirm(&format!("Make node {id} a new cluster of one?"))?;
+            match terminal::confirm(&format!("Make node {id} a new cluster of one?")) {
+                Err(Failure::Declined) if !terminal::is_interactive() => {
+                    return Err(failed(
+                        "nothing was changed. In a script, confirm with --yes",
+                    ));
+                }
+                answer => answer?,
+            }
         }
         print(&next_steps(&dir.recover(node).map_err(failed)?))
     }

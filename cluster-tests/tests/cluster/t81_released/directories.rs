@@ -36,7 +36,7 @@ async fn one_of_three_directories_of_the_first_version_is_recovered() {
     let mut cluster = Setup::nodes(3).build();
     let released = Released::unpack(&versions()[0].join("3-sigkill.tar.gz"), &cluster);
     let dir = cluster.node(1).data_dir().display().to_string();
-    let recover = ["recover", "--data-dir", &dir];
+    let recover = ["recover", "--data-dir", &dir, "--yes"];
     let refused = run_program(&recover, &[]).await;
     assert!(
         refused.stderr.contains("start its node once"),

@@ -170,6 +170,11 @@ async fn a_recovered_node_serves_stops_the_old_majority_and_admits_empty_nodes()
     let raftmq = program(&[], &[]).get_program().display().to_string();
     let line = format!("{raftmq} recover --data-dir {}", dir.display());
     let before = files(&dir);
+    let unasked = on_dir("recover", &dir, &[]).await;
+    assert!(
+        unasked.code == Some(1) && unasked.stderr.contains("--yes"),
+        "{unasked:?}"
+    );
     let (status, seen) = terminal::run(&line, "", "n").await;
     assert!(status == 1 && files(&dir) == before, "{seen}");
     let (status, seen) = terminal::run(&line, "", "y").await;
