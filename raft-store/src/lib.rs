@@ -76,6 +76,6 @@ pub use queue_log::{
 };
 pub use reserve::free_bytes;
 pub use settled::Pledge;
-pub use status::{ClusterStatus, MemberStatus, Readiness, Role};
+pub use status::{ClusterStatus, LOG_DOUBTED, MemberStatus, Readiness, Role};
 pub use stopped::{LogEnd, RecoverableDir, Recovered, StoppedDir, StoppedError, StoppedNode};
 pub use store::Store;

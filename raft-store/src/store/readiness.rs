@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Store;
 use crate::clock::Moment;
 use crate::formation::Formation;
-use crate::status::Readiness;
+use crate::status::{LOG_DOUBTED, Readiness};
 
 /// A leader finds a node that has just started within a fraction of this time.
 const FOUND_WITHIN: Duration = Duration::from_secs(2);
@@ -94,7 +94,7 @@ impl Store {
         }
         if local.doubt.abstains() && !named.is_empty() {
             return format!(
-                "the data directory of this node is a copy, or has lost entries. So this node takes no part while {missing} \
+                "{LOG_DOUBTED}. So this node takes no part while {missing} \
                  may have acknowledged data that it lacks. Start {missing}. If the copy is complete, or that data is lost for \
                  good: stop this node, delete {origin}, and start it again",
                 missing = named.join(" or "),

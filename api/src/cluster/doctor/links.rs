@@ -13,6 +13,10 @@ const FULL_FIX: &str = "See whether the network between the nodes or the receivi
     bottleneck; for bursts raise cluster.link_window.";
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
+    // No node can begin a life then, and links need one.
+    if !evidence.service().available && super::quorum::doubting(evidence).is_some() {
+        return Vec::new();
+    }
     let answers = |id: u64| {
         evidence
             .nodes

@@ -2,6 +2,7 @@
 //! stands for all nodes that are missing.
 
 use raftmq_proto::versions::REMEDY;
+use raftmq_store::LOG_DOUBTED;
 use serde_json::{Value, json};
 
 use super::naming::{capital, list, nodes};
@@ -139,8 +140,17 @@ fn interruption(evidence: &Evidence, service: &Service) -> Finding {
     let finding = Finding::new(Severity::Critical, code, &service.text)
         .shown_by("term", leadership(&evidence.nodes).term)
         .shown_by("reasons", reasons)
-        .fixed_by(INTERRUPTION_FIX);
+        .fixed_by(match doubting(evidence) {
+            Some((id, reason)) => format!("Node {id} says: {reason}."),
+            None => INTERRUPTION_FIX.to_owned(),
+        });
     counted(finding, service)
+}
+
+/// A node that has started from a copy and waits for others, with its reason.
+pub(super) fn doubting(evidence: &Evidence) -> Option<(u64, &str)> {
+    let mut reasons = answered(&evidence.nodes).map(|(node, answer)| (node.id, &*answer.not_ready));
+    reasons.find(|(_, reason)| reason.starts_with(LOG_DOUBTED))
 }
 
 /// The cluster is healthy, but has too few members to survive a failure.
@@ -271,6 +281,26 @@ mod tests {
         assert_eq!(codes(&found), ["no_quorum"]);
         assert_eq!(found[0].evidence["reasons"][0]["reason"], "it catches up");
         assert!(!found[0].fix.contains("systemctl"), "{}", found[0].fix);
+    }
+
+    #[test]
+    fn a_copy_that_waits_for_another_node_is_named_instead_of_the_network() {
+        let down = |node: &mut crate::node::InspectReply, reason: String| {
+            node.not_ready = reason;
+            node.links.iter_mut().for_each(|link| link.up = false);
+        };
+        let mut evidence = healthy();
+        evidence.nodes = vec![
+            silent(1),
+            node(2, |node| down(node, format!("{LOG_DOUBTED}. Start node 1"))),
+            node(3, |node| down(node, "it waits for a leader".into())),
+        ];
+        let fix = &findings(&evidence)[0].fix;
+        assert!(
+            fix.starts_with("Node 2 says") && fix.ends_with("Start node 1."),
+            "{fix}"
+        );
+        assert_eq!(super::super::links::findings(&evidence), []);
     }
 
     #[test]
