@@ -57,7 +57,7 @@ pub const VERSIONS: [Version; 6] = [
         number: 6,
         since: "0.2.0",
         changes: "log entries use a gRPC stream; \
-                  nodes report stalled queues, their voters, and doubts about their logs; \
+                  nodes report stalled queues, their flush times, their voters, and doubts about their logs; \
                   retained messages, records and the batches of links name the connection of their publisher; \
                   NodeUp publishes the wills of the earlier life",
     },

@@ -64,11 +64,11 @@ impl LeadershipTransfer {
         }
     }
 
-    /// Lets any other voter take over, also one that is down because of this leader. If the successor cannot be asked,
-    /// the silence leads to a normal election.
-    pub(crate) async fn give_way(&self) {
+    /// Lets any other voter take over, also one that is down because of this leader, but first one that
+    /// `is_preferred`. If the successor cannot be asked, the silence leads to a normal election.
+    pub(crate) async fn give_way(&self, is_preferred: impl Fn(u64) -> bool) {
         let _alone = self.lock.lock().await;
-        let Some(successor) = self.successor() else {
+        let Some(successor) = self.best_successor(is_preferred) else {
             return;
         };
         let _back = ResumeService(self);
@@ -129,6 +129,10 @@ impl LeadershipTransfer {
 
     /// The other voter with the longest log, preferring voters that accept clients.
     fn successor(&self) -> Option<(u64, Member)> {
+        self.best_successor(|_| true)
+    }
+
+    fn best_successor(&self, is_preferred: impl Fn(u64) -> bool) -> Option<(u64, Member)> {
         let metrics = self.leader.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
         let replication = metrics.replication.as_ref()?;
@@ -138,7 +142,7 @@ impl LeadershipTransfer {
             .filter_map(|id| Some((id, membership.get_node(&id)?.clone())));
         others.max_by_key(|(id, member)| {
             let replicated = replication.get(id).copied().flatten();
-            (self.takes_clients(member), replicated)
+            (self.takes_clients(member), is_preferred(*id), replicated)
         })
     }
 

@@ -1,10 +1,11 @@
-//! Disks that take 300 ms for each flush. The leader stays stable, and a dead leader is still replaced.
+//! Disks that take 300 ms for each flush. The leader stays stable unless only its disk is slow, and a dead leader is still
+//! replaced.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, SOON, Setup, needed_program, within};
+use raftmq_cluster_tests::{Cluster, SOON, START, Setup, eventually, needed_program, within};
 
 const FLUSH: Duration = Duration::from_millis(300);
 /// How long clients are served before the leader is killed.
@@ -109,4 +110,25 @@ async fn slow_flushes_cause_no_leader_change_and_a_dead_leader_is_replaced() {
         let text = cluster.node(id).log_text();
         assert!(!text.contains("declared this node down"), "{text}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_disk_alone_is_slow_gives_way() {
+    let Some(compiler) = needed_program("cc") else {
+        return;
+    };
+    let folder = tempfile::tempdir().expect("a folder");
+    let library = slow_flushes(&compiler, folder.path());
+    let mut cluster = Setup::nodes(3).build();
+    // The first node forms the cluster, and leads it.
+    cluster.node_mut(1).set("LD_PRELOAD", &library);
+    cluster.start_all();
+    cluster.all_ready().await;
+    let client = cluster.connect(2, "busy").open().await;
+    eventually("another leader", START, async || {
+        client.subscribed("a", 1).await;
+        let leader = cluster.roles().await.leader;
+        (leader != 1).then_some(()).ok_or("node 1 leads".to_owned())
+    })
+    .await;
 }

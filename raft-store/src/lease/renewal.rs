@@ -139,6 +139,7 @@ impl Renewal {
             applied_index,
             spare_bytes,
             is_stalled: self.queue_health.is_stalled(),
+            flush_us: u64::try_from(self.queue_health.flush_times().average.as_micros()).ok(),
         };
         let reply = client
             .lease(request)

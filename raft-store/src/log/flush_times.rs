@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 const WEIGHT: u32 = 16;
 /// Length of a window. The maximum covers the current and the previous window.
 const SPAN: Duration = Duration::from_secs(60);
+/// So many writes in a row show a slow disk, and not a short stall.
+const ROW: usize = 8;
 
 /// Latency of writing entries to disk, including the flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +19,8 @@ pub struct FlushTimes {
     span_began: Instant,
     slowest: Duration,
     slowest_before: Duration,
+    latest: [Duration; ROW],
+    latest_at: Instant,
 }
 
 impl FlushTimes {
@@ -27,6 +31,8 @@ impl FlushTimes {
             span_began: now,
             slowest: Duration::ZERO,
             slowest_before: Duration::ZERO,
+            latest: [Duration::ZERO; ROW],
+            latest_at: now,
         }
     }
 
@@ -37,12 +43,21 @@ impl FlushTimes {
         current.slowest.max(current.slowest_before)
     }
 
+    /// The fastest of the latest writes. Zero if there was none within `recent`.
+    pub(crate) fn sustained(&self, recent: Duration) -> Duration {
+        let fastest = self.latest.into_iter().min();
+        fastest
+            .filter(|_| self.latest_at.elapsed() < recent)
+            .unwrap_or_default()
+    }
+
     pub(super) fn add(&mut self, now: Instant, took: Duration) {
         self.turn(now);
         self.average = match self.count {
             0 => took,
             _ => self.average - self.average / WEIGHT + took / WEIGHT,
         };
+        (self.latest[self.count as usize % ROW], self.latest_at) = (took, now);
         self.count += 1;
         self.slowest = self.slowest.max(took);
     }

@@ -242,7 +242,8 @@ impl ServiceParts {
         self.working()?;
         let header = self.admission.member(request.header)?;
         if !request.is_stalled {
-            self.served.note(header.from);
+            self.served
+                .note(header.from, request.flush_us.map(Duration::from_micros));
         }
         let granted = self.leases.lend(
             (request.node_id, request.incarnation),

@@ -15,6 +15,7 @@ use super::replica::Replica;
 use crate::clock::Moment;
 use crate::config::Timing;
 use crate::groups::Group;
+use crate::log::FlushTimes;
 use crate::reserve::Reserve;
 
 /// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
@@ -76,6 +77,11 @@ impl Health {
         let is_old = |at: Moment| now.since(at) > self.stall;
         let contact = self.group.quorum_contact().max(self.group.leader_seen.at());
         batch.is_some_and(is_old) || contact.is_none_or(is_old)
+    }
+
+    /// The times of the flushes, which both groups share.
+    pub(crate) fn flush_times(&self) -> FlushTimes {
+        self.group.log.flush_times()
     }
 
     /// Notes when the sender began with a batch; `None` after its commit.
