@@ -51,7 +51,8 @@ impl LinkService {
         versions.admit(speaker, from)?;
         let cluster_id = self.engine.cluster_id();
         if cluster_id.is_empty() {
-            return Err(Status::failed_precondition(
+            // In a new cluster this passes within milliseconds, so the sender must try again soon.
+            return Err(Status::unavailable(
                 "it has an empty data directory, and is not part of the cluster yet",
             ));
         }

@@ -44,7 +44,10 @@ async fn cluster(nodes: u64) -> (Cluster, tempfile::TempDir) {
     let startups = "rmqtt-retainer,rmqtt-shared-subscription,raftmq-auth-scram";
     let setup = Setup::nodes(nodes);
     let setup = setup.plugins(folder.path(), startups, &[("raftmq-auth-scram", &users)]);
-    (setup.start().await, folder)
+    let cluster = setup.start().await;
+    // The model knows no messages that wait for a link.
+    cluster.links_up().await;
+    (cluster, folder)
 }
 
 /// Waits for all conversations. The first failure aborts the others.
