@@ -12,7 +12,7 @@ use super::{LogOpenError, acked};
 use crate::raft_types::{LogEntry, LogId, Vote};
 use crate::segments::{self, Owner};
 
-/// Whether the log records the commit of an entry. A node learns of a commit later, so its last entries are unconfirmed.
+/// Whether the log records an entry as committed. A node learns of commits late, so its last entries are unconfirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Commit {
     Confirmed,
