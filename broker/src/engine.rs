@@ -20,7 +20,11 @@ use crate::{
     shard::event_loop::mailbox::Mailbox,
 };
 use raftmq_proto::v1;
-use raftmq_store::{Lease, ProposeError, Store, table::Outcome};
+use raftmq_store::{
+    Lease, ProposeError, Store,
+    budget::{Budget, Part},
+    table::Outcome,
+};
 use std::{
     sync::{
         Arc,
@@ -39,6 +43,8 @@ pub struct Engine {
     pub node_id: u64,
     /// Settings of listeners, connections and sessions.
     pub settings: EngineSettings,
+    /// The node's memory, and how much of it each part holds.
+    pub budget: Budget,
     /// Plain TCP or TLS between the nodes.
     pub cluster_port: ClusterPort,
     /// The replicated table.
@@ -85,6 +91,8 @@ pub struct Engine {
     pub moves: Arc<Moves>,
     /// Set for good when the cluster uses a protocol in which commands and records name the publisher's connection.
     pub names_publishers: AtomicBool,
+    /// Set for good when the cluster uses the commands and records of `versions::WITH_BUDGETS`.
+    pub uses_budgets: AtomicBool,
     /// Counts the node's lives in the cluster.
     pub lives: Arc<AtomicU64>,
     /// Notified when delayed messages are due.
@@ -125,7 +133,7 @@ impl Engine {
     /// Whether the replicated queues take no more messages, for lack of memory or of disk space.
     pub fn are_queues_full(&self) -> bool {
         let queues = self.store.queues();
-        queues.bytes() >= self.settings.queued_bytes_max || queues.lacks_disk_space()
+        queues.bytes() >= self.budget.of(Part::Queues).limit_bytes() || queues.lacks_disk_space()
     }
 
     /// Identifier of the cluster; empty before the node belongs to one.

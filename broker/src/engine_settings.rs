@@ -34,8 +34,6 @@ pub struct EngineSettings {
     pub max_inflight: u16,
     /// See `mqtt.max_queued_messages`.
     pub outbound_limits: OutboundLimits,
-    /// See `mqtt.max_queued_bytes`.
-    pub queued_bytes_max: u64,
     /// See `mqtt.sessions`.
     pub durability: Durability,
     /// See `mqtt.max_qos`.
@@ -101,7 +99,6 @@ impl EngineSettings {
             refuse_long_keep_alive: mqtt.refuse_long_keep_alive,
             max_inflight: mqtt.max_inflight,
             outbound_limits: outbound_limits(mqtt),
-            queued_bytes_max: mqtt.max_queued_bytes.bytes(),
             durability: mqtt.sessions,
             max_qos: QoS::from_number(mqtt.max_qos).unwrap_or(QoS::ExactlyOnce),
             retain_available: mqtt.retain_available,

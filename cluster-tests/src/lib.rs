@@ -22,6 +22,7 @@ mod hooks;
 mod http;
 mod latency;
 mod members;
+mod memory_cap;
 mod mosquitto;
 mod node;
 mod packet_drop;

@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::binary::raftmq_binary;
 use crate::http::Http;
+use crate::memory_cap::MemoryCap;
 use crate::wait::eventually;
 
 /// How much of a log is shown when a test fails, lines.
@@ -39,6 +40,7 @@ pub struct Node {
     launcher: Vec<String>,
     client: Http,
     child: Option<Child>,
+    memory_cap: Option<MemoryCap>,
 }
 
 /// The listening addresses of a node.
@@ -63,6 +65,7 @@ impl Node {
             launcher: Vec::new(),
             client: Http::new(at.http),
             child: None,
+            memory_cap: None,
         }
     }
 
@@ -132,6 +135,16 @@ impl Node {
     /// Sets a wrapper command for the next start, such as valgrind with its arguments.
     pub fn set_launcher(&mut self, launcher: &[&str]) {
         self.launcher = launcher.iter().map(|&word| word.into()).collect();
+    }
+
+    /// Runs the node in a control group with this much memory, from its next start on. Returns `None` and skips the
+    /// test if this user may not create one.
+    #[must_use]
+    pub fn cap_memory(&mut self, bytes: u64) -> Option<()> {
+        let cap = MemoryCap::new(bytes)?;
+        self.launcher = cap.launcher();
+        self.memory_cap = Some(cap);
+        Some(())
     }
 
     /// Starts the process without waiting until it is ready.

@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 6] = [
+pub const VERSIONS: [Version; 7] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -61,8 +61,17 @@ pub const VERSIONS: [Version; 6] = [
                   retained messages, records and the batches of links name the connection of their publisher; \
                   NodeUp publishes the wills of the earlier life",
     },
+    Version {
+        number: 7,
+        since: "0.2.0",
+        changes: "nodes report their memory budgets and losses; \
+                  the queues share their room, drop expired messages, and pass on the jobs of absent members; \
+                  an operator reads and empties queues, and deletes messages by filter",
+    },
 ];
 
+/// The version from which the queues know their room in bytes, and an operator can clean up.
+pub const WITH_BUDGETS: u32 = 7;
 /// The version from which the table and the queues refuse the messages of a replaced connection.
 pub const WITH_PUBLISHER_EPOCHS: u32 = 6;
 /// The first version with a gRPC stream for log entries.
@@ -108,7 +117,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 6,
+        newest: 7,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

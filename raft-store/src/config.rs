@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raftmq_proto::versions::Spoken;
 
+use crate::budget::Budget;
 use crate::clock::millis;
 
 /// A node of the configured list of peers.
@@ -114,6 +115,8 @@ pub struct Limits {
     /// The node stops when its disk has less free space than this. Default 16 MiB. New messages need twice as much,
     /// plus the size of the queues.
     pub disk_reserve_bytes: u64,
+    /// The node's memory. Default 4 GiB.
+    pub budget: Budget,
 }
 
 /// Far above the default size limit for MQTT messages. The table itself accepts slightly more.
@@ -134,6 +137,7 @@ impl Default for Limits {
             snapshot_log_bytes: 64 << 20,
             log_keep_bytes: 32 << 20,
             disk_reserve_bytes: 16 << 20,
+            budget: Budget::default(),
         }
     }
 }

@@ -11,6 +11,7 @@
 mod abdication;
 mod applied;
 mod batcher;
+pub mod budget;
 mod catch_up;
 mod checkpoints;
 mod clock;

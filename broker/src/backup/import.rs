@@ -94,7 +94,12 @@ async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(), ImportErro
     if log.lacks_disk_space() {
         return Err(refused("the disk has no space for the queues"));
     }
-    if log.bytes() + records.as_bytes().len() as u64 > engine.settings.queued_bytes_max {
+    if log.bytes() + records.as_bytes().len() as u64
+        > engine
+            .budget
+            .of(raftmq_store::budget::Part::Queues)
+            .limit_bytes()
+    {
         return Err(refused("the limit for all queues together is reached"));
     }
     let proposer = log.proposer();

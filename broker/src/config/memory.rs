@@ -2,44 +2,55 @@
 
 use std::path::Path;
 
+use raftmq_store::budget::{ASSUMED_BYTES, Budget, Part};
+
 use super::origin::Problem;
-use super::settings::Range;
+use super::settings::{Config, Range};
 use super::types::ByteCount;
 use super::value::{Input, Raw, Value};
-
-/// The other parts are for connections, for the table, and for a second copy of the queues during a snapshot.
-const AUTO_DIVISOR: u64 = 4;
-
-/// Assumed on a system that does not report its memory.
-const ASSUMED_MEMORY_BYTES: u64 = 4 << 30;
 
 /// A size, or `"auto"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryLimit {
-    /// A quarter of the memory of the machine or of the control group, whichever is less.
+    /// Follows the memory of the machine or of the control group, whichever is less.
     Auto,
     /// This size.
     Fixed(ByteCount),
 }
 
 impl MemoryLimit {
-    /// The limit on this machine.
-    pub fn bytes(self) -> u64 {
+    fn fixed_bytes(self) -> Option<u64> {
         match self {
-            MemoryLimit::Fixed(size) => size.get() as u64,
-            MemoryLimit::Auto => {
-                let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-                let machine = raftmq_api::machine::memory_bytes();
-                usable_bytes(machine, &groups, Path::new("/sys/fs/cgroup")) / AUTO_DIVISOR
-            }
+            MemoryLimit::Auto => None,
+            MemoryLimit::Fixed(size) => Some(size.get() as u64),
         }
+    }
+}
+
+impl Config {
+    /// A new, unused budget for this machine.
+    pub fn budget(&self) -> Budget {
+        let total_bytes = self.node.max_memory.fixed_bytes().unwrap_or_else(|| {
+            let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+            let machine = raftmq_api::machine::memory_bytes();
+            usable_bytes(machine, &groups, Path::new("/sys/fs/cgroup"))
+        });
+        let chosen = [
+            (Part::Table, self.mqtt.max_table_bytes),
+            (Part::Queues, self.mqtt.max_queued_bytes),
+        ];
+        let chosen = chosen.into_iter();
+        let chosen = chosen.filter_map(|(part, limit)| Some((part, limit.fixed_bytes()?)));
+        chosen.fold(Budget::new(total_bytes), |budget, (part, bytes)| {
+            budget.with_share(part, bytes)
+        })
     }
 }
 
 /// `groups` has a line `id:controllers:path` for each hierarchy of control groups below `mount`.
 fn usable_bytes(machine_bytes: Option<u64>, groups: &str, mount: &Path) -> u64 {
     let limits = groups.lines().filter_map(|line| group_limit(line, mount));
-    limits.fold(machine_bytes.unwrap_or(ASSUMED_MEMORY_BYTES), u64::min)
+    limits.fold(machine_bytes.unwrap_or(ASSUMED_BYTES), u64::min)
 }
 
 /// The lowest limit of a control group and its ancestors. A container may see its own group as the root.
@@ -137,7 +148,10 @@ mod tests {
             outcome.ok().map(|()| limit)
         };
         assert_eq!(read("AUTO"), Some(MemoryLimit::Auto));
-        assert_eq!(read("2MiB").map(MemoryLimit::bytes), Some(2 << 20));
+        assert_eq!(
+            read("2MiB").and_then(MemoryLimit::fixed_bytes),
+            Some(2 << 20)
+        );
         assert_eq!((read("0"), read("half")), (None, None));
     }
 }

@@ -15,6 +15,7 @@ mod check;
 mod check_listeners;
 mod check_rpc;
 mod credentials;
+mod description;
 mod environment;
 mod file;
 mod limits;

@@ -4,10 +4,11 @@
 use std::fmt::Write;
 
 use super::SETTINGS;
+use super::description::Group;
 use super::listener::{LISTENER_SETTINGS, ListenerConfig, ListenerSetting};
 use super::load::Loaded;
 use super::origin::Origin;
-use super::settings::{Config, GROUPS, Group, Setting};
+use super::settings::{Config, GROUPS, Setting};
 
 /// Columns of a comment line.
 const WIDTH: usize = 96;

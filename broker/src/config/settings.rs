@@ -9,113 +9,16 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
+use super::description::{Group, settings};
 use super::listener::Listeners;
 use super::memory::MemoryLimit;
 use super::types::{
     ByteCount, Compatibility, Durability, LogFilter, LogFormat, PartitionPolicy, Peer,
     ProxyProtocol, QueueDrop, Secret, WebOrigins,
 };
-use super::value::Value;
 
-/// The smallest and the largest value, both allowed, in the unit of the type: bytes,
-/// milliseconds, or the number itself.
-pub(super) type Range = (u64, u64);
-
-/// One setting of the configuration.
-pub struct Setting {
-    /// `group.name`, as in the file.
-    pub key: &'static str,
-    /// The description in Markdown. Begins with a space.
-    doc: &'static str,
-    pub(super) range: Option<Range>,
-    pub(super) slot: for<'a> fn(&'a mut Config) -> &'a mut dyn Value,
-}
-
-impl Setting {
-    /// The group: the name of the table in the file.
-    pub fn group(&self) -> &'static str {
-        self.key
-            .split_once('.')
-            .map_or(self.key, |(group, _)| group)
-    }
-
-    /// The name within its group.
-    pub fn name(&self) -> &'static str {
-        self.key.split_once('.').map_or(self.key, |(_, name)| name)
-    }
-
-    /// The environment variable: `RAFTMQ_`, the group, `_`, the name, all in capitals.
-    pub fn variable(&self) -> String {
-        format!("RAFTMQ_{}", self.key.replace('.', "_").to_uppercase())
-    }
-
-    /// The description, as one paragraph of Markdown.
-    pub fn doc(&self) -> String {
-        self.doc.trim().to_owned()
-    }
-
-    /// The setting of this key.
-    pub fn find(key: &str) -> Option<&'static Self> {
-        SETTINGS.iter().find(|setting| setting.key == key)
-    }
-}
-
-/// A table of the file.
-pub(super) struct Group {
-    pub name: &'static str,
-    pub doc: &'static str,
-}
-
-macro_rules! settings {
-    ($(
-        $(#[doc = $group_doc:literal])+
-        $group:ident: $Group:ident {$(
-            $(#[doc = $doc:literal])+
-            $field:ident: $type:ty = $default:expr $(, $low:expr => $high:expr)?;
-        )+}
-    )+) => {
-        $(
-            $(#[doc = $group_doc])+
-            #[derive(Clone, Debug, PartialEq)]
-            pub struct $Group {$(
-                $(#[doc = $doc])+
-                pub $field: $type,
-            )+}
-
-            impl Default for $Group {
-                fn default() -> Self {
-                    Self { $($field: $default,)+ }
-                }
-            }
-        )+
-
-        /// The whole configuration of a node, checked.
-        #[derive(Clone, Debug, Default, PartialEq)]
-        pub struct Config {$(
-            $(#[doc = $group_doc])+
-            pub $group: $Group,
-        )+
-            /// Listeners beside `mqtt.addr`, by name.
-            pub listeners: Listeners,
-        }
-
-        pub(super) static GROUPS: &[Group] = &[$(
-            Group { name: stringify!($group), doc: concat!($($group_doc),+) },
-        )+];
-
-        /// Every setting, in the order of the reference.
-        pub static SETTINGS: &[Setting] = &[$($(
-            Setting {
-                key: concat!(stringify!($group), ".", stringify!($field)),
-                doc: concat!($($doc),+),
-                range: settings!(@range $($low => $high)?),
-                slot: |config| &mut config.$group.$field,
-            },
-        )+)+];
-    };
-    (@range) => { None };
-    (@range $low:expr => $high:expr) => { Some(($low, $high)) };
-}
+pub(super) use super::description::Range;
+pub use super::description::Setting;
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -142,6 +45,9 @@ settings! {
         /// Time limit for a clean stop, in which the node hands over its work and writes its data to disk. After it
         /// the process ends in any case.
         stop_timeout: Duration = seconds(10), 100 => HOUR;
+        /// The memory budget, of which each part of the node gets a fixed share. `auto` is the memory of the machine
+        /// or of the node's control group, whichever is less. Give a size if other programs share that memory.
+        max_memory: MemoryLimit = MemoryLimit::Auto, 64 * MIB => 65_536 * GIB;
         /// `rmqtt` gives plugin files, reasons and answers the meaning that they have in RMQTT where it differs from
         /// the documented one. `off` selects the documented meaning. If the setting is not given, the documented
         /// meaning applies as well, but the log and `/cluster/doctor` name each place in the plugin files where the
@@ -206,6 +112,10 @@ settings! {
         /// Which QoS 1 or 2 message a full queue drops: `newest` is the one that arrives, `oldest` the one that has
         /// waited longest. With `node.compatibility = "rmqtt"` the default is `oldest`.
         queue_drop: QueueDrop = QueueDrop::Newest;
+        /// Memory for the sessions, subscriptions, wills, retained and delayed messages and bans of the cluster. Every
+        /// node holds all of them. At the limit, new ones are rejected with 0x97 (Quota exceeded). `auto` is a fifth of
+        /// `node.max_memory`. The lowest value in the cluster applies.
+        max_table_bytes: MemoryLimit = MemoryLimit::Auto, 64 * KIB => 4_096 * GIB;
         /// Whether QoS 0 messages are queued for a session whose client is offline.
         queue_qos0: bool = false;
         /// When a QoS 1 or 2 message for a persistent session is acknowledged. `durable`: after a majority of the nodes

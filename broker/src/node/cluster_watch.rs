@@ -2,7 +2,7 @@
 
 use crate::engine::Engine;
 use raftmq_api::Identity;
-use raftmq_proto::versions::WITH_PUBLISHER_EPOCHS;
+use raftmq_proto::versions::{WITH_BUDGETS, WITH_PUBLISHER_EPOCHS};
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -28,17 +28,22 @@ pub(super) async fn tell_leader(engine: Arc<Engine>) {
     }
 }
 
-/// Makes the cluster use the protocol that keeps the order across connections, as soon as all members speak it.
+/// Makes the cluster use each version that changes the meaning of commands or records, as soon as all members speak it.
 pub(super) async fn raise_protocol(engine: Arc<Engine>) {
     let store = &engine.store;
-    let raising = async {
-        while store.table().read().protocol_in_use() < WITH_PUBLISHER_EPOCHS {
+    let raise_to = async |version: u32| {
+        while store.table().read().protocol_in_use() < version {
             // An error is the normal result while a member is older or down.
-            if !store.leads() || store.use_protocol(WITH_PUBLISHER_EPOCHS).await.is_err() {
+            if !store.leads() || store.use_protocol(version).await.is_err() {
                 tokio::time::sleep(LEADER_POLL).await;
             }
         }
+    };
+    let raising = async {
+        raise_to(WITH_PUBLISHER_EPOCHS).await;
         engine.names_publishers.store(true, Ordering::Relaxed);
+        raise_to(WITH_BUDGETS).await;
+        engine.uses_budgets.store(true, Ordering::Relaxed);
         let version = store.table().read().protocol_in_use();
         tracing::info!(
             version,

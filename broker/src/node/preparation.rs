@@ -209,6 +209,7 @@ pub(super) fn store_config(
         limits: Limits {
             // The store has a few proposals of its own, in addition to those of clients.
             proposals_waiting: cluster.proposal_queue + PROPOSALS_OF_THE_NODE,
+            budget: config.budget(),
             ..Limits::default()
         },
     }

@@ -25,7 +25,10 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
         log_bytes: status.log_bytes,
         voters: status.voters,
         bytes: log.bytes(),
-        bytes_max: engine.settings.queued_bytes_max,
+        bytes_max: engine
+            .budget
+            .of(raftmq_store::budget::Part::Queues)
+            .limit_bytes(),
         is_behind: log.is_behind(),
         lacks_disk_space: log.lacks_disk_space(),
         outbox_messages,

@@ -122,6 +122,8 @@ impl Node {
         data_dir::create(&config.node.data_dir)?;
         data_dir::warn_if_in_memory(&config.node.data_dir);
         let store = store_config(config, addresses.rpc, cluster_port.dialer());
+        let budget = store.limits.budget.clone();
+        tracing::info!(budget_mib = budget.total_bytes() >> 20, "memory");
         let cluster = ClusterThreads::start(mailboxes.len()).map_err(StartError::Thread)?;
         let store = cluster.run(Store::open(store, observer)).await?;
         plugins.forget_overruled().map_err(StartError::Plugins)?;
@@ -129,6 +131,7 @@ impl Node {
         let engine = Arc::new(Engine {
             node_id: config.node.id,
             settings: EngineSettings::new(config),
+            budget,
             cluster_port,
             pending: PendingSubscriptions::default(),
             lease: store.lease(),
@@ -151,6 +154,7 @@ impl Node {
             takeovers,
             moves,
             names_publishers: false.into(),
+            uses_budgets: false.into(),
             lives,
             delayed_due,
             queue_duties,

@@ -162,7 +162,10 @@ pub(super) fn session_of(
 fn report(engine: &Engine, plan: &Plan) {
     let (bytes, bytes_max) = (
         engine.store.queues().bytes(),
-        engine.settings.queued_bytes_max,
+        engine
+            .budget
+            .of(raftmq_store::budget::Part::Queues)
+            .limit_bytes(),
     );
     tracing::info!(deliveries = plan.deliveries(), "the journal is imported");
     if bytes >= bytes_max {

@@ -1,0 +1,30 @@
+//! Nodes in a control group of 256 MB survive each kind of careless client, serve others meanwhile, and start again.
+
+mod idle;
+
+use raftmq_cluster_tests::{Cluster, Setup};
+
+const CAP_BYTES: u64 = 256_000_000;
+
+/// Starts the nodes, each under the cap. `None`: the test is left out.
+async fn capped(setup: Setup) -> Option<Cluster> {
+    let mut cluster = setup.build();
+    for id in cluster.ids() {
+        cluster.node_mut(id).cap_memory(CAP_BYTES)?;
+    }
+    cluster.start_all();
+    cluster.all_ready().await;
+    Some(cluster)
+}
+
+/// Checks that no node was killed. Then kills them all, and waits until they serve again under the same cap.
+async fn survives_and_restarts(cluster: &mut Cluster) {
+    for id in cluster.ids() {
+        assert!(cluster.node_mut(id).is_running(), "node {id} was killed");
+        let peak = cluster.node(id).peak_resident_bytes();
+        println!("node {id} had at most {} MB", peak / 1_000_000);
+    }
+    cluster.kill_all();
+    cluster.start_all();
+    cluster.all_ready().await;
+}
