@@ -3,6 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `observer` | passes the effects of applied records to the shards |
+//! | `purge` | empties a queue for an operator |
 //! | `gauges` | counts the messages of offline sessions |
 //! | `duties` | the task that makes the queues follow the table, on the node that leads their group |
 //! | `ends` | finds queues whose session or connection has ended |
@@ -13,11 +14,13 @@ mod ends;
 mod forwarding;
 mod gauges;
 mod observer;
+mod purge;
 
 pub use duties::Duties;
 pub(crate) use forwarding::{carry_all, carry_places};
 pub(crate) use gauges::count_offline;
 pub(crate) use observer::{News, Passed};
+pub use purge::{PurgeError, purge};
 
 use crate::engine::Engine;
 use raftmq_mqtt::publication::Publication;

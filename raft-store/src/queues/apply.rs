@@ -108,6 +108,7 @@ impl Queues {
                     self.messages.finish(orphan);
                 }
             }
+            Record::Purged { session, upto } => self.purge(session, upto, effects),
             Record::Imported {
                 owner,
                 unreleased,
@@ -234,15 +235,16 @@ impl Queues {
         if queue.is_full(messages.get(slot).at_ms, messages) {
             let Some(displaced) = self
                 .offline
-                .change(queue, |queue| queue.displace(options.qos))
+                .change(queue, |queue| queue.displace(options.qos, messages))
             else {
                 return effects.lost(queue, messages.get(slot), Loss::QueueFull);
             };
             effects.lost(queue, messages.get(displaced.slot), Loss::QueueFull);
             messages.finish(displaced);
         }
-        self.offline
-            .change(queue, |queue| queue.push(messages.delivery(slot, options)));
+        self.offline.change(queue, |queue| {
+            queue.push(messages.delivery(slot, options), messages)
+        });
         effects.queued(queue, messages.get(slot), options);
         queue.assign_ids(self.id_space);
         if queue.is_connected() {
@@ -332,7 +334,7 @@ impl Queues {
                 Stage::Waiting => delivery.packet_id = 0,
                 _ => queue.ids = IdCounter::after(delivery.packet_id),
             }
-            queue.push(delivery);
+            queue.push(delivery, &self.messages);
         }
         queue.assign_ids(self.id_space);
         self.offline.add(queue);

@@ -192,16 +192,25 @@ impl Messages {
         &self.slots[slot].0
     }
 
-    pub fn release(&mut self, slot: Slot) {
+    /// The memory of a delivery, with the whole of its message.
+    #[inline]
+    pub fn weight(&self, delivery: &Delivery) -> u64 {
+        MESSAGE_BYTES + self.get(delivery.slot).frame.len() as u64 + delivery.bytes()
+    }
+
+    /// Returns the memory of the message, whether or not it has other holders.
+    pub fn release(&mut self, slot: Slot) -> u64 {
         let (message, holders) = &mut self.slots[slot];
+        let bytes = MESSAGE_BYTES + message.frame.len() as u64;
         *holders -= 1;
         if *holders == 0 {
-            self.bytes -= MESSAGE_BYTES + message.frame.len() as u64;
+            self.bytes -= bytes;
             self.slots.remove(slot);
             if self.slots.is_empty() && self.slots.capacity() > SLOTS_KEPT {
                 self.slots = Slots::default();
             }
         }
+        bytes
     }
 
     /// A delivery without a number. It holds the message until [`Messages::finish`].
@@ -239,9 +248,11 @@ impl Messages {
         self.last_rare.get_or_insert_with(new).clone()
     }
 
-    pub fn finish(&mut self, delivery: Delivery) {
-        self.bytes -= delivery.bytes();
-        self.release(delivery.slot);
+    /// Returns the delivery's [`Messages::weight`].
+    pub fn finish(&mut self, delivery: Delivery) -> u64 {
+        let bytes = delivery.bytes();
+        self.bytes -= bytes;
+        bytes + self.release(delivery.slot)
     }
 
     pub fn bytes(&self) -> u64 {
@@ -257,7 +268,9 @@ mod tests {
     fn the_slots_of_a_backlog_are_freed_with_its_last_message() {
         let mut messages = Messages::default();
         let slots: Vec<_> = (0..=SLOTS_KEPT).map(|_| messages.insert(b"m", 0)).collect();
-        slots.into_iter().for_each(|slot| messages.release(slot));
+        slots
+            .into_iter()
+            .for_each(|slot| _ = messages.release(slot));
         assert_eq!(messages.slots.capacity(), 0);
     }
 
@@ -277,7 +290,9 @@ mod tests {
             let slots = propose(&mut messages, 0);
             assert_eq!(messages.blocks.len(), 1);
             assert_eq!(Arc::strong_count(&messages.blocks[0].bytes), 101);
-            slots.into_iter().for_each(|slot| messages.release(slot));
+            slots
+                .into_iter()
+                .for_each(|slot| _ = messages.release(slot));
         }
     }
 
@@ -290,7 +305,9 @@ mod tests {
             blocks.extend(messages.blocks.back().map(|it| Arc::downgrade(&it.bytes)));
             let kept = round % 100;
             waiting.push((slots.remove(kept), (round + kept) as u8));
-            slots.into_iter().for_each(|slot| messages.release(slot));
+            slots
+                .into_iter()
+                .for_each(|slot| _ = messages.release(slot));
         }
         let pinned = blocks.iter().filter_map(std::sync::Weak::upgrade);
         assert!(pinned.map(|block| block.len()).sum::<usize>() <= BLOCKS_BYTES_MAX);

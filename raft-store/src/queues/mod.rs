@@ -7,6 +7,7 @@
 //! | `record`, `target`, `reader` | the records and their encoding |
 //! | `batches` | which batches of the log count |
 //! | `apply` | the effect of each record |
+//! | `removal` | records that take waiting deliveries out of a queue |
 //! | `queue` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
@@ -25,6 +26,7 @@ mod queue;
 mod reader;
 mod recent;
 mod record;
+mod removal;
 mod slots;
 mod snapshot;
 mod target;
@@ -77,6 +79,12 @@ pub enum Loss {
     QueueFull,
     /// The session ended before the message was sent.
     SessionEnded,
+    /// An operator emptied the queue.
+    Purged,
+    /// The message's expiry interval passed while it waited.
+    Expired,
+    /// All queues together were short of memory, and this one was among the largest.
+    NoRoom,
 }
 
 /// Receives the effects of records while they are applied. It cannot influence the state.

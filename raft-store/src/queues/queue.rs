@@ -4,7 +4,9 @@
 //! take a later message with the same packet identifier for a duplicate. The serving node sends in order, and at most
 //! `window` QoS 2 messages whose PUBREC is not recorded. So the state knows which messages these can be.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::messages::Messages;
@@ -61,6 +63,7 @@ pub struct Queue {
     /// By ascending number. While the client is offline, those with `Stage::Waiting` come last.
     deliveries: VecDeque<Delivery>,
     qos_0_count: usize,
+    bytes: u64,
     pub(super) last_number: u64,
     pub(super) ids: IdCounter,
 }
@@ -81,6 +84,7 @@ impl Queue {
             unreleased: BTreeSet::new(),
             deliveries: VecDeque::new(),
             qos_0_count: 0,
+            bytes: 0,
             last_number: 0,
             ids: IdCounter::default(),
         }
@@ -104,6 +108,16 @@ impl Queue {
     /// The limits that the latest claim set.
     pub fn limits(&self) -> QueueLimits {
         self.limits
+    }
+
+    /// The memory of the deliveries. A message that several queues share counts in full for each.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The number of the latest delivery, which may have left the queue.
+    pub fn last_number(&self) -> u64 {
+        self.last_number
     }
 
     /// Whether no record has ended the latest connection.
@@ -188,8 +202,8 @@ impl Queue {
             // A QoS 0 message must not come twice.
             for delivery in self.take_all() {
                 match delivery.qos == 0 && delivery.stage != Stage::Waiting {
-                    true => messages.finish(delivery),
-                    false => self.restore(delivery),
+                    true => _ = messages.finish(delivery),
+                    false => self.restore(delivery, messages),
                 }
             }
             self.assign_ids(space);
@@ -229,7 +243,7 @@ impl Queue {
     }
 
     /// Removes the delivery that gives way to a new one with this QoS. `None`: the new one is dropped.
-    pub(super) fn displace(&mut self, qos: u8) -> Option<Delivery> {
+    pub(super) fn displace(&mut self, qos: u8, messages: &Messages) -> Option<Delivery> {
         let at = match self.limits.policy {
             _ if qos > 0 && self.qos_0_count > 0 => self.deliveries.iter().position(|d| d.qos == 0),
             DropPolicy::Newest => None,
@@ -237,35 +251,96 @@ impl Queue {
                 .oldest()
                 .filter(|at| qos > 0 || self.deliveries[*at].qos == 0),
         };
-        let displaced = self.deliveries.remove(at?)?;
-        self.qos_0_count -= usize::from(displaced.qos == 0);
-        Some(displaced)
+        self.remove(at?, messages)
+    }
+
+    fn remove(&mut self, at: usize, messages: &Messages) -> Option<Delivery> {
+        let removed = self.deliveries.remove(at)?;
+        self.qos_0_count -= usize::from(removed.qos == 0);
+        self.bytes -= messages.weight(&removed);
+        Some(removed)
+    }
+
+    /// The deliveries with these numbers that can leave the queue, with their positions: all but the QoS 2 messages that
+    /// the client may have seen.
+    pub fn removable(
+        &self,
+        numbers: RangeInclusive<u64>,
+    ) -> impl Iterator<Item = (usize, &Delivery)> {
+        let start = self.count_upto(numbers.start().saturating_sub(1));
+        let end = self.count_upto(*numbers.end()).max(start);
+        let reach = self.lazy_reach();
+        (start..end)
+            .zip(self.deliveries.range(start..end))
+            .filter(move |(at, _)| self.is_removable(*at, &reach))
+    }
+
+    fn lazy_reach(&self) -> LazyCell<usize, impl FnOnce() -> usize> {
+        LazyCell::new(|| if self.is_connected() { self.reach() } else { 0 })
+    }
+
+    fn is_removable(&self, at: usize, reach: &LazyCell<usize, impl FnOnce() -> usize>) -> bool {
+        let delivery = &self.deliveries[at];
+        let is_unsent = || delivery.packet_id == 0 || at >= **reach;
+        delivery.qos < 2 || (delivery.stage == Stage::Waiting && is_unsent())
+    }
+
+    /// Removes the deliveries at these ascending positions, in one pass.
+    pub(super) fn extract(&mut self, positions: &[usize], messages: &Messages) -> Vec<Delivery> {
+        let (Some(&first), Some(&last)) = (positions.first(), positions.last()) else {
+            return Vec::new();
+        };
+        let (mut kept, mut leaving) = (first, positions.iter().peekable());
+        for at in first..=last {
+            if leaving.next_if_eq(&&at).is_none() {
+                self.deliveries.swap(kept, at);
+                kept += 1;
+            }
+        }
+        let mut removed: Vec<_> = self.deliveries.drain(kept..=last).collect();
+        removed.sort_unstable_by_key(|delivery| delivery.number);
+        for delivery in &removed {
+            self.qos_0_count -= usize::from(delivery.qos == 0);
+            self.bytes -= messages.weight(delivery);
+        }
+        self.free_spare_capacity();
+        removed
+    }
+
+    pub(super) fn free_spare_capacity(&mut self) {
+        let kept = if self.is_connected() {
+            CAPACITY_KEPT
+        } else {
+            0
+        };
+        if self.deliveries.capacity() > kept.max(4 * self.deliveries.len()) {
+            self.deliveries
+                .shrink_to(kept.max(2 * self.deliveries.len()));
+        }
     }
 
     /// The position of the oldest delivery that may be dropped.
     fn oldest(&self) -> Option<usize> {
-        let reach = std::cell::LazyCell::new(|| if self.is_connected() { self.reach() } else { 0 });
-        (self.in_flight()..self.deliveries.len()).find(|at| {
-            let delivery = &self.deliveries[*at];
-            delivery.qos < 2 || (delivery.stage == Stage::Waiting && *at >= *reach)
-        })
+        let reach = self.lazy_reach();
+        (self.in_flight()..self.deliveries.len()).find(|at| self.is_removable(*at, &reach))
     }
 
     /// Appends a delivery under the next number.
-    pub(super) fn push(&mut self, mut delivery: Delivery) {
+    pub(super) fn push(&mut self, mut delivery: Delivery, messages: &Messages) {
         self.last_number += 1;
         delivery.number = self.last_number;
-        self.restore(delivery);
+        self.restore(delivery, messages);
     }
 
     /// Appends a delivery that has its number.
-    pub(super) fn restore(&mut self, delivery: Delivery) {
+    pub(super) fn restore(&mut self, delivery: Delivery, messages: &Messages) {
+        self.bytes += messages.weight(&delivery);
         self.qos_0_count += usize::from(delivery.qos == 0);
         self.deliveries.push_back(delivery);
     }
 
     pub(super) fn take_all(&mut self) -> VecDeque<Delivery> {
-        self.qos_0_count = 0;
+        (self.qos_0_count, self.bytes) = (0, 0);
         std::mem::take(&mut self.deliveries)
     }
 
@@ -291,7 +366,7 @@ impl Queue {
         let start = self.count_upto(first.saturating_sub(1)).min(end);
         for delivery in self.deliveries.drain(start..end) {
             self.qos_0_count -= usize::from(delivery.qos == 0);
-            messages.finish(delivery);
+            self.bytes -= messages.finish(delivery);
         }
         if self.is_connected() {
             self.presence = Presence::Acknowledging;
@@ -314,7 +389,7 @@ mod tests {
             let slot = messages.insert(b"m", 0);
             let is_present = |number: &u64| present >> (number - 1) & 1 == 1;
             for number in 1..=6 {
-                queue.push(messages.delivery(slot, Options::default()));
+                queue.push(messages.delivery(slot, Options::default()), &messages);
                 if !is_present(&number) {
                     queue.done(number, number, &mut messages);
                 }

@@ -100,6 +100,8 @@ pub enum Record<'a> {
         unreleased: &'a [[u8; 2]],
         deliveries: &'a [u8],
     },
+    /// An operator drops the [removable](super::Queue::removable) deliveries up to the number `upto`. Protocol version 7.
+    Purged { session: SessionId, upto: u64 },
 }
 
 /// A delivery in [`Record::Imported`].
@@ -190,6 +192,7 @@ const DONE: u8 = 6;
 const ENDED: u8 = 7;
 const REASSIGNED: u8 = 8;
 const IMPORTED: u8 = 9;
+const PURGED: u8 = 10;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -253,6 +256,11 @@ impl<'a> Record<'a> {
                 put_bytes(out, unreleased.as_flattened());
                 put_bytes(out, deliveries);
             }
+            Record::Purged { session, upto } => {
+                out.push(PURGED);
+                put_u64(out, session.0);
+                put_u64(out, upto);
+            }
         }
     }
 
@@ -291,6 +299,10 @@ impl<'a> Record<'a> {
                 owner: Owner::read(from)?,
                 unreleased: from.packed()?,
                 deliveries: from.bytes()?,
+            },
+            PURGED => Record::Purged {
+                session: SessionId(from.u64()?),
+                upto: from.u64()?,
             },
             _ => return Err(Malformed),
         })

@@ -260,7 +260,7 @@ impl Loader {
         }
         self.previous_number = delivery.number;
         match self.queues.last_mut() {
-            Some((_, queue)) => queue.restore(delivery),
+            Some((_, queue)) => queue.restore(delivery, &self.state.messages),
             None => self.state.orphans.push_back(delivery),
         }
         Ok(())

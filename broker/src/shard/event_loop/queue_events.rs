@@ -103,14 +103,14 @@ impl Shard {
 
     fn report_loss(&mut self, client_id: &str, publication: &Publication<'_>, loss: Loss) {
         let reason = match loss {
-            Loss::QueueFull => {
+            Loss::QueueFull | Loss::NoRoom => {
                 let reason = drop_name(DropReason::QueueFull);
                 count_dropped(&self.counters, DropReason::QueueFull, 1);
                 self.reporter()
                     .report_drop_of(client_id, publication, reason);
                 reason
             }
-            Loss::SessionEnded => {
+            Loss::SessionEnded | Loss::Purged | Loss::Expired => {
                 self.counters.add(Metric::MessagesDropped, 1);
                 "session_ended"
             }
