@@ -31,16 +31,62 @@ groups:
           summary: "{{ $labels.instance }} takes no clients"
           description: Its /ready says why.
 
+      # The counters of dropped messages as one series, with the label reason.
+      - record: raftmq:messages_dropped:total
+        expr: label_replace({__name__=~"raftmq_messages_dropped_.+_total"}, "reason", "$1", "__name__", ".+_dropped_(.+)_total")
+
       - alert: RaftmqMessagesDropped
-        # QoS 0 for clients that are offline is dropped all the time; what a full link costs, RaftmqLinkNearlyFull says
-        # before. One client can be the reason, so nobody is woken for it.
-        expr: rate(raftmq_messages_dropped_queue_full_total[5m]) + rate(raftmq_messages_dropped_slow_reader_total[5m]) > 0
-        for: 10m
+        # One lost message is enough. Left out: QoS 0 for offline clients, and what a client or an operator has discarded.
+        # increase() misses a loss before a node's first scrape, so the second line finds a counter that appears above 0,
+        # and the third one a counter of a process that has just started. One client can be the cause, so nobody is woken.
+        expr: |
+          increase(raftmq:messages_dropped:total{reason!~"offline|purged|session_ended"}[15m]) > 0
+          or (raftmq:messages_dropped:total{reason!~"offline|purged|session_ended"} > 0 unless last_over_time(raftmq:messages_dropped:total[1h] offset 15m))
+          or (raftmq:messages_dropped:total{reason!~"offline|purged|session_ended"} > 0 and ignoring (reason) time() - raftmq_process_start_time_seconds < 900)
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} drops messages"
-          description: A client reads too slowly, or has been away for so long that its queue is full. raftmq ctl tail --event dropped names it.
+          summary: "{{ $labels.instance }} has dropped messages: {{ $labels.reason }}"
+          description: raftmq ctl doctor and the log name the client, the cause and the remedy.
+
+      - alert: RaftmqSessionQueueNearlyFull
+        # Only for a number in mqtt.max_queued_messages. With auto, RaftmqQueuesNearlyFull is the warning.
+        expr: max(raftmq_queues_fullest_ratio) >= 0.8
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The queue of a session is {{ $value | humanizePercentage }} full"
+          description: At mqtt.max_queued_messages it drops messages. raftmq ctl doctor names the client.
+
+      - alert: RaftmqSessionExpiresWithMessages
+        expr: max(raftmq_queues_expiring_messages) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} messages wait for sessions that will expire soon"
+          description: They are lost unless their clients connect. raftmq ctl doctor names the next client.
+
+      - alert: RaftmqOldMessages
+        # Raise the threshold if clients are offline for longer by design.
+        expr: max(raftmq_queues_oldest_message_age_seconds) > 3600
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A message has been queued for {{ $value | humanizeDuration }}"
+          description: A subscriber is offline, or does not acknowledge. raftmq ctl clients --sort queue shows the longest queues.
+
+      - alert: RaftmqMemoryNearlyFull
+        # Every node holds the table, so it is one alert for the cluster. The queues have RaftmqQueuesNearlyFull, and
+        # caches are meant to be full.
+        expr: |
+          max by (part) (raftmq_memory_used_bytes{part="table"} / raftmq_memory_limit_bytes) >= 0.8
+          or raftmq_memory_used_bytes{part!~"table|queues|caches"} / raftmq_memory_limit_bytes >= 0.8
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The part {{ $labels.part }} of the memory budget is {{ $value | humanizePercentage }} full"
+          description: At its limit, clients are refused, slowed or disconnected. raftmq ctl doctor has advice; see docs/memory.md.
 
       - alert: RaftmqQueueGrows
         expr: deriv(raftmq_message_queues[15m]) > 0 and raftmq_message_queues > 10000

@@ -123,36 +123,180 @@ tests:
         eval_time: 280m
         exp_alerts: []
 
-  - name: messages are dropped from full queues or for slow readers all the time, were once, and never were
-    interval: 30s
+  - name: an offline worker loses 19,000 messages in one burst, and an expired session a single one
+    interval: 1m
     input_series:
       - series: raftmq_messages_dropped_queue_full_total{instance="m1:6060"}
-        values: 0+3x60
+        values: 0x19 19000x40
       - series: raftmq_messages_dropped_slow_reader_total{instance="m1:6060"}
         values: 0x60
-      - series: raftmq_messages_dropped_queue_full_total{instance="m2:6060"}
-        values: 0x60
-      - series: raftmq_messages_dropped_slow_reader_total{instance="m2:6060"}
-        values: 7+1x60
-      - series: raftmq_messages_dropped_queue_full_total{instance="m3:6060"}
-        values: 0x20 500x39
-      - series: raftmq_messages_dropped_slow_reader_total{instance="m3:6060"}
-        values: 7x60
+      - series: raftmq_messages_dropped_session_expired_total{instance="m2:6060"}
+        values: 0x19 1x40
     alert_rule_test:
       - alertname: RaftmqMessagesDropped
-        eval_time: 15m
-        exp_alerts: &dropped
-          - exp_labels: { severity: ticket, instance: "m1:6060" }
-            exp_annotations:
-              summary: m1:6060 drops messages
-              description: A client reads too slowly, or has been away for so long that its queue is full. raftmq ctl tail --event dropped names it.
-          - exp_labels: { severity: ticket, instance: "m2:6060" }
-            exp_annotations:
-              summary: m2:6060 drops messages
-              description: A client reads too slowly, or has been away for so long that its queue is full. raftmq ctl tail --event dropped names it.
+        eval_time: 19m
+        exp_alerts: []
       - alertname: RaftmqMessagesDropped
-        eval_time: 29m
-        exp_alerts: *dropped
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: "m1:6060", reason: queue_full }
+            exp_annotations:
+              summary: "m1:6060 has dropped messages: queue_full"
+              description: raftmq ctl doctor and the log name the client, the cause and the remedy.
+          - exp_labels: { severity: ticket, instance: "m2:6060", reason: session_expired }
+            exp_annotations:
+              summary: "m2:6060 has dropped messages: session_expired"
+              description: raftmq ctl doctor and the log name the client, the cause and the remedy.
+      - alertname: RaftmqMessagesDropped
+        eval_time: 40m
+        exp_alerts: []
+
+  - name: a node loses messages before its first scrape
+    interval: 1m
+    input_series:
+      - series: raftmq_messages_dropped_no_room_total{instance="m1:6060"}
+        values: _x20 500x40
+    alert_rule_test:
+      - alertname: RaftmqMessagesDropped
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: "m1:6060", reason: no_room }
+            exp_annotations:
+              summary: "m1:6060 has dropped messages: no_room"
+              description: raftmq ctl doctor and the log name the client, the cause and the remedy.
+      - alertname: RaftmqMessagesDropped
+        eval_time: 40m
+        exp_alerts: []
+
+  - name: a node restarts and loses as many messages as before
+    interval: 1m
+    input_series:
+      - series: raftmq_messages_dropped_queue_full_total{instance="m1:6060"}
+        values: 500x90
+      - series: raftmq_process_start_time_seconds{instance="m1:6060"}
+        values: 0x39 2380x50
+    alert_rule_test:
+      - alertname: RaftmqMessagesDropped
+        eval_time: 39m
+        exp_alerts: []
+      - alertname: RaftmqMessagesDropped
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: "m1:6060", reason: queue_full }
+            exp_annotations:
+              summary: "m1:6060 has dropped messages: queue_full"
+              description: raftmq ctl doctor and the log name the client, the cause and the remedy.
+      - alertname: RaftmqMessagesDropped
+        eval_time: 60m
+        exp_alerts: []
+
+  - name: old losses return after a gap in the scrapes
+    interval: 1m
+    input_series:
+      - series: raftmq_messages_dropped_queue_full_total{instance="m1:6060"}
+        values: 500x20 _x30 500x20
+    alert_rule_test:
+      - alertname: RaftmqMessagesDropped
+        eval_time: 55m
+        exp_alerts: []
+
+  - name: an operator empties a queue, and a client connects with Clean Start
+    interval: 1m
+    input_series:
+      - series: raftmq_messages_dropped_purged_total{instance="m1:6060"}
+        values: 0x4 19000x10
+      - series: raftmq_messages_dropped_session_ended_total{instance="m1:6060"}
+        values: 0x4 500x10
+    alert_rule_test:
+      - alertname: RaftmqMessagesDropped
+        eval_time: 6m
+        exp_alerts: []
+
+  - name: the queue of an absent client fills, ages and nears its expiry
+    interval: 1m
+    input_series:
+      - series: raftmq_queues_fullest_ratio{instance="m1:6060"}
+        values: 0.79x4 0.8x5
+      - series: raftmq_queues_oldest_message_age_seconds{instance="m1:6060"}
+        values: 3360+60x10
+      - series: raftmq_queues_expiring_messages{instance="m1:6060"}
+        values: 0x4 500x5
+      - series: raftmq_queues_expiring_messages{instance="m2:6060"}
+        values: 0x4 500x5
+    alert_rule_test:
+      - alertname: RaftmqSessionQueueNearlyFull
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqSessionQueueNearlyFull
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "The queue of a session is 80% full"
+              description: At mqtt.max_queued_messages it drops messages. raftmq ctl doctor names the client.
+      - alertname: RaftmqOldMessages
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqOldMessages
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "A message has been queued for 1h 1m 0s"
+              description: A subscriber is offline, or does not acknowledge. raftmq ctl clients --sort queue shows the longest queues.
+      - alertname: RaftmqSessionExpiresWithMessages
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqSessionExpiresWithMessages
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "500 messages wait for sessions that will expire soon"
+              description: They are lost unless their clients connect. raftmq ctl doctor names the next client.
+
+  - name: the table fills on all nodes and the sessions on one, beside full queues and caches
+    interval: 1m
+    input_series:
+      - series: raftmq_memory_used_bytes{instance="m1:6060", part="table"}
+        values: 790x4 900x5
+      - series: raftmq_memory_limit_bytes{instance="m1:6060", part="table"}
+        values: 1000x10
+      - series: raftmq_memory_used_bytes{instance="m2:6060", part="table"}
+        values: 790x4 900x5
+      - series: raftmq_memory_limit_bytes{instance="m2:6060", part="table"}
+        values: 1000x10
+      - series: raftmq_memory_used_bytes{instance="m1:6060", part="sessions"}
+        values: 100x10
+      - series: raftmq_memory_limit_bytes{instance="m1:6060", part="sessions"}
+        values: 1000x10
+      - series: raftmq_memory_used_bytes{instance="m2:6060", part="sessions"}
+        values: 0x4 800x5
+      - series: raftmq_memory_limit_bytes{instance="m2:6060", part="sessions"}
+        values: 1000x10
+      - series: raftmq_memory_used_bytes{instance="m1:6060", part="queues"}
+        values: 1000x10
+      - series: raftmq_memory_limit_bytes{instance="m1:6060", part="queues"}
+        values: 1000x10
+      - series: raftmq_memory_used_bytes{instance="m1:6060", part="caches"}
+        values: 1000x10
+      - series: raftmq_memory_limit_bytes{instance="m1:6060", part="caches"}
+        values: 1000x10
+    alert_rule_test:
+      - alertname: RaftmqMemoryNearlyFull
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqMemoryNearlyFull
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: page, part: table }
+            exp_annotations:
+              summary: "The part table of the memory budget is 90% full"
+              description: At its limit, clients are refused, slowed or disconnected. raftmq ctl doctor has advice; see docs/memory.md.
+          - exp_labels: { severity: page, part: sessions, instance: "m2:6060" }
+            exp_annotations:
+              summary: "The part sessions of the memory budget is 80% full"
+              description: At its limit, clients are refused, slowed or disconnected. raftmq ctl doctor has advice; see docs/memory.md.
 
   - name: a session sleeps while a busy topic that it has with QoS 0 goes on
     interval: 30s

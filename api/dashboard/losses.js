@@ -19,7 +19,7 @@ export async function showLosses(place) {
   try {
     const { findings, unreachable } = await examine();
     const lost = findings.filter((finding) => finding.code === LOST);
-    show(place, h("h2", {}, "Clients that lost most in the last minutes"), missing(unreachable, "Losses there are unknown."), lost.length ? lossTable(lost) : h("p", { class: "foot" }, "No client lost 10 or more messages."), h("h2", {}, "Each loss, as it happens"));
+    show(place, h("h2", {}, "Clients that lost most in the last minutes"), missing(unreachable, "Losses there are unknown."), lost.length ? lossTable(lost) : h("p", { class: "foot" }, "No client lost a message."), h("h2", {}, "Each loss, as it happens"));
   } catch (error) {
     show(place, failure(error));
   }
@@ -29,7 +29,7 @@ export async function showLosses(place) {
 function lossTable(findings) {
   /** @type {import("./table.js").Column<import("./findings.js").Finding>[]} */
   const columns = [
-    { title: "Client", phone: "lead", cell: ({ evidence }) => clientLink(evidence?.client_id) },
+    { title: "Client", phone: "lead", cell: ({ evidence }) => (evidence?.client_id ? clientLink(evidence.client_id) : "unknown") },
     { title: "Lost messages", kind: "number", phone: "side", cell: ({ evidence }) => count(evidence?.messages) },
     { title: "Why, and what to do", phone: "bare", cell: ({ message, fix }) => `${message.replace(/^.*?: (?=[^:]*$)/, "")} ${fix ?? ""}` },
   ];

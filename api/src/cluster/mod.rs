@@ -11,6 +11,7 @@
 
 pub(crate) mod doctor;
 pub(crate) mod evidence;
+pub(crate) mod memory;
 pub(crate) mod queues;
 pub(crate) mod reason;
 pub(crate) mod service;

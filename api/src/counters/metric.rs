@@ -91,15 +91,36 @@ named_indices! {
         MessagesDeliveredRetain = "messages.delivered.retain",
         /// See the enum.
         MessagesDeliveredSystem = "messages.delivered.system",
-        /// Messages dropped: offline with QoS 0, queue full, client too slow, expired, too large for the
-        /// client, still in the queue of a session that ended, on the way to a node that went down.
+        /// Messages dropped, for any reason.
         MessagesDropped = "messages.dropped",
-        /// Messages dropped because their Message Expiry Interval had passed; part of messages.dropped, as the next four.
+        /// Messages dropped because their Message Expiry Interval had passed.
         MessagesDroppedExpired = "messages.dropped.expired",
+        /// Messages with QoS 0 dropped because the link to another node was full.
+        MessagesDroppedLinkFull = "messages.dropped.link_full",
+        /// Messages dropped from the largest queues because all queues together were short of memory.
+        MessagesDroppedNoRoom = "messages.dropped.no_room",
+        /// Messages dropped because their session had ended or moved when they arrived.
+        MessagesDroppedNoSession = "messages.dropped.no_session",
+        /// Messages dropped on their way to a node that went down.
+        MessagesDroppedNodeDown = "messages.dropped.node_down",
+        /// Messages that a bridge took, and could not pass on.
+        MessagesDroppedNotBridged = "messages.dropped.not_bridged",
+        /// Retained and delayed messages that could not be stored, and whose publisher could not be told.
+        MessagesDroppedNotStored = "messages.dropped.not_stored",
         /// Messages with QoS 0 dropped because the client was offline.
         MessagesDroppedOffline = "messages.dropped.offline",
+        /// Messages dropped because they were late, and their publisher had connected to another node.
+        MessagesDroppedPublisherMoved = "messages.dropped.publisher_moved",
+        /// Messages dropped because an operator emptied their queue.
+        MessagesDroppedPurged = "messages.dropped.purged",
         /// Messages dropped because the session's queue was full.
         MessagesDroppedQueueFull = "messages.dropped.queue_full",
+        /// Queued messages of sessions that ended with their connection, by Clean Start or by an operator.
+        MessagesDroppedSessionEnded = "messages.dropped.session_ended",
+        /// Queued messages of sessions that expired.
+        MessagesDroppedSessionExpired = "messages.dropped.session_expired",
+        /// Messages with QoS 0 dropped because the node was overloaded.
+        MessagesDroppedShardFull = "messages.dropped.shard_full",
         /// Messages with QoS 0 dropped because the client read slower than they arrived.
         MessagesDroppedSlowReader = "messages.dropped.slow_reader",
         /// Messages dropped because they were larger than the client's Maximum Packet Size.

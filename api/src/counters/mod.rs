@@ -8,11 +8,13 @@
 //! This module does not count anything itself.
 
 mod history;
+mod loss;
 mod metric;
 mod schema;
 mod stat;
 
 pub use history::{FINE_MS, FINE_REACH_MS, History, Sample, merge, window_ms};
+pub use loss::{Gravity, LossReason};
 pub use metric::{Metric, Metrics};
 pub use stat::{Stat, Stats, Summation};
 

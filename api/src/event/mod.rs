@@ -98,8 +98,7 @@ pub enum EventKind {
     },
     /// Messages were not delivered. Reported at most once a second for each client, topic and reason.
     Dropped {
-        /// One of a closed set: `offline`, `queue_full`, `slow_reader`, `too_large`, `expired`,
-        /// `no_session` of the subscriber; `shard_full`, `link_full`, `publisher_moved` with the publisher as client.
+        /// The name of a [`LossReason`](crate::counters::LossReason).
         reason: Cow<'static, str>,
         /// Topic name; `None` for messages dropped from a queue, whose topic is unknown.
         topic: Option<String>,

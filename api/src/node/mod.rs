@@ -19,9 +19,9 @@ use std::net::IpAddr;
 
 use futures::future::BoxFuture;
 pub use raftmq_proto::v1::{
-    AclVerdict, CertificateState, ClientLoss, DrainProgress, DrainReply, ExplainReply,
+    AclVerdict, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply, ExplainReply,
     ExplainedGroup, ExplainedSubscriber, FlushState, InspectReply, LinkState, LiveSubscriber,
-    MemberState, QueuesState, ShareMemberState, TakeoverCount,
+    MemberState, MemoryPart, MemoryState, QueueMark, QueuesState, ShareMemberState, TakeoverCount,
 };
 pub use raftmq_proto::v1::{
     AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply, LinkVitals,

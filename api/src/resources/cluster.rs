@@ -11,6 +11,7 @@ use super::{Missing, Row};
 use crate::api::Api;
 use crate::cluster::doctor::{Evidence, Finding, Severity, diagnose};
 use crate::cluster::evidence::{self, NodeEvidence};
+use crate::cluster::memory::MemoryBudget;
 use crate::cluster::queues::{QueuesGroup, QueuesReplica};
 use crate::cluster::service::Service;
 use crate::cluster::table_hashes::{Comparison, Replica, compare, turn};
@@ -95,6 +96,9 @@ struct MemberRow<'a> {
     flush: Flush,
     #[serde(skip_serializing_if = "Option::is_none")]
     queues: Option<QueuesReplica>,
+    /// Absent: the node has an older version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory: Option<MemoryBudget<'a>>,
     links: Vec<LinkRow>,
 }
 
@@ -193,6 +197,7 @@ impl<'a> MemberRow<'a> {
                 .queues
                 .as_ref()
                 .map(|replica| QueuesReplica::new(all, replica)),
+            memory: answer.memory.as_ref().map(MemoryBudget::from),
             links: answer.links.iter().map(LinkRow::from).collect(),
         }
     }

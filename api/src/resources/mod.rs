@@ -19,6 +19,7 @@ mod index;
 mod listing;
 mod log;
 mod membership;
+mod memory_series;
 mod metrics;
 mod mqtt;
 mod nodes;

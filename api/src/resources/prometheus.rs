@@ -2,7 +2,8 @@
 //!
 //! Scrape one node at `/metrics/prometheus/{node}` each. Names are those of `/stats` and `/metrics` with
 //! `raftmq_` before them and `_` for `.`; where a message comes from is the label `origin`. Labels are
-//! from closed sets: nodes and origins, never clients or topics. `rmqtt_series` has RMQTT's names for the same numbers.
+//! from closed sets: nodes, origins and parts of the memory budget, never clients or topics.
+//! `rmqtt_series` has RMQTT's names for the same numbers.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::Response;
 
 use super::exposition::{Exposition, Labels};
+use super::memory_series::{tell_backlog, tell_memory};
 use super::rmqtt_series::{self, Series};
 use crate::api::{Api, Asked, Member};
 use crate::counters::{Metric, Metrics, Stat, Stats};
@@ -182,6 +184,12 @@ fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     tell_links(exposition, id, &told.vitals);
     if let Some(queues) = &told.vitals.queues {
         tell_queues(exposition, id, queues);
+    }
+    if let Some(memory) = &told.vitals.memory {
+        tell_memory(exposition, &of_node(id), memory);
+    }
+    if let Some(backlog) = &told.vitals.backlog {
+        tell_backlog(exposition, &of_node(id), backlog);
     }
     tell_machine(exposition, id, &told.machine);
     tell_stats(exposition, &of_node(id), &told.stats);

@@ -19,6 +19,8 @@ fn node(id: u64) -> Arc<TestNode> {
         uptime_seconds: 61,
         sockets_max: 100,
         queues: Some(crate::queues::replica(id)),
+        memory: Some(crate::queues::memory()),
+        backlog: Some(Default::default()),
         links: vec![LinkVitals {
             peer_id: 3 - id,
             held_bytes: 7,
@@ -119,12 +121,15 @@ async fn all_gauges_and_counters_are_there_with_labels_of_closed_sets() {
     let counters: usize = counters.map(|family| family.samples.len()).sum();
     assert_eq!(
         counters,
-        Metric::COUNT - 4,
-        "all but the sums over the origins"
+        Metric::COUNT - 4 + 1,
+        "all but the sums over the origins, and one for the part of the memory budget"
     );
     let labels = families.values().flat_map(|family| family.samples.keys());
     let labels: BTreeSet<_> = labels.flatten().map(|(label, _)| label.as_str()).collect();
-    assert_eq!(labels, BTreeSet::from(["item", "node", "origin", "peer"]));
+    assert_eq!(
+        labels,
+        BTreeSet::from(["item", "node", "origin", "part", "peer"])
+    );
 }
 
 #[tokio::test]
@@ -182,7 +187,9 @@ async fn the_files_for_prometheus_and_grafana_use_only_exported_names() {
     ] {
         let text = std::fs::read_to_string(deploy.join(file)).unwrap();
         for name in names(&text) {
-            assert!(families.contains_key(name), "{file}: {name}");
+            // A regular expression selects families by their prefix.
+            let is_prefix = name.ends_with('_') && families.keys().any(|it| it.starts_with(name));
+            assert!(is_prefix || families.contains_key(name), "{file}: {name}");
         }
     }
     for file in ["alerts.yml", "grafana-dashboard.json"] {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use raftmq_api::node::{ClientRow, QueuesState};
+use raftmq_api::node::{MemoryPart, MemoryState};
 use serde_json::json;
 
 use crate::cluster::inspection;
@@ -21,6 +22,19 @@ pub fn replica(id: u64) -> QueuesState {
         bytes_max: 1_000 + id,
         outbox_messages: 3,
         ..Default::default()
+    }
+}
+
+/// A budget with one part.
+pub fn memory() -> MemoryState {
+    MemoryState {
+        budget_bytes: 5_000,
+        parts: vec![MemoryPart {
+            name: "table".into(),
+            used_bytes: 300,
+            limit_bytes: 1_000,
+            limited: 2,
+        }],
     }
 }
 

@@ -1,33 +1,40 @@
-//! Tracks the clients that lose the most messages, for the doctor, and logs one line a minute for each reason.
+//! Tracks the clients that lose the most messages, for the doctor and the log.
 //!
 //! Shards add their drops once a second. The Misra-Gries algorithm bounds the number of counters: when all are in use,
-//! a new client decreases every count. So the heavy hitters are always included, and no count is too high.
+//! a new client decreases every count. So the heavy hitters are always included, and no count is too high. Each reason
+//! has its own counters and lines, so a frequent harmless loss cannot hide a grave one.
 
 use parking_lot::Mutex;
+use raftmq_api::counters::{Gravity, LossReason};
 use rustc_hash::{FxHashMap, FxHasher};
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, HashMap},
     hash::{Hash, Hasher},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-/// Maximum number of clients tracked at once.
+/// Maximum number of clients tracked at once for each reason.
 const PLACES: usize = 256;
 /// Length of a counting window. A count covers the current and the previous window.
 const SPAN: Duration = Duration::from_secs(5 * 60);
-/// Minimum time between two log lines with the same reason.
+/// Within this time, the log names at most [`LINES_MAX`] clients for each reason, and each of them once.
 const LINE_INTERVAL: Duration = Duration::from_secs(60);
+const LINES_MAX: usize = 10;
+/// Longer client identifiers are cut, because they can have 64 KiB.
+const CLIENT_ID_CHARS_MAX: usize = 256;
 
-/// Messages that one client lost for one of the reasons of `EventKind::Dropped`.
+/// Messages that one client lost for one reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Loss {
+    /// Empty if the client is not known.
     pub client_id: Arc<str>,
-    pub reason: &'static str,
+    pub reason: LossReason,
     pub messages: u64,
 }
 
-/// Maximum number of (client, reason) pairs per second and shard. Further pairs are not counted.
+/// Maximum number of (client, reason) pairs per second and shard. Further losses are counted without their client.
 const TALLY_MAX: usize = 1024;
 
 /// A shard's drops in the current second. A drop costs one lookup; only a client's first drop allocates.
@@ -39,20 +46,23 @@ pub(crate) struct LossTally {
 
 impl LossTally {
     /// Adds dropped messages.
-    pub fn add(&mut self, client_id: &str, reason: &'static str, messages: u64) {
+    pub fn add(&mut self, client_id: &str, reason: LossReason, messages: u64) {
         let mut hasher = FxHasher::default();
         (client_id, reason).hash(&mut hasher);
         let key = hasher.finish();
         if let Some(loss) = self.losses.get_mut(&key) {
             loss.messages += messages;
-        } else if self.losses.len() < TALLY_MAX {
-            let client_id = client_id.into();
+        } else if self.losses.len() < TALLY_MAX || client_id.is_empty() {
+            let cut = client_id.char_indices().nth(CLIENT_ID_CHARS_MAX);
+            let client_id = cut.map_or(client_id, |(at, _)| &client_id[..at]).into();
             let loss = Loss {
                 client_id,
                 reason,
                 messages,
             };
             self.losses.insert(key, loss);
+        } else {
+            self.add("", reason, messages);
         }
     }
 
@@ -65,24 +75,19 @@ impl LossTally {
     }
 }
 
-/// Misra-Gries counters of the most frequent keys.
-struct Heaviest<K>(HashMap<K, u64>);
+/// Misra-Gries counters of the clients with the most losses.
+#[derive(Default)]
+struct Heaviest(HashMap<Arc<str>, u64>);
 
-impl<K> Default for Heaviest<K> {
-    fn default() -> Heaviest<K> {
-        Heaviest(HashMap::new())
-    }
-}
-
-impl<K: Eq + Hash + Clone> Heaviest<K> {
-    fn add(&mut self, key: &K, mut count: u64) {
-        if let Some(known) = self.0.get_mut(key) {
+impl Heaviest {
+    fn add(&mut self, client_id: &Arc<str>, mut count: u64) {
+        if let Some(known) = self.0.get_mut(client_id) {
             *known += count;
             return;
         }
         while count > 0 {
             if self.0.len() < PLACES {
-                self.0.insert(key.clone(), count);
+                self.0.insert(client_id.clone(), count);
                 return;
             }
             let least = self.0.values().copied().min().unwrap_or(0).min(count);
@@ -92,10 +97,14 @@ impl<K: Eq + Hash + Clone> Heaviest<K> {
             });
             count -= least;
         }
+        // Equal losses of many clients can cancel each other, but a loss must leave a trace.
+        if self.0.is_empty() {
+            self.0.insert(client_id.clone(), 1);
+        }
     }
 }
 
-type Counts = Heaviest<(Arc<str>, &'static str)>;
+type Counts = BTreeMap<LossReason, Heaviest>;
 
 /// The message losses of a node's clients.
 #[derive(Default)]
@@ -108,26 +117,25 @@ struct State {
     began: Option<Instant>,
     now: Counts,
     before: Counts,
-    /// By reason.
-    lines: BTreeMap<&'static str, Line>,
+    lines: BTreeMap<LossReason, Lines>,
 }
 
-/// The counts for the next log line of one reason.
+/// The counts for the next log lines of one reason.
 #[derive(Default)]
-struct Line {
-    last: Option<Instant>,
+struct Lines {
+    /// The first line of the current interval, and the clients that have been named since.
+    began: Option<Instant>,
+    named: Vec<Arc<str>>,
     messages: u64,
-    clients: Heaviest<Arc<str>>,
+    clients: Heaviest,
 }
 
 /// A line of the log.
 #[derive(Debug, PartialEq, Eq)]
 struct Told {
-    reason: &'static str,
-    /// The client that lost most.
-    client_id: Arc<str>,
-    of_client: u64,
-    messages: u64,
+    loss: Loss,
+    /// The losses of all clients for this reason since the previous lines.
+    of_all: u64,
 }
 
 impl Losses {
@@ -139,96 +147,115 @@ impl Losses {
     /// Writes the log lines that are due. Called once a second.
     pub fn log(&self, now: Instant) {
         let told = self.state.lock().due(now);
-        for line in told {
-            tracing::warn!(
-                client_id = &*line.client_id,
-                messages = line.of_client,
-                messages_of_all_clients = line.messages,
-                reason = cause(line.reason),
-                "a client loses messages"
-            );
+        for Told { loss, of_all } in told {
+            let client_id = Some(&*loss.client_id).filter(|id| !id.is_empty());
+            let (messages, reason) = (loss.messages, loss.reason.name());
+            match loss.reason.gravity() {
+                Gravity::Chosen => tracing::info!(
+                    client_id,
+                    messages,
+                    messages_of_all_clients = of_all,
+                    reason,
+                    cause = loss.reason.cause(),
+                    "messages for a client were discarded"
+                ),
+                Gravity::Passing | Gravity::Grave => tracing::warn!(
+                    client_id,
+                    messages,
+                    messages_of_all_clients = of_all,
+                    reason,
+                    cause = loss.reason.cause(),
+                    remedy = loss.reason.remedy(),
+                    "a client loses messages"
+                ),
+            }
         }
     }
 
-    /// The largest losses of the last five to ten minutes, at most `most` of them.
+    /// The gravest and largest losses of the last five to ten minutes, at most `most` of them.
     pub fn heaviest(&self, most: usize) -> Vec<Loss> {
         self.state.lock().heaviest(most, Instant::now())
     }
 }
 
-/// Explains a reason and names the relevant setting.
-fn cause(reason: &str) -> &str {
-    match reason {
-        "queue_full" => "its queue is full (mqtt.max_queued_messages)",
-        "slow_reader" => "it reads more slowly than QoS 0 messages arrive (mqtt.out_buffer)",
-        "too_large" => "they are larger than the Maximum Packet Size that the client announced",
-        "link_full" => {
-            "the link to the node of a subscriber is full, and QoS 0 messages that this client publishes do not \
-             wait (cluster.link_window)"
+impl Lines {
+    fn due(&mut self, reason: LossReason, now: Instant) -> Vec<Told> {
+        let is_over = |began| now.saturating_duration_since(began) >= LINE_INTERVAL;
+        if self.began.is_some_and(is_over) {
+            (self.began, self.named) = (None, Vec::new());
         }
-        "shard_full" => {
-            "the node is overloaded, and QoS 0 messages that this client publishes do not wait"
+        let clients = self.clients.0.iter();
+        let unnamed = clients.filter(|(client_id, _)| !self.named.contains(client_id));
+        let unnamed = unnamed.map(|(client_id, messages)| Loss {
+            client_id: client_id.clone(),
+            reason,
+            messages: *messages,
+        });
+        let losses = worst(unnamed.collect(), LINES_MAX - self.named.len());
+        if losses.is_empty() {
+            return Vec::new();
         }
-        "publisher_moved" => {
-            "they were still on a broken link when this client connected to another node"
+        self.began.get_or_insert(now);
+        for loss in &losses {
+            self.clients.0.remove(&loss.client_id);
+            self.named.push(loss.client_id.clone());
         }
-        "no_session" => "its session had ended or moved when they arrived",
-        other => other,
+        if self.named.len() == LINES_MAX {
+            // The total covers the other clients, so that one burst does not fill the log for many minutes.
+            self.clients = Heaviest::default();
+        }
+        let of_all = std::mem::take(&mut self.messages);
+        let told = |loss: Loss| Told {
+            of_all: of_all.max(loss.messages),
+            loss,
+        };
+        losses.into_iter().map(told).collect()
     }
+}
+
+fn worst(mut losses: Vec<Loss>, most: usize) -> Vec<Loss> {
+    losses.sort_by_cached_key(|loss| {
+        let weight = Reverse((loss.reason.gravity(), loss.messages));
+        (weight, loss.client_id.clone(), loss.reason)
+    });
+    losses.truncate(most);
+    losses
 }
 
 impl State {
     fn add(&mut self, losses: &[Loss], now: Instant) {
         self.turn(now);
         for loss in losses {
-            let key = (loss.client_id.clone(), loss.reason);
-            self.now.add(&key, loss.messages);
-            let line = self.lines.entry(loss.reason).or_default();
-            line.messages += loss.messages;
-            line.clients.add(&loss.client_id, loss.messages);
+            let counts = self.now.entry(loss.reason).or_default();
+            counts.add(&loss.client_id, loss.messages);
+            let lines = self.lines.entry(loss.reason).or_default();
+            lines.messages += loss.messages;
+            lines.clients.add(&loss.client_id, loss.messages);
         }
     }
 
     fn due(&mut self, now: Instant) -> Vec<Told> {
-        let is_due = |line: &Line| {
-            let is_early = |last| now.saturating_duration_since(last) < LINE_INTERVAL;
-            line.messages > 0 && !line.last.is_some_and(is_early)
-        };
-        let due = self.lines.iter_mut().filter(|(_, line)| is_due(line));
-        let told = due.filter_map(|(reason, line)| {
-            let clients = std::mem::take(&mut line.clients).0.into_iter();
-            let (client_id, of_client) = clients.max_by(|a, b| (a.1, &b.0).cmp(&(b.1, &a.0)))?;
-            line.last = Some(now);
-            Some(Told {
-                reason,
-                client_id,
-                of_client,
-                messages: std::mem::take(&mut line.messages),
-            })
-        });
-        told.collect()
+        let lines = self.lines.iter_mut();
+        let due = lines.flat_map(|(reason, lines)| lines.due(*reason, now));
+        due.collect()
     }
 
     fn heaviest(&mut self, most: usize, now: Instant) -> Vec<Loss> {
         self.turn(now);
-        let mut sums = self.before.0.clone();
-        for (key, count) in &self.now.0 {
-            *sums.entry(key.clone()).or_default() += count;
+        let mut sums = HashMap::<_, u64>::new();
+        for (reason, counts) in self.before.iter().chain(&self.now) {
+            for (client_id, count) in &counts.0 {
+                *sums.entry((client_id, *reason)).or_default() += count;
+            }
         }
         let losses = sums
             .into_iter()
             .map(|((client_id, reason), messages)| Loss {
-                client_id,
+                client_id: client_id.clone(),
                 reason,
                 messages,
             });
-        let mut losses: Vec<_> = losses.collect();
-        losses.sort_by(|a, b| {
-            let by_name = || (&a.client_id, a.reason).cmp(&(&b.client_id, b.reason));
-            b.messages.cmp(&a.messages).then_with(by_name)
-        });
-        losses.truncate(most);
-        losses
+        worst(losses.collect(), most)
     }
 
     fn turn(&mut self, now: Instant) {
@@ -248,34 +275,31 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use LossReason::{QueueFull, SessionEnded, TooLarge};
 
     fn loss(client_id: &str, messages: u64) -> Loss {
         Loss {
             client_id: client_id.into(),
-            reason: "queue_full",
+            reason: QueueFull,
             messages,
         }
     }
 
-    fn told(client_id: &str, of_client: u64, messages: u64) -> Told {
-        Told {
-            reason: "queue_full",
-            client_id: client_id.into(),
-            of_client,
-            messages,
-        }
+    fn told(client_id: &str, messages: u64, of_all: u64) -> Told {
+        let loss = loss(client_id, messages);
+        Told { loss, of_all }
     }
 
     #[test]
     fn drops_are_summed_per_client_and_reason() {
         let mut tally = LossTally::default();
-        for (client_id, reason) in [("a", "queue_full"), ("a", "queue_full"), ("a", "too_large")] {
+        for (client_id, reason) in [("a", QueueFull), ("a", QueueFull), ("a", TooLarge)] {
             tally.add(client_id, reason, 1);
         }
         let mut losses = tally.take();
         losses.sort_by_key(|loss| loss.messages);
         let (small, large) = (&losses[0], &losses[1]);
-        assert_eq!((small.reason, small.messages), ("too_large", 1));
+        assert_eq!((small.reason, small.messages), (TooLarge, 1));
         assert_eq!(*large, loss("a", 2));
         assert!(tally.is_empty());
     }
@@ -289,7 +313,7 @@ mod tests {
                 state.add(&[loss("slow", 3)], now);
             }
         }
-        assert!(state.now.0.len() <= PLACES);
+        assert!(state.now[&QueueFull].0.len() <= PLACES);
         let heaviest = state.heaviest(1, now);
         assert_eq!(&*heaviest[0].client_id, "slow");
         let most = 3 * 2 * PLACES as u64;
@@ -298,20 +322,39 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_is_logged_once_a_minute_with_the_total_loss() {
+    fn a_client_is_logged_at_once_and_then_once_a_minute() {
         let (mut state, start) = (State::default(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
         state.add(&[loss("a", 1)], after(0));
         assert_eq!(state.due(after(0)), [told("a", 1, 1)]);
-        for second in 1..=50 {
+        state.add(&[loss("b", 7)], after(1));
+        assert_eq!(state.due(after(1)), [told("b", 7, 7)]);
+        for second in 2..52 {
             state.add(&[loss("a", 1), loss("b", 2)], after(second));
             assert_eq!(state.due(after(second)), []);
         }
-        assert_eq!(
-            state.due(after(60)),
-            [told("b", 100, 150)],
-            "nothing new is needed"
-        );
+        let expected = [told("b", 100, 150), told("a", 50, 150)];
+        assert_eq!(state.due(after(60)), expected, "nothing new is needed");
         assert_eq!(state.due(after(200)), []);
+    }
+
+    #[test]
+    fn a_fleet_gets_few_lines_with_the_exact_total() {
+        let (mut state, mut tally, now) = (State::default(), LossTally::default(), Instant::now());
+        (0..5_000).for_each(|n| tally.add(&format!("c{n}"), QueueFull, 2));
+        state.add(&tally.take(), now);
+        let lines = state.due(now);
+        assert!((1..=LINES_MAX).contains(&lines.len()));
+        assert_eq!(lines[0].of_all, 10_000);
+        assert_eq!(state.due(now + LINE_INTERVAL), []);
+    }
+
+    #[test]
+    fn chosen_losses_do_not_hide_a_grave_one() {
+        let (mut state, mut tally, now) = (State::default(), LossTally::default(), Instant::now());
+        state.add(&[loss("worker", 1)], now);
+        (0..5_000).for_each(|n| tally.add(&format!("c{n}"), SessionEnded, 9));
+        state.add(&tally.take(), now);
+        assert_eq!(state.heaviest(1, now), [loss("worker", 1)]);
     }
 }

@@ -17,10 +17,13 @@ mod losses;
 mod notice;
 mod rmqtt_reasons;
 
-use crate::clock::wall_clock_ms;
+use crate::{clock::wall_clock_ms, engine::Engine};
 use listener::{Ledger, Listener};
 use parking_lot::Mutex;
-use raftmq_api::event::{Budget, Event, EventClient, EventFilter, EventKind};
+use raftmq_api::{
+    counters::LossReason,
+    event::{Budget, Event, EventClient, EventFilter, EventKind},
+};
 use raftmq_mqtt::codec::ReasonCode;
 use std::{
     sync::{
@@ -64,6 +67,14 @@ pub struct Terms {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{LISTENERS_MAX} listen to this node's events already")]
 pub struct TooManyListeners;
+
+/// Reports messages that were dropped outside of the shards to the counters, the log and the doctor.
+pub(crate) fn count_loss(engine: &Engine, client_id: &str, reason: LossReason, messages: u64) {
+    engine.counters.add_dropped(reason, messages);
+    let mut tally = LossTally::default();
+    tally.add(client_id, reason, messages);
+    engine.events.losses.add(&tally.take(), Instant::now());
+}
 
 /// Distributes this node's events to its listeners.
 #[derive(Default)]

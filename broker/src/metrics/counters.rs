@@ -1,7 +1,7 @@
 //! Counters without contention: each shard writes only its own, and readers sum over the shards.
 
 use crate::ids::ShardId;
-use raftmq_api::counters::{Metric, Metrics};
+use raftmq_api::counters::{LossReason, Metric, Metrics};
 use raftmq_mqtt::{publication::Origin, session::DropReason};
 use std::sync::{
     Arc,
@@ -30,13 +30,20 @@ impl ShardCounters {
             counter.store(counter.load(Relaxed) + n, Relaxed);
         }
     }
+
+    /// Counts dropped messages, in the total and under their reason.
+    pub fn add_dropped(&self, reason: LossReason, n: u64) {
+        self.add(MessagesDropped, n);
+        self.add(reason.metric(), n);
+    }
 }
 
-/// The counters of a node: one set per shard, one for the table observer and one for QUIC.
+/// The counters of a node: one set per shard, one for the table observer, one for QUIC, and one for all other threads.
 pub struct Counters {
     shards: Vec<Arc<ShardCounters>>,
     table: Arc<ShardCounters>,
     quic: Arc<ShardCounters>,
+    others: Arc<ShardCounters>,
 }
 
 impl Counters {
@@ -46,6 +53,7 @@ impl Counters {
             shards: (0..shards).map(|_| Arc::default()).collect(),
             table: Arc::default(),
             quic: Arc::default(),
+            others: Arc::default(),
         }
     }
 
@@ -64,10 +72,21 @@ impl Counters {
         self.quic.clone()
     }
 
+    /// Like [`ShardCounters::add_dropped`], for a thread without counters of its own.
+    pub fn add_dropped(&self, reason: LossReason, n: u64) {
+        for metric in [MessagesDropped, reason.metric()] {
+            self.others.metrics[metric as usize].fetch_add(n, Relaxed);
+        }
+    }
+
     /// Sums over all threads, and computes the totals that the API shows beside their parts.
     pub fn metrics(&self) -> Metrics {
         let mut sum = Metrics::default();
-        for counters in self.shards.iter().chain([&self.table, &self.quic]) {
+        for counters in self
+            .shards
+            .iter()
+            .chain([&self.table, &self.quic, &self.others])
+        {
             for metric in Metric::ALL {
                 sum[*metric] += counters.metrics[*metric as usize].load(Relaxed);
             }
@@ -127,14 +146,14 @@ pub fn acked(origin: Origin) -> Metric {
     }
 }
 
-/// The counter for messages that a session drops for this reason. The total is counted separately.
-pub fn dropped(reason: DropReason) -> Metric {
+/// The reason under which the drops of a session are reported.
+pub fn loss_reason(reason: DropReason) -> LossReason {
     match reason {
-        DropReason::Offline => MessagesDroppedOffline,
-        DropReason::QueueFull => MessagesDroppedQueueFull,
-        DropReason::SlowReader => MessagesDroppedSlowReader,
-        DropReason::TooLarge => MessagesDroppedTooLarge,
-        DropReason::Expired => MessagesDroppedExpired,
+        DropReason::Offline => LossReason::Offline,
+        DropReason::QueueFull => LossReason::QueueFull,
+        DropReason::SlowReader => LossReason::SlowReader,
+        DropReason::TooLarge => LossReason::TooLarge,
+        DropReason::Expired => LossReason::Expired,
     }
 }
 

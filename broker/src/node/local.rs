@@ -39,7 +39,7 @@ pub(super) struct LocalNode {
     started: Instant,
     started_at_ms: u64,
     phase: watch::Receiver<Phase>,
-    sampler: Arc<Sampler>,
+    pub(super) sampler: Arc<Sampler>,
     history: Mutex<History>,
 }
 
@@ -92,11 +92,9 @@ impl LocalNode {
 
     /// Adds two counts that no shard keeps: messages that the links gave up, and messages that were not retained.
     fn read_metrics(&self) -> Metrics {
+        self.sampler.report_given_up();
         let mut metrics = self.engine.counters.metrics();
         metrics[Metric::MessagesNotRetained] = self.engine.not_retained.count();
-        let given_up = self.engine.links.list();
-        let given_up = given_up.iter().map(|link| link.given_up());
-        metrics[Metric::MessagesDropped] += given_up.sum::<u64>();
         metrics
     }
 }
@@ -265,6 +263,7 @@ impl Node for LocalNode {
             let phase = *self.phase.borrow();
             Ok(vitals::vitals(
                 &self.engine,
+                self.sampler.backlog(),
                 phase,
                 self.started.elapsed(),
                 self.started_at_ms,

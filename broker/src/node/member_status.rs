@@ -1,6 +1,6 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
-use super::{drain, local::LocalNode, longest_queues, queue_view, vitals};
+use super::{budget_watch, drain, local::LocalNode, longest_queues, queue_view, vitals};
 use crate::{config::Config, engine::Engine, link::LinkStatus, plugin::HttpControl};
 use raftmq_api::{
     TlsFiles, Validity, machine,
@@ -88,6 +88,10 @@ impl LocalNode {
             peers_outside: peers_outside(engine),
             protocol_version: engine.store.peer_versions().own().newest_version,
             queues: Some(queue_view::state(engine)),
+            memory: Some(budget_watch::state(engine)),
+            backlog: Some(self.sampler.backlog()),
+            delayed_messages: delayed_messages(engine),
+            delayed_messages_max: engine.settings.delayed_messages_max,
         }
     }
 }
@@ -116,6 +120,11 @@ fn hash(text: &str) -> u64 {
     let digest: [u8; 32] = Sha256::digest(text).into();
     let first = digest.first_chunk().copied().unwrap_or_default();
     u64::from_be_bytes(first).max(1)
+}
+
+fn delayed_messages(engine: &Engine) -> u64 {
+    let table = engine.store.table().read();
+    table.counts(engine.node_id.into()).delayed as u64
 }
 
 fn peers_outside(engine: &Engine) -> Vec<String> {
@@ -222,7 +231,7 @@ fn client_losses(engine: &Engine) -> Vec<ClientLoss> {
     heaviest
         .map(|loss| ClientLoss {
             client_id: loss.client_id.to_string(),
-            reason: loss.reason.to_owned(),
+            reason: loss.reason.name().to_owned(),
             count: loss.messages,
         })
         .collect()

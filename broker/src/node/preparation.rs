@@ -70,6 +70,7 @@ impl Preparation {
         };
         notes.extend(of_upgrade);
         notes.extend(config.remarks().into_iter().map(Note::info));
+        notes.extend(config.memory_warning().map(Note::warning));
         Ok(Preparation {
             tls,
             cluster_port,

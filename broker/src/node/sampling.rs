@@ -1,11 +1,21 @@
 //! Gauges that change too often to be updated at each change. They are sampled once a second and on request.
 
-use crate::engine::Engine;
+use super::{
+    backlog::{BacklogScan, PIECES_PER_SECOND},
+    budget_watch::{self, BudgetWatch},
+};
+use crate::{clock::wall_clock_ms, engine::Engine, events::count_loss};
 use futures::future::join_all;
 use parking_lot::Mutex;
-use raftmq_api::counters::{Metric, Stat, Stats};
+use raftmq_api::{
+    counters::{LossReason, Metric, Stat, Stats},
+    node::Backlog,
+};
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -16,6 +26,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Sampler {
     engine: Arc<Engine>,
     handshakes: Mutex<Handshakes>,
+    backlog: Mutex<Backlog>,
+    /// The messages that the links have given up, as far as they are reported.
+    given_up: AtomicU64,
 }
 
 /// Handshakes up to the last measurement of their rate.
@@ -33,14 +46,23 @@ impl Sampler {
         Sampler {
             engine,
             handshakes: Mutex::new(handshakes),
+            backlog: Mutex::default(),
+            given_up: 0.into(),
         }
     }
 
     /// Samples until the node ends.
     pub async fn run(self: Arc<Self>) {
         let mut ended = self.engine.ended.clone();
+        let (mut budget, mut scan) = (BudgetWatch::default(), BacklogScan::default());
+        let engine = &self.engine;
         while !*ended.borrow_and_update() {
             self.sample().await;
+            budget.log(budget_watch::measured(engine), Instant::now());
+            self.report_given_up();
+            let chosen_ends = &engine.queue_duties.chosen_ends;
+            chosen_ends.prune(&engine.store.queues().read());
+            self.scan_queues(&mut scan).await;
             let _ = tokio::time::timeout(SAMPLE_INTERVAL, ended.changed()).await;
         }
     }
@@ -49,6 +71,38 @@ impl Sampler {
     pub async fn read(&self) -> Stats {
         self.sample().await;
         self.engine.gauges.read()
+    }
+
+    /// The extremes of the queues, as the last complete round has found them.
+    pub fn backlog(&self) -> Backlog {
+        self.backlog.lock().clone()
+    }
+
+    async fn scan_queues(&self, scan: &mut BacklogScan) {
+        let store = &self.engine.store;
+        for _ in 0..PIECES_PER_SECOND {
+            let found = scan.advance(
+                &store.queues().read(),
+                &store.table().read(),
+                wall_clock_ms(),
+            );
+            if let Some(backlog) = found {
+                *self.backlog.lock() = backlog;
+                return;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Reports the messages that the links have dropped for nodes that were down. A link does not know the subscribers
+    /// on its peer.
+    pub fn report_given_up(&self) {
+        let links = self.engine.links.list();
+        let count = links.iter().map(|link| link.given_up()).sum();
+        let reported = self.given_up.fetch_max(count, Relaxed);
+        if count > reported {
+            count_loss(&self.engine, "", LossReason::NodeDown, count - reported);
+        }
     }
 
     async fn sample(&self) {

@@ -1,10 +1,10 @@
 //! A node's readiness and features, for the HTTP API.
 
-use super::queue_view;
+use super::{budget_watch, queue_view};
 use crate::{config::Durability, engine::Engine};
 use raftmq_api::{
     Phase, machine,
-    node::{FeaturesReply, LinkVitals, VitalsReply},
+    node::{Backlog, FeaturesReply, LinkVitals, VitalsReply},
 };
 use raftmq_store::Readiness;
 use std::time::Duration;
@@ -15,6 +15,7 @@ const DRAINING: &str = "draining: an operator wants this node's clients on other
 /// This node's readiness and the main figures that operators monitor.
 pub(super) fn vitals(
     engine: &Engine,
+    backlog: Backlog,
     phase: Phase,
     uptime: Duration,
     started_at_ms: u64,
@@ -38,6 +39,8 @@ pub(super) fn vitals(
         links: links.collect(),
         started_at_ms,
         queues: Some(queue_view::state(engine)),
+        memory: Some(budget_watch::state(engine)),
+        backlog: Some(backlog),
         draining: phase == Phase::Draining || engine.draining.order().is_some(),
     }
 }

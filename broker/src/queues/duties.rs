@@ -1,7 +1,7 @@
 //! The task that makes the queues follow the table. Only the leader of their group works, but every record of this task
 //! counts once, so two leaders do no harm. A new leader derives all open work from the two states.
 
-use super::{ends::Suspects, forwarding};
+use super::{chosen_ends::ChosenEnds, ends::Suspects, forwarding};
 use crate::engine::Engine;
 use parking_lot::Mutex;
 use raftmq_proto::v1;
@@ -24,6 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct Duties {
     hints: Mutex<Hints>,
     wake: Notify,
+    pub(crate) chosen_ends: ChosenEnds,
 }
 
 #[derive(Default)]
@@ -37,9 +38,12 @@ impl Duties {
     pub fn follow(&self, event: &TableEvent) {
         match event {
             TableEvent::Counted {
-                what: Countable::SessionTerminated { session, .. },
+                what: Countable::SessionTerminated { session, reason },
                 ..
-            } if session.is_persistent => self.examine(session.id),
+            } if session.is_persistent => {
+                self.chosen_ends.note(session, *reason);
+                self.examine(session.id);
+            }
             TableEvent::NodeUp { .. } | TableEvent::NodeDown { .. } => self.examine_all(),
             TableEvent::Outgoing => {}
             _ => return,

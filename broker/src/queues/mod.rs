@@ -7,8 +7,10 @@
 //! | `gauges` | counts the messages of offline sessions |
 //! | `duties` | the task that makes the queues follow the table, on the node that leads their group |
 //! | `ends` | finds queues whose session or connection has ended |
+//! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
 //! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
 
+mod chosen_ends;
 mod duties;
 mod ends;
 mod forwarding;
@@ -19,7 +21,7 @@ mod purge;
 pub use duties::Duties;
 pub(crate) use forwarding::{carry_all, carry_places};
 pub(crate) use gauges::count_offline;
-pub(crate) use observer::{News, Passed};
+pub(crate) use observer::{Lost, News, Passed};
 pub use purge::{PurgeError, purge};
 
 use crate::engine::Engine;

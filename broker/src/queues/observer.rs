@@ -3,11 +3,12 @@
 use super::{Duties, gauges::OfflineWatch};
 use crate::{
     engine::Engine,
-    events::NoticeKind,
+    events::{EventSink, NoticeKind},
     ids::shard_of,
     plugin::ExtensionsView,
     shard::event_loop::{mailbox::Mailbox, visit::Budget},
 };
+use raftmq_api::counters::LossReason;
 use raftmq_store::{
     QueueObserver,
     queues::{Effects, Loss, Message, Options, Path, Queue, SessionId, Target},
@@ -25,7 +26,7 @@ pub(crate) struct News {
     pub queued: (usize, usize),
     pub passed: Vec<Passed>,
     /// Messages that these clients will never get.
-    pub lost: Vec<(Arc<str>, Message, Loss)>,
+    pub lost: Vec<Lost>,
     /// Messages that were queued for these offline clients, if a plugin asks for them.
     pub offline: Vec<(Arc<str>, Message, Options<'static>)>,
 }
@@ -34,11 +35,30 @@ impl News {
     /// A mailbox counts only the frames, so they must not pin their blocks while they wait there.
     fn detach_frames(&mut self) {
         let passed = self.passed.iter_mut().map(|passed| &mut passed.message);
-        let lost = self.lost.iter_mut().map(|(_, message, _)| message);
+        let lost = self
+            .lost
+            .iter_mut()
+            .filter_map(|lost| lost.message.as_mut());
         let offline = self.offline.iter_mut().map(|(_, message, _)| message);
         for message in passed.chain(lost).chain(offline) {
             message.frame.detach();
         }
+    }
+}
+
+/// Consecutive losses of one queue.
+pub(crate) struct Lost {
+    pub client_id: Arc<str>,
+    pub reason: LossReason,
+    pub count: u64,
+    /// The only message, if a plugin or `/tail` needs it. Otherwise the end of a long queue copies nothing.
+    pub message: Option<Message>,
+}
+
+impl Lost {
+    /// Whether `/tail` names the topic. It does not for losses that take a whole queue at once.
+    pub fn is_reported_by_topic(&self) -> bool {
+        matches!(self.reason, LossReason::QueueFull | LossReason::NoRoom)
     }
 }
 
@@ -53,6 +73,7 @@ pub(super) struct Observer {
     node_id: u64,
     table: Arc<SharedTable>,
     duties: Arc<Duties>,
+    events: Arc<EventSink>,
     offline: OfflineWatch,
     extensions: ExtensionsView,
     mailboxes: Vec<Arc<Mailbox>>,
@@ -71,6 +92,7 @@ impl Observer {
             node_id: engine.node_id,
             table: engine.store.table().clone(),
             duties: engine.queue_duties.clone(),
+            events: engine.events.clone(),
             offline: OfflineWatch::new(engine),
             extensions: ExtensionsView::new(engine.extensions.clone()),
             mailboxes: engine.mailboxes.clone(),
@@ -150,11 +172,37 @@ impl Effects for Observer {
     }
 
     fn lost(&mut self, queue: &Queue, message: &Message, loss: Loss) {
-        if self.reports(queue) {
-            let client_id = queue.client_id();
-            self.news_for(client_id)
-                .lost
-                .push((client_id.clone(), message.clone(), loss));
+        if !self.reports(queue) {
+            return;
+        }
+        let reason = match loss {
+            Loss::QueueFull => LossReason::QueueFull,
+            Loss::NoRoom => LossReason::NoRoom,
+            Loss::Expired => LossReason::Expired,
+            Loss::Purged => LossReason::Purged,
+            Loss::SessionEnded => self.duties.chosen_ends.reason(queue),
+        };
+        let mut lost = Lost {
+            client_id: queue.client_id().clone(),
+            reason,
+            count: 1,
+            message: None,
+        };
+        self.extensions.refresh();
+        let listeners = &self.extensions.get().listeners;
+        if listeners.have(NoticeKind::MessageDropped)
+            || (self.events.is_heard() && lost.is_reported_by_topic())
+        {
+            lost.message = Some(message.clone());
+        }
+        let all = &mut self.news_for(queue.client_id()).lost;
+        let continues = |last: &&mut Lost| {
+            (last.message.is_none() && lost.message.is_none())
+                && (&last.client_id, last.reason) == (&lost.client_id, reason)
+        };
+        match all.last_mut().filter(continues) {
+            Some(last) => last.count += 1,
+            None => all.push(lost),
         }
     }
 

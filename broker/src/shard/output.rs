@@ -16,6 +16,7 @@ use crate::{
     link::{Chunk, Link, LinkList, Links},
 };
 use answers::Answers;
+use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use std::{
     collections::VecDeque,
@@ -61,7 +62,7 @@ pub(super) struct Output {
 
 /// A QoS 0 message was not staged, for this reason. The caller reports the loss.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Full(pub &'static str);
+pub(super) struct Full(pub LossReason);
 
 #[derive(Default)]
 struct Staged {
@@ -225,7 +226,7 @@ impl Output {
         routed_at: u64,
     ) -> Result<(), Full> {
         if publication.qos == QoS::AtMostOnce && self.mailboxes[shard.index()].is_full() {
-            return Err(Full("shard_full"));
+            return Err(Full(LossReason::ShardFull));
         }
         self.begin_staging(routed_at);
         let staged = &mut self.shards[shard.index()];
@@ -258,7 +259,7 @@ impl Output {
     ) -> Result<u64, Full> {
         if publication.qos == QoS::AtMostOnce && self.peers[link].is_full() {
             self.peers[link].count_dropped();
-            return Err(Full("link_full"));
+            return Err(Full(LossReason::LinkFull));
         }
         self.begin_staging(routed_at);
         let staged = &mut self.links[link];
@@ -430,7 +431,7 @@ mod tests {
             gate: None,
         });
         let mut stage = |shard, qos| output.stage_for_shard(ShardId(shard), &publication(qos), 0);
-        assert_eq!(stage(1, QoS::AtMostOnce), Err(Full("shard_full")));
+        assert_eq!(stage(1, QoS::AtMostOnce), Err(Full(LossReason::ShardFull)));
         assert_eq!(stage(1, QoS::AtLeastOnce), Ok(()));
         assert_eq!(stage(2, QoS::AtMostOnce), Ok(()));
     }

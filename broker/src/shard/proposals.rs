@@ -37,6 +37,8 @@ pub(super) enum Continuation {
     Delay {
         /// The pending acknowledgement that waits for the table.
         ack: Option<AckId>,
+        /// The client to name if the message is lost.
+        publisher: Box<str>,
     },
     /// Sends the outcome to a waiting task.
     Reply(oneshot::Sender<Result<Outcome, ProposeError>>),
@@ -273,7 +275,13 @@ mod tests {
             ..Default::default()
         };
         let op = unsubscribe_op(client_id, 1, vec![subscription]);
-        let due = proposals.stage(Some(op), Continuation::Delay { ack: None });
+        let due = proposals.stage(
+            Some(op),
+            Continuation::Delay {
+                ack: None,
+                publisher: "".into(),
+            },
+        );
         due.iter().map(|group| group.ops.len()).collect()
     }
 
@@ -303,7 +311,13 @@ mod tests {
         let proposals = &mut Proposals::default();
         for (topic, payload) in [("a", "1"), ("a", "2"), ("a", "3"), ("b", "4")] {
             let op = Some(retained(topic, payload));
-            let due = proposals.stage(op, Continuation::Delay { ack: None });
+            let due = proposals.stage(
+                op,
+                Continuation::Delay {
+                    ack: None,
+                    publisher: "".into(),
+                },
+            );
             assert!(due.is_empty());
         }
         let group = proposals.take_staged().expect("a group");

@@ -1,6 +1,7 @@
 //! Tests of a cluster of real processes, grouped by class: normal operation (t1, t2, t3), faults (t4, t5), the HTTP API
 //! (t6), bad input, transports and limits (t7), and startup, shutdown, plugins and operations (t8, t9).
 
+mod losses;
 mod memory;
 mod t10_publish;
 mod t11_retained;

@@ -4,20 +4,29 @@ use std::cmp::Reverse;
 
 use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
+use crate::counters::{Gravity, LossReason};
 use crate::node::ClientLoss;
 
-/// Threshold for messages lost within the last five to ten minutes. Fewer losses count as transient.
-const MESSAGES: u64 = 10;
+/// From this many messages within the last five to ten minutes on, a [`Gravity::Passing`] loss is a warning.
+const PASSING_MESSAGES: u64 = 10;
 /// Maximum number of clients reported. A broken service can make a whole fleet lose messages.
 const NAMED_MAX: usize = 5;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let lost = answered(&evidence.nodes)
         .flat_map(|(node, answer)| answer.losses.iter().map(move |loss| (node.id, loss)));
-    let mut heavy: Vec<_> = lost.filter(|(_, loss)| loss.count >= MESSAGES).collect();
-    heavy.sort_by_key(|(node, loss)| (Reverse(loss.count), &loss.client_id, *node));
-    let heavy = heavy.into_iter().take(NAMED_MAX);
-    heavy.map(|(node, loss)| finding(node, loss)).collect()
+    let mut lost: Vec<_> = lost.collect();
+    lost.sort_by_key(|(node, loss)| (severity(loss), Reverse(loss.count), &loss.client_id, *node));
+    let worst = lost.into_iter().take(NAMED_MAX);
+    worst.map(|(node, loss)| finding(node, loss)).collect()
+}
+
+fn severity(loss: &ClientLoss) -> Severity {
+    match LossReason::named(&loss.reason).map(LossReason::gravity) {
+        Some(Gravity::Chosen) => Severity::Notice,
+        Some(Gravity::Passing) if loss.count < PASSING_MESSAGES => Severity::Notice,
+        _ => Severity::Warning,
+    }
 }
 
 fn finding(node_id: u64, loss: &ClientLoss) -> Finding {
@@ -26,52 +35,22 @@ fn finding(node_id: u64, loss: &ClientLoss) -> Finding {
         reason,
         count,
     } = loss;
-    let (why, fix) = explained(reason);
-    let message =
-        format!("The client {client_id:?} lost {count} messages in the last minutes: {why}.");
-    Finding::new(Severity::Warning, "messages_lost", message)
+    let (why, fix) = match LossReason::named(reason) {
+        Some(known) => (known.cause(), known.remedy()),
+        None => (reason.as_str(), "Follow the client: raftmq ctl tail"),
+    };
+    let loser = match client_id.is_empty() {
+        true => "Unnamed clients".to_owned(),
+        false => format!("The client {client_id:?}"),
+    };
+    let plural = if *count == 1 { "" } else { "s" };
+    let message = format!("{loser} lost {count} message{plural} in the last minutes: {why}.");
+    Finding::new(severity(loss), "messages_lost", message)
         .at(node_id)
         .shown_by("client_id", client_id.as_str())
         .shown_by("messages", *count)
         .shown_by("reason", reason.as_str())
         .fixed_by(fix)
-}
-
-/// The cause and the remedy.
-fn explained(reason: &str) -> (&str, &'static str) {
-    match reason {
-        "queue_full" => (
-            "its queue is full",
-            "Find out why the client is offline or slow, or raise mqtt.max_queued_messages. If nobody needs the session any \
-             more, end it: raftmq ctl kick CLIENTID",
-        ),
-        "slow_reader" => (
-            "it reads more slowly than QoS 0 messages arrive",
-            "Subscribe with QoS 1, so that messages wait in the queue; spread the topics over more clients; or raise \
-             mqtt.out_buffer.",
-        ),
-        "too_large" => (
-            "they are larger than the client accepts",
-            "Raise the Maximum Packet Size that the client announces in CONNECT.",
-        ),
-        "link_full" => (
-            "it published them with QoS 0, and the link to the node of a subscriber was full",
-            "Publish with QoS 1, or raise cluster.link_window; raftmq ctl doctor names slow links.",
-        ),
-        "shard_full" => (
-            "it published them with QoS 0, and the node was overloaded",
-            "Publish with QoS 1, or add nodes.",
-        ),
-        "publisher_moved" => (
-            "it published them, and connected to another node while they were held up on a link",
-            "raftmq ctl doctor names slow links. A persistent session repeats its QoS 1 and 2 messages.",
-        ),
-        "no_session" => (
-            "its session had ended or moved when they arrived",
-            "If the client is in a share group: keep at least two clients in the group.",
-        ),
-        other => (other, "Follow the client: raftmq ctl tail"),
-    }
 }
 
 #[cfg(test)]
@@ -98,7 +77,6 @@ mod tests {
         let found = with_losses(&[
             (0, "slow", "slow_reader", 40),
             (1, "sleeper", "queue_full", 600),
-            (2, "once", "queue_full", 9),
         ]);
         assert_eq!(codes(&found), ["messages_lost"; 2]);
         let worst = &found[0];
@@ -109,6 +87,21 @@ mod tests {
         );
         assert!(worst.fix.contains("mqtt.max_queued_messages"), "{worst:?}");
         assert_eq!(found[1].evidence["client_id"], "slow");
+    }
+
+    #[test]
+    fn one_expected_message_is_a_warning_and_a_chosen_loss_is_not() {
+        let found = with_losses(&[
+            (0, "emptied", "purged", 5_000),
+            (0, "hasty", "link_full", 9),
+            (1, "sleeper", "session_expired", 1),
+        ]);
+        let severities: Vec<_> = found.iter().map(|finding| finding.severity).collect();
+        assert_eq!(
+            severities,
+            [Severity::Warning, Severity::Notice, Severity::Notice]
+        );
+        assert_eq!(found[0].evidence["client_id"], "sleeper");
     }
 
     #[test]

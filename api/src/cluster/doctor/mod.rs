@@ -4,6 +4,7 @@
 //! yields one finding, so a rule skips evidence that another rule explains. In an outage, for example, `quorum` reports
 //! all missing nodes and `nodes` reports none.
 
+mod backlog;
 mod certificates;
 mod clocks;
 mod cluster_port;
@@ -14,6 +15,7 @@ mod flushes;
 mod lag;
 mod links;
 mod losses;
+mod memory;
 mod naming;
 mod nodes;
 mod non_member;
@@ -133,13 +135,15 @@ const OF_MEMBERS: [Rule; 10] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 10] = [
+const OF_NODES: [Rule; 12] = [
     flushes::findings,
     plugin_notices::findings,
     takeovers::findings,
     losses::findings,
     disks::findings,
     queues::findings,
+    memory::findings,
+    backlog::findings,
     exposure::findings,
     connections::findings,
     certificates::findings,

@@ -1,5 +1,6 @@
 //! The replicated queues of persistent sessions: their limit, and replicas that lag or differ.
 
+use raftmq_store::budget::WARNING_PERCENT;
 use serde_json::json;
 
 use super::{Evidence, Finding, Severity};
@@ -7,7 +8,6 @@ use crate::cluster::evidence::answered;
 use crate::cluster::queues::{QueuesGroup, lag, replicas};
 
 const MIB: f64 = 1_048_576.0;
-const NEARLY_FULL_PERCENT: u64 = 80;
 /// With `auto`, a limit of twice a node's own lets the queues take half of its memory.
 const LIMITS_FACTOR: u64 = 2;
 
@@ -55,7 +55,7 @@ fn filled(group: &QueuesGroup) -> Option<Finding> {
             "queues_full",
             format!("{used}: {REFUSAL}."),
         )
-    } else if bytes.saturating_mul(100) >= limit.saturating_mul(NEARLY_FULL_PERCENT) {
+    } else if bytes.saturating_mul(100) >= limit.saturating_mul(WARNING_PERCENT) {
         Finding::new(Severity::Warning, "queues_nearly_full", format!("{used}."))
     } else {
         return None;

@@ -115,6 +115,8 @@ fn node(id: u64, clock: Clock) -> TestNode {
             uptime_seconds: 61,
             sockets_max: 100,
             queues: Some(replica(id)),
+            memory: Some(crate::queues::memory()),
+            backlog: Some(Default::default()),
             links: vec![LinkVitals {
                 peer_id: 3 - id,
                 held_bytes: 7,
@@ -308,6 +310,7 @@ fn inspection(id: u64) -> InspectReply {
         connections_max: 100,
         http_address: "127.0.0.1:6060".into(),
         heartbeat_ms: 100,
+        memory: Some(crate::queues::memory()),
         queues: Some(replica(id)),
         ..Default::default()
     }

@@ -161,7 +161,7 @@ impl Service {
 impl State {
     fn put_to_work(&mut self, engine_handle: &Arc<EngineHandle>, entry: &Arc<Entry>) {
         let (orders, receiver) = watch::channel(Order::Work);
-        let tally = Arc::new(Tally::default());
+        let tally = Arc::new(Tally::new(engine_handle.clone(), entry));
         let runner = Runner {
             engine_handle: engine_handle.clone(),
             entry: entry.clone(),

@@ -1,7 +1,9 @@
 //! The status of an entry: its runner, its connection state, and counts of forwarded and dropped messages.
 
 use super::{mapping::Unforwarded, settings::Entry};
+use crate::{events::count_loss, plugin::host::engine_handle::EngineHandle};
 use parking_lot::Mutex;
+use raftmq_api::counters::LossReason;
 use serde_json::{Value, json};
 use std::sync::{
     Arc,
@@ -23,6 +25,8 @@ pub(super) enum Role {
 /// One entry's state and counters since its task started.
 #[derive(Default)]
 pub(super) struct Tally {
+    /// The node that hears of losses, and the client that they are attributed to.
+    reported_to: Option<(Arc<EngineHandle>, String)>,
     role: Mutex<Role>,
     remote_is_up: Mutex<bool>,
     last_error: Mutex<Option<String>>,
@@ -37,6 +41,13 @@ pub(super) struct Tally {
 }
 
 impl Tally {
+    pub fn new(engine_handle: Arc<EngineHandle>, entry: &Entry) -> Tally {
+        Tally {
+            reported_to: Some((engine_handle, entry.local_client_id())),
+            ..Tally::default()
+        }
+    }
+
     pub fn forwarded(&self) {
         self.forwarded.fetch_add(1, Relaxed);
     }
@@ -51,6 +62,19 @@ impl Tally {
             Unforwarded::NotConnected => &self.not_connected,
         };
         counter.fetch_add(1, Relaxed);
+        let reason = match why {
+            // The target has the message already, or is offline for a message with QoS 0.
+            Unforwarded::Loop | Unforwarded::NotConnected => return,
+            Unforwarded::Expired => LossReason::Expired,
+            Unforwarded::TooLarge | Unforwarded::Refused | Unforwarded::BadTopic => {
+                LossReason::NotBridged
+            }
+        };
+        if let Some((handle, client_id)) = &self.reported_to
+            && let Some(engine) = handle.engine()
+        {
+            count_loss(&engine, client_id, reason, 1);
+        }
     }
 
     pub fn set_role(&self, role: Role) {

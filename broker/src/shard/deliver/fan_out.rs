@@ -15,7 +15,10 @@ use crate::{
         sessions::{SessionEntry, SessionKey},
     },
 };
-use raftmq_api::{counters::Metric, event::EventClient};
+use raftmq_api::{
+    counters::{LossReason, Metric},
+    event::EventClient,
+};
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
     fanout::Fanout,
@@ -321,17 +324,31 @@ impl Deliverer<'_> {
         count_dropped(self.counters, reason, count);
     }
 
+    /// Reports dropped messages to the counters, the log, the doctor and `/tail`.
+    #[cold]
+    pub(in crate::shard) fn count_loss(
+        &mut self,
+        client_id: &str,
+        topic: Option<&str>,
+        reason: LossReason,
+        count: u64,
+    ) {
+        self.counters.add_dropped(reason, count);
+        self.reporter().report_loss(client_id, topic, reason, count);
+    }
+
     /// Counts the queued messages of an ended session as dropped. Messages in flight count as delivered.
     pub(in crate::shard) fn count_discarded(&mut self, client: EventClient, session: &Session) {
         let waiting = session.outbound.queue_len() as u64;
-        self.counters.add(Metric::MessagesDropped, waiting);
+        if waiting > 0 {
+            self.count_loss(&client.client_id, None, LossReason::SessionEnded, waiting);
+        }
         self.reporter().notify_discarded(client, session);
     }
 }
 
 pub(in crate::shard) fn count_dropped(counters: &ShardCounters, reason: DropReason, count: u64) {
-    counters.add(Metric::MessagesDropped, count);
-    counters.add(counters::dropped(reason), count);
+    counters.add_dropped(counters::loss_reason(reason), count);
 }
 
 /// The copy that has just been sent to this subscriber.

@@ -10,7 +10,7 @@
 
 use super::Deliverer;
 use crate::{scheduler, shard::sessions::SessionKey};
-use raftmq_api::counters::Metric;
+use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Publication, Stored},
@@ -181,21 +181,20 @@ impl Deliverer<'_> {
 
     /// Counts and reports a message that has expired, or that no session can receive.
     pub(in crate::shard) fn lose(&mut self, client_id: &str, publication: &Publication<'_>) {
-        self.counters.add(Metric::MessagesDropped, 1);
+        let reason = LossReason::NoSession;
+        self.count_loss(client_id, Some(publication.topic), reason, 1);
         self.reporter()
-            .report_drop_of(client_id, publication, "no_session");
-        self.reporter()
-            .notify_lost(Some(client_id), publication, "no_session");
+            .notify_lost(Some(client_id), publication, reason.name());
     }
 
     /// Like `lose`, for a message whose subscriber is no longer known.
     pub(crate) fn lose_unaddressed(&mut self, publication: &Publication<'_>) {
-        self.drop_unaddressed(publication, "no_session");
+        self.drop_unaddressed(publication, LossReason::NoSession);
     }
 
     /// Counts and reports a message that has arrived after its publisher moved to another node.
     pub(crate) fn lose_late(&mut self, publication: &Publication<'_>) {
-        self.drop_unaddressed(publication, "publisher_moved");
+        self.drop_unaddressed(publication, LossReason::PublisherMoved);
     }
 
     /// Counts and reports a message that was dropped before it reached the shard of its subscribers.
@@ -203,12 +202,11 @@ impl Deliverer<'_> {
     pub(in crate::shard) fn drop_unaddressed(
         &mut self,
         publication: &Publication<'_>,
-        reason: &'static str,
+        reason: LossReason,
     ) {
-        self.counters.add(Metric::MessagesDropped, 1);
+        self.count_loss(publication.publisher, Some(publication.topic), reason, 1);
         self.reporter()
-            .report_drop_of(publication.publisher, publication, reason);
-        self.reporter().notify_lost(None, publication, reason);
+            .notify_lost(None, publication, reason.name());
     }
 }
 

@@ -108,7 +108,9 @@ impl Shard {
                     .request_ended(request.key, request.connection);
                 self.subscriptions().unsubscribed(request, decision);
             }
-            Continuation::Delay { ack } => self.publishing().delay_decided(ack, decision),
+            Continuation::Delay { ack, publisher } => {
+                self.publishing().delay_decided(ack, &publisher, decision)
+            }
             Continuation::Retain { ack, pledge } => {
                 drop(pledge);
                 self.publishing().retain_decided(ack, decision);

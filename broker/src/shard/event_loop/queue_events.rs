@@ -1,22 +1,18 @@
 //! Handles the outcomes of the shard's own records, and the effects of all records on its sessions.
 
 use crate::{
-    queues::{News, publication_in},
+    queues::{Lost, News, publication_in},
     scheduler,
     shard::{
         Shard, ShardRef,
-        deliver::fan_out::count_dropped,
         publish::pending_acks::Condition,
         records::{RecordSender, Wait},
-        report::{
-            reasons,
-            tail::{drop_name, named},
-        },
+        report::{reasons, tail::named},
     },
 };
-use raftmq_api::counters::Metric;
-use raftmq_mqtt::{codec::ReasonCode, publication::Publication, session::DropReason};
-use raftmq_store::queues::{Claim, Loss};
+use raftmq_api::counters::LossReason;
+use raftmq_mqtt::codec::ReasonCode;
+use raftmq_store::queues::Claim;
 
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {
@@ -94,28 +90,27 @@ impl Shard {
                     .notify_stored(named(client_id, None), &publication, *options);
             }
         }
-        for (client_id, message, loss) in &news.lost {
-            if let Some(publication) = publication_in(message) {
-                self.report_loss(client_id, &publication, *loss);
-            }
+        for lost in &news.lost {
+            self.report_loss(lost);
         }
     }
 
-    fn report_loss(&mut self, client_id: &str, publication: &Publication<'_>, loss: Loss) {
-        let reason = match loss {
-            Loss::QueueFull | Loss::NoRoom => {
-                let reason = drop_name(DropReason::QueueFull);
-                count_dropped(&self.counters, DropReason::QueueFull, 1);
-                self.reporter()
-                    .report_drop_of(client_id, publication, reason);
-                reason
-            }
-            Loss::SessionEnded | Loss::Purged | Loss::Expired => {
-                self.counters.add(Metric::MessagesDropped, 1);
-                "session_ended"
-            }
+    fn report_loss(&mut self, lost: &Lost) {
+        let publication = lost.message.as_ref().and_then(publication_in);
+        let topic = publication.as_ref().map(|publication| publication.topic);
+        // The messages of an ended queue make one event, whatever their topics.
+        let topic = topic.filter(|_| lost.is_reported_by_topic());
+        self.deliverer()
+            .count_loss(&lost.client_id, topic, lost.reason, lost.count);
+        // Plugins have one reason for each kind of event that RMQTT knows.
+        let reason = match lost.reason {
+            LossReason::SessionExpired => LossReason::SessionEnded,
+            LossReason::NoRoom => LossReason::QueueFull,
+            reason => reason,
         };
-        self.reporter()
-            .notify_lost(Some(client_id), publication, reason);
+        if let Some(publication) = publication {
+            self.reporter()
+                .notify_lost(Some(&lost.client_id), &publication, reason.name());
+        }
     }
 }

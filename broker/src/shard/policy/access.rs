@@ -296,7 +296,6 @@ impl Policy<'_> {
         if has_refusal_code {
             return PublishDecision::Refused(ReasonCode::QuotaExceeded);
         }
-        self.counters.add(Metric::MessagesDropped, 1);
         PublishDecision::WithoutRetaining
     }
 

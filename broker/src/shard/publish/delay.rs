@@ -10,11 +10,10 @@ use crate::{
     log_limit::LogLimit,
     shard::{deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey},
 };
-use raftmq_api::counters::Metric;
+use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},
     publication::{Origin, Publication},
-    session::DropReason,
     topic::{DelayedName, DelayedNameError},
 };
 use raftmq_proto::v1;
@@ -104,7 +103,7 @@ impl Publishing<'_> {
             reply_to => Some(self.acknowledger().defer(reply_to).into_condition()),
         };
         if self.engine.is_disk_full() {
-            return self.delayed(ack, Condition::Failed);
+            return self.delayed(ack, publication.publisher, Condition::Failed);
         }
         if let Some((publisher, ack)) = publisher.zip(ack) {
             let draft = self.deliverer.records.draft(publication);
@@ -117,13 +116,15 @@ impl Publishing<'_> {
             .saturating_add(u64::from(seconds) * 1_000);
         let max = self.engine.settings.delayed_messages_max;
         let op = delay_publish(publication, due_ms, max);
-        self.propose(op, Continuation::Delay { ack });
+        let publisher = publication.publisher.into();
+        self.propose(op, Continuation::Delay { ack, publisher });
     }
 
     /// Answers the publisher of a delayed message when the table has decided.
     pub(in crate::shard) fn delay_decided(
         &mut self,
         ack: Option<AckId>,
+        publisher: &str,
         decision: Option<Result<Outcome, ProposeError>>,
     ) {
         if let Some(Err(error)) = &decision
@@ -133,16 +134,19 @@ impl Publishing<'_> {
             tracing::warn!(%error, left_out, "the cluster could not store a delayed message");
         }
         match decision {
-            Some(Ok(Outcome::Delayed)) => self.delayed(ack, Condition::Met),
-            _ => self.delayed(ack, Condition::Failed),
+            Some(Ok(Outcome::Delayed)) => self.delayed(ack, publisher, Condition::Met),
+            _ => self.delayed(ack, publisher, Condition::Failed),
         }
     }
 
     /// Resolves the pending acknowledgement of a delayed message. Without one, counts a failure as a dropped message.
-    fn delayed(&mut self, ack: Option<AckId>, outcome: Condition) {
+    fn delayed(&mut self, ack: Option<AckId>, publisher: &str, outcome: Condition) {
         match (ack, outcome) {
             (Some(ack), outcome) => self.table_decided(ack, outcome),
-            (None, Condition::Failed) => self.counters.add(Metric::MessagesDropped, 1),
+            (None, Condition::Failed) => {
+                self.deliverer
+                    .count_loss(publisher, None, LossReason::NotStored, 1)
+            }
             (None, Condition::Met) => {}
         }
     }
@@ -165,7 +169,9 @@ impl Publishing<'_> {
         let now_ms = self.clock.unix_ms();
         let expiry = publication.expiry;
         if expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none()) {
-            crate::shard::deliver::fan_out::count_dropped(self.counters, DropReason::Expired, 1);
+            let (publisher, topic) = (publication.publisher, Some(publication.topic));
+            self.deliverer
+                .count_loss(publisher, topic, LossReason::Expired, 1);
             let _ = answer.send(crate::shard::PublishOutcome::Kept);
             return;
         }

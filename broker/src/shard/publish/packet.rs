@@ -5,7 +5,7 @@ use crate::shard::{
     policy::{access::PublishDecision, retain_limits::retain_available},
     sessions::SessionKey,
 };
-use raftmq_api::counters::Metric;
+use raftmq_api::counters::{LossReason, Metric};
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode},
     publication::{Expiry, Origin, Publication},
@@ -68,6 +68,8 @@ impl Publishing<'_> {
         let retain = match self.policy(key).admit_publish(publish) {
             PublishDecision::Accepted => publish.retain,
             PublishDecision::WithoutRetaining => {
+                self.deliverer
+                    .count_loss(client_id, Some(publish.topic), LossReason::NotStored, 1);
                 self.delete_retained(publish.topic, key, client_id);
                 false
             }

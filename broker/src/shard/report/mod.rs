@@ -113,7 +113,7 @@ mod tests {
     use raftmq_mqtt::session::DropReason;
 
     #[test]
-    fn losses_are_counted_without_a_listener_unless_the_publisher_chose_them() {
+    fn losses_are_counted_without_a_listener_except_qos_0_for_offline_clients() {
         let (mut reports, mut sessions) = (Reports::new(1, Arc::default()), Sessions::default());
         let key = sessions.begin_claim("a", 1, limits()).key();
         let (mut output, extensions, clock) = (
@@ -130,9 +130,12 @@ mod tests {
             reporter.count_lost(key, reason, 2);
             reporter.report_drops(key, None, reason, 2);
         }
-        let losses = reports.losses.take();
-        let losses = losses.iter().map(|loss| (loss.reason, loss.messages));
-        assert_eq!(Vec::from_iter(losses), [("queue_full", 2)]);
+        let mut losses = reports.losses.take();
+        losses.sort_by_key(|loss| loss.reason);
+        let losses = losses
+            .iter()
+            .map(|loss| (loss.reason.name(), loss.messages));
+        assert_eq!(Vec::from_iter(losses), [("expired", 2), ("queue_full", 2)]);
         assert!(reports.drops.is_empty());
     }
 }

@@ -5,12 +5,15 @@
 use super::{Reporter, Reports};
 use crate::{
     events::{DropTally, NoticeKind, What},
+    metrics::counters::loss_reason,
     shard::{connection::state::Connection, sessions::SessionKey},
 };
-use raftmq_api::event::{ClaimName, Event, EventClient, EventKind};
+use raftmq_api::{
+    counters::LossReason,
+    event::{ClaimName, Event, EventClient, EventKind},
+};
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
-    publication::Publication,
     session::DropReason,
 };
 use raftmq_proto::v1;
@@ -180,19 +183,20 @@ impl Reporter<'_> {
         }
     }
 
-    /// Reports a message that was dropped before it reached a session.
-    pub(in crate::shard) fn report_drop_of(
+    /// Reports dropped messages of a client that may have no session on this shard.
+    pub(in crate::shard) fn report_loss(
         &mut self,
         client_id: &str,
-        publication: &Publication<'_>,
-        reason: &'static str,
+        topic: Option<&str>,
+        reason: LossReason,
+        count: u64,
     ) {
-        self.reports.losses.add(client_id, reason, 1);
+        self.reports.losses.add(client_id, reason, count);
         if self.is_heard() {
             let connection = self.sessions.of_client(client_id);
             let connection = connection.and_then(|entry| entry.connection.as_deref());
             let client = named(&client_id.into(), connection);
-            self.note_drops(client, Some(publication.topic), reason, 1);
+            self.note_drops(client, topic, reason.name(), count);
         }
     }
 
@@ -262,24 +266,18 @@ fn share(group: &str) -> Option<String> {
 }
 
 impl Reports {
-    /// Counts losses that need an operator's attention. Expired messages and QoS 0 messages for offline subscribers do
-    /// not, because the publisher chose that behaviour. `cold` keeps this function off the fast path of deliveries.
+    /// Counts losses for the log and the doctor, except QoS 0 messages for offline subscribers: MQTT never promises
+    /// these. `cold` keeps this function off the fast path of deliveries.
     #[cold]
     pub(in crate::shard) fn count_lost(&mut self, client_id: &str, reason: DropReason, count: u64) {
-        if !matches!(reason, DropReason::Offline | DropReason::Expired) {
-            self.losses.add(client_id, drop_name(reason), count);
+        if reason != DropReason::Offline {
+            self.losses.add(client_id, loss_reason(reason), count);
         }
     }
 }
 
 pub(in crate::shard) fn drop_name(reason: DropReason) -> &'static str {
-    match reason {
-        DropReason::Offline => "offline",
-        DropReason::QueueFull => "queue_full",
-        DropReason::SlowReader => "slow_reader",
-        DropReason::TooLarge => "too_large",
-        DropReason::Expired => "expired",
-    }
+    loss_reason(reason).name()
 }
 
 #[cfg(test)]

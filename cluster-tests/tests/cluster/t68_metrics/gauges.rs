@@ -255,7 +255,7 @@ async fn messages_for_a_suspended_node_count_as_in_flight_and_then_as_dropped() 
     .await;
     let metrics = format!("/api/v1/metrics/{from}");
     eventually("all of them dropped", Duration::from_secs(20), async || {
-        let dropped = number(&metrics, "metrics", "messages.dropped").await?;
+        let dropped = number(&metrics, "metrics", "messages.dropped.node_down").await?;
         let forwards = number(&stats, "stats", "forwards.count").await?;
         match (dropped, forwards) {
             (MESSAGES, 0) => Ok(()),

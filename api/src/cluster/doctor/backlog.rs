@@ -1,0 +1,96 @@
+//! Persistent sessions that will soon lose messages: their queue nears its limit, or they are about to expire.
+
+use raftmq_store::budget::WARNING_PERCENT;
+
+use super::{Evidence, Finding, Severity};
+use crate::cluster::evidence::answered;
+use crate::counters::LossReason;
+use crate::node::Backlog;
+
+pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
+    // Every node has every queue.
+    let newest = answered(&evidence.nodes)
+        .filter_map(|(_, answer)| Some((answer.backlog.as_ref()?, answer.queues.as_ref()?)))
+        .max_by_key(|(_, replica)| replica.applied_index);
+    let Some((backlog, _)) = newest else {
+        return Vec::new();
+    };
+    let found = [nearly_full(evidence, backlog), expiring(backlog)];
+    found.into_iter().flatten().collect()
+}
+
+/// The rule `losses` reports a queue that drops already.
+fn nearly_full(evidence: &Evidence, backlog: &Backlog) -> Option<Finding> {
+    let fullest = backlog.fullest_percent.as_ref()?;
+    let (client_id, percent) = (fullest.client_id.as_str(), fullest.value);
+    let drops = answered(&evidence.nodes)
+        .flat_map(|(_, answer)| &answer.losses)
+        .any(|loss| loss.client_id == client_id && loss.reason == LossReason::QueueFull.name());
+    (percent >= WARNING_PERCENT && !drops).then(|| {
+        let message = format!("The queue of the client {client_id:?} is {percent} % full.");
+        Finding::new(Severity::Warning, "session_queue_nearly_full", message)
+            .shown_by("client_id", client_id)
+            .shown_by("percent", percent)
+            .fixed_by(LossReason::QueueFull.remedy())
+    })
+}
+
+fn expiring(backlog: &Backlog) -> Option<Finding> {
+    let next = backlog.next_expiry_seconds.as_ref()?;
+    let (client_id, seconds) = (next.client_id.as_str(), next.value);
+    let message = format!(
+        "The session of the client {client_id:?} expires in {seconds} s, with queued messages."
+    );
+    Some(
+        Finding::new(Severity::Warning, "session_expires_with_messages", message)
+            .shown_by("client_id", client_id)
+            .shown_by("expires_in_seconds", seconds)
+            .shown_by("messages_of_all_expiring", backlog.expiring_messages)
+            .fixed_by("Let the client connect. If nobody needs the session, end it: raftmq ctl kick CLIENTID"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{codes, healthy_with};
+    use super::*;
+    use crate::node::{ClientLoss, QueueMark};
+
+    fn mark(value: u64) -> Option<QueueMark> {
+        let client_id = "worker".into();
+        Some(QueueMark { client_id, value })
+    }
+
+    fn found(backlog: &Backlog, losses: &[ClientLoss]) -> String {
+        let evidence = healthy_with(2, |node| {
+            node.queues = Some(Default::default());
+            (node.backlog, node.losses) = (Some(backlog.clone()), losses.to_vec());
+        });
+        codes(&findings(&evidence)).join(" ")
+    }
+
+    #[test]
+    fn a_queue_near_its_limit_is_reported_until_it_drops() {
+        let filled = |percent| Backlog {
+            fullest_percent: mark(percent),
+            ..Default::default()
+        };
+        assert_eq!(found(&filled(79), &[]), "");
+        assert_eq!(found(&filled(80), &[]), "session_queue_nearly_full");
+        let loss = ClientLoss {
+            client_id: "worker".into(),
+            reason: "queue_full".into(),
+            count: 1,
+        };
+        assert_eq!(found(&filled(100), &[loss]), "");
+    }
+
+    #[test]
+    fn a_session_that_will_expire_with_messages_is_reported() {
+        let backlog = Backlog {
+            next_expiry_seconds: mark(600),
+            ..Default::default()
+        };
+        assert_eq!(found(&backlog, &[]), "session_expires_with_messages");
+    }
+}

@@ -1,0 +1,148 @@
+//! Parts of the memory budget, and the places for delayed messages, that are nearly used up.
+
+use raftmq_store::budget::{Part, WARNING_PERCENT};
+
+use super::{Evidence, Finding, Severity};
+use crate::cluster::evidence::answered;
+use crate::node::MemoryPart;
+
+const MIB: f64 = 1_048_576.0;
+
+pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
+    let of_parts = Part::ALL.into_iter().flat_map(|it| of_part(evidence, it));
+    of_parts.chain(delayed(evidence)).collect()
+}
+
+/// The content of a part, and the remedy. Caches are meant to be full, and the rule `queues` reports the queues.
+fn explained(part: Part) -> Option<(&'static str, &'static str)> {
+    Some(match part {
+        Part::Table => (
+            "Sessions, subscriptions, wills, retained and delayed messages",
+            "Delete retained and delayed messages, or end sessions that nobody needs. If all nodes have spare memory, \
+             raise mqtt.max_table_bytes.",
+        ),
+        Part::Sessions => (
+            "Messages for clients without a persistent session",
+            "raftmq ctl clients --sort queue shows the slowest subscribers. Spread their load with a share group, or \
+             raise node.max_memory.",
+        ),
+        Part::Connections => (
+            "MQTT connections and their buffers",
+            "Add nodes, lower mqtt.max_packet_size and mqtt.out_buffer, or raise node.max_memory.",
+        ),
+        Part::Replication => (
+            "Changes on their way to other nodes or to the disk",
+            "See whether a disk or the network is the bottleneck: raftmq ctl cluster --verbose. Otherwise publish \
+             fewer large messages at once, or raise node.max_memory.",
+        ),
+        Part::Http => (
+            "HTTP requests and answers",
+            "Send fewer large requests at once, ask for smaller pages, or raise node.max_memory.",
+        ),
+        Part::Queues | Part::Caches => return None,
+    })
+}
+
+fn percent(used: u64, limit: u64) -> u64 {
+    used.saturating_mul(100) / limit.max(1)
+}
+
+fn of_part(evidence: &Evidence, part: Part) -> Vec<Finding> {
+    let Some((content, remedy)) = explained(part) else {
+        return Vec::new();
+    };
+    let filled = |account: &MemoryPart| percent(account.used_bytes, account.limit_bytes);
+    let accounts = answered(&evidence.nodes).filter_map(|(node, answer)| {
+        let mut parts = answer.memory.as_ref()?.parts.iter();
+        Some((node, parts.find(|account| account.name == part.name())?))
+    });
+    let accounts = accounts.filter(|(_, account)| filled(account) >= WARNING_PERCENT);
+    let finding = |account: &MemoryPart, place: &str| {
+        let (used, limit) = (account.used_bytes as f64, account.limit_bytes as f64);
+        let (used, limit) = (used / MIB, limit / MIB);
+        let message = format!("{content} hold {used:.1} of {limit:.1} MiB{place}.");
+        Finding::new(Severity::Warning, "memory_nearly_full", message)
+            .shown_by("part", part.name())
+            .shown_by("used_bytes", account.used_bytes)
+            .shown_by("limit_bytes", account.limit_bytes)
+            .shown_by("limited", account.limited)
+            .fixed_by(format!("{remedy} See docs/memory.md."))
+    };
+    if part == Part::Table {
+        // Every node holds the same table.
+        let fullest = accounts.max_by_key(|(_, account)| filled(account));
+        return Vec::from_iter(fullest.map(|(_, account)| finding(account, "")));
+    }
+    accounts
+        .map(|(node, account)| finding(account, &format!(" on node {}", node.name)).at(node.id))
+        .collect()
+}
+
+fn delayed(evidence: &Evidence) -> Option<Finding> {
+    let counts = answered(&evidence.nodes)
+        .map(|(_, answer)| (answer.delayed_messages, answer.delayed_messages_max));
+    let (count, limit) = counts
+        .filter(|(_, limit)| *limit > 0)
+        .max_by_key(|(count, limit)| percent(*count, *limit))?;
+    (percent(count, limit) >= WARNING_PERCENT).then(|| {
+        let message = format!("The cluster holds {count} of at most {limit} delayed messages.");
+        Finding::new(Severity::Warning, "delayed_nearly_full", message)
+            .shown_by("messages", count)
+            .shown_by("max_messages", limit)
+            .fixed_by(
+                "At the limit, the delayed messages of all clients are refused. Delete those that nobody needs, or \
+                 raise mqtt.max_delayed_messages on all nodes.",
+            )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{codes, healthy, healthy_with, node};
+    use super::*;
+    use crate::node::MemoryState;
+
+    /// The nodes of the findings if all three nodes use so many of a part's 100 bytes.
+    fn found(part: Part, used_bytes: u64) -> Vec<Option<u64>> {
+        let memory = MemoryState {
+            budget_bytes: 1_000,
+            parts: vec![MemoryPart {
+                name: part.name().into(),
+                used_bytes,
+                limit_bytes: 100,
+                limited: 0,
+            }],
+        };
+        let nodes = (1..=3).map(|id| node(id, |answer| answer.memory = Some(memory.clone())));
+        let evidence = Evidence {
+            nodes: nodes.collect(),
+            ..healthy()
+        };
+        findings(&evidence).iter().map(|it| it.node_id).collect()
+    }
+
+    #[test]
+    fn a_part_is_reported_from_80_percent_on_and_the_table_only_once() {
+        assert_eq!(found(Part::Table, 79), []);
+        assert_eq!(found(Part::Table, 80), [None]);
+        assert_eq!(found(Part::Sessions, 130), [1, 2, 3].map(Some));
+    }
+
+    #[test]
+    fn caches_may_be_full_and_the_queues_have_their_own_rule() {
+        assert_eq!(found(Part::Caches, 100), []);
+        assert_eq!(found(Part::Queues, 100), []);
+    }
+
+    #[test]
+    fn delayed_messages_are_reported_near_their_limit() {
+        let found = |counts| {
+            findings(&healthy_with(2, |node| {
+                (node.delayed_messages, node.delayed_messages_max) = counts;
+            }))
+        };
+        assert_eq!(found((79, 100)), []);
+        assert_eq!(found((5, 0)), []);
+        assert_eq!(codes(&found((80, 100))), ["delayed_nearly_full"]);
+    }
+}

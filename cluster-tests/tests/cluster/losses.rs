@@ -1,0 +1,172 @@
+//! Each loss of messages is in the log, the counters, `/tail` and the doctor's findings, once in the cluster. Gauges and
+//! findings warn before it.
+
+use raftmq_cluster_tests::{Cluster, RawClient, START, Setup, Tail, eventually, packet};
+use serde_json::Value;
+
+/// The only line in the logs of all nodes that holds all these texts.
+async fn only_line(cluster: &Cluster, texts: &[&str]) -> String {
+    let found = eventually("the line", START, async || {
+        let logs = cluster
+            .ids()
+            .into_iter()
+            .map(|node| cluster.node(node).log_text());
+        let logs = logs.collect::<Vec<_>>().join("\n");
+        let found = logs
+            .lines()
+            .filter(|line| texts.iter().all(|text| line.contains(text)));
+        let found: Vec<_> = found.map(str::to_owned).collect();
+        if found.is_empty() {
+            Err(logs)
+        } else {
+            Ok(found)
+        }
+    });
+    let mut found = found.await;
+    assert_eq!(found.len(), 1, "{found:#?}");
+    found.remove(0)
+}
+
+/// The finding with this code, about this client.
+async fn finding(cluster: &Cluster, code: &str, client_id: Option<&str>) -> Value {
+    eventually(code, START, async || {
+        let answer = cluster
+            .node(1)
+            .http()
+            .try_json("/api/v1/cluster/doctor")
+            .await?;
+        let mut findings = answer["findings"].as_array().into_iter().flatten();
+        let found = findings
+            .find(|it| it["code"] == code && it["evidence"]["client_id"].as_str() == client_id);
+        found.cloned().ok_or(answer.to_string())
+    })
+    .await
+}
+
+async fn exports(cluster: &Cluster, line: &str) {
+    eventually(line, START, async || {
+        let text = cluster
+            .node(1)
+            .http()
+            .try_get("/api/v1/metrics/prometheus/1")
+            .await?
+            .body;
+        text.lines().any(|it| it == line).then_some(()).ok_or(text)
+    })
+    .await;
+}
+
+async fn leave_subscribed(cluster: &Cluster, node: u64, client_id: &str) {
+    let client = cluster.connect(node, client_id).persistent().open().await;
+    client.subscribed("jobs", 1).await;
+    client.disconnect().await;
+}
+
+/// Resumes a session, takes one message without acknowledging it, and leaves the session a second to live.
+async fn let_expire(cluster: &Cluster, node: u64, client_id: &str) {
+    let mut body = packet::string("MQTT");
+    // A Session Expiry Interval and a Receive Maximum of 1.
+    body.extend([5, 0, 0, 30, 8, 0x11, 0, 0, 0, 1, 0x21, 0, 1]);
+    body.extend(packet::string(client_id));
+    let mut client = RawClient::open(cluster.node(node).mqtt()).await;
+    client.send(&packet::framed(0x10, &body)).await;
+    for kind in [2, 3] {
+        assert_eq!(
+            client.next_frame(START).await.expect("a packet").kind(),
+            kind
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expiry_with_messages_is_one_warning_and_a_chosen_end_is_none() {
+    let cluster = Cluster::start(3).await;
+    let mut tail = Tail::listening(cluster.node(1).http_address(), "?clientid=worker", 3).await;
+    for (node, client_id) in [(1, "kicked"), (2, "worker"), (3, "restarted")] {
+        leave_subscribed(&cluster, node, client_id).await;
+    }
+    let publisher = cluster.connect(1, "publisher").open().await;
+    for _ in 0..6 {
+        assert_eq!(publisher.publish("jobs", 1, "x").await, Ok(0));
+    }
+    let_expire(&cluster, 2, "worker").await;
+    let _restarted = cluster.connect(1, "restarted").open().await;
+    let answer = cluster
+        .node(2)
+        .http()
+        .delete("/api/v1/clients/kicked")
+        .await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
+
+    let event = tail
+        .until("the loss", START, |event| event["event"] == "dropped")
+        .await;
+    assert_eq!(event["reason"], "session_expired", "{event}");
+    assert_eq!(event["count"], 5, "{event}");
+    for (client_id, reason, messages, level, severity) in [
+        ("worker", "session_expired", 5, " WARN ", "warning"),
+        ("kicked", "session_ended", 6, " INFO ", "notice"),
+        ("restarted", "session_ended", 6, " INFO ", "notice"),
+    ] {
+        let found = finding(&cluster, "messages_lost", Some(client_id)).await;
+        assert_eq!(found["severity"], severity, "{found}");
+        assert_eq!(found["evidence"]["reason"], reason, "{found}");
+        let named = format!("client_id={client_id:?} messages={messages} ");
+        let line = only_line(&cluster, &[&named, reason]).await;
+        assert!(line.contains(level), "{line}");
+    }
+    let sum = cluster.node(3).http().json("/api/v1/metrics/sum").await;
+    assert_eq!(sum["messages.dropped.session_expired"], 5, "{sum}");
+    assert_eq!(sum["messages.dropped.session_ended"], 12, "{sum}");
+    assert_eq!(sum["messages.dropped"], 17, "{sum}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gauges_and_findings_warn_before_a_limit_is_reached() {
+    let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_MESSAGES", "10");
+    let cluster = setup
+        .set("RAFTMQ_MQTT_MAX_DELAYED_MESSAGES", "10")
+        .start()
+        .await;
+    leave_subscribed(&cluster, 1, "worker").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    for topic in ["jobs", "$delayed/3600/later"] {
+        for _ in 0..8 {
+            assert_eq!(publisher.publish(topic, 1, "x").await, Ok(0));
+        }
+    }
+    exports(&cluster, r#"raftmq_queues_longest_messages{node="1"} 8"#).await;
+    exports(&cluster, r#"raftmq_queues_fullest_ratio{node="1"} 0.8"#).await;
+    finding(&cluster, "session_queue_nearly_full", Some("worker")).await;
+    finding(&cluster, "delayed_nearly_full", None).await;
+    for topic in ["$delayed/3600/later"; 3] {
+        publisher.publish(topic, 0, "x").await.expect("sent");
+    }
+    only_line(&cluster, &[r#"client_id="publisher""#, "not_stored"]).await;
+    let sum = cluster.node(1).http().json("/api/v1/metrics/sum").await;
+    assert_eq!(sum["messages.dropped.not_stored"], 1, "{sum}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_part_of_the_budget_that_is_nearly_full_is_in_the_log_and_the_metrics() {
+    let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB");
+    let cluster = setup.start().await;
+    leave_subscribed(&cluster, 1, "worker").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    assert_eq!(publisher.publish("jobs", 1, vec![0; 850_000]).await, Ok(0));
+    only_line(
+        &cluster,
+        &["memory budget has reached 80 %", r#"part="queues""#],
+    )
+    .await;
+    exports(
+        &cluster,
+        r#"raftmq_memory_limit_bytes{node="1",part="queues"} 1048576"#,
+    )
+    .await;
+    finding(&cluster, "queues_nearly_full", None).await;
+    let overview = cluster.node(1).http().json("/api/v1/cluster").await;
+    let part = &overview["nodes"][0]["memory"]["parts"][1];
+    assert_eq!(part["part"], "queues", "{overview}");
+    assert!(part["used_bytes"].as_u64() > Some(850_000), "{part}");
+}
