@@ -188,6 +188,9 @@ pub enum BanRefusal {
     /// The limit on the number of bans is reached.
     #[error("there are as many bans as there may be")]
     TooMany,
+    /// The table has no room.
+    #[error("the memory of the replicated table is used up (mqtt.max_table_bytes)")]
+    TableFull,
     /// Replication failed; the change may or may not have been applied.
     #[error("{0}")]
     NotReplicated(String),

@@ -81,6 +81,12 @@ fn check(
                 "the message for {topic:?} is too large to be delayed: at most {max} bytes"
             ))
         })?;
+        shard::has_room_to_delay(engine, publication).map_err(|_| {
+            let (topic, why) = (publication.topic, raftmq_store::ProposeError::TableFull);
+            NodeError::Refused(format!(
+                "the message for {topic:?} may not be delayed: {why}"
+            ))
+        })?;
     }
     Ok(())
 }
@@ -89,7 +95,9 @@ fn not_retained(publication: &Publication<'_>, why: NotRetained) -> NodeError {
     let message = format!("{:?} may not be retained: {why}", publication.topic);
     match why {
         NotRetained::TooLarge(_) => NodeError::TooLarge(message),
-        NotRetained::Unavailable | NotRetained::TooMany(_) => NodeError::Refused(message),
+        NotRetained::Unavailable | NotRetained::TooMany(_) | NotRetained::TableFull => {
+            NodeError::Refused(message)
+        }
         NotRetained::DiskFull => NodeError::NotKept(message),
     }
 }

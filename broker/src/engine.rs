@@ -83,6 +83,8 @@ pub struct Engine {
     pub not_retained: NotRetainedLog,
     /// Permits for commands in flight, as many as the store accepts at once.
     pub proposals: Semaphore,
+    /// The memory of the clients' commands that the table has not decided yet.
+    pub commands: Arc<raftmq_store::budget::Account>,
     /// The total number of proposal permits.
     pub proposals_max: usize,
     /// Client identifiers that are taken over from connected clients.
@@ -134,6 +136,16 @@ impl Engine {
     pub fn are_queues_full(&self) -> bool {
         let queues = self.store.queues();
         queues.bytes() >= self.budget.of(Part::Queues).limit_bytes() || queues.lacks_disk_space()
+    }
+
+    /// Updates the account of the commands, records and publications that are on their way.
+    pub fn count_replication(&self) {
+        let links = self.links.list();
+        let links = links.iter().map(|link| link.held_bytes());
+        let mailboxes = self.mailboxes.iter().map(|mailbox| mailbox.waiting_bytes());
+        let waiting = self.commands.used_bytes() + self.store.queues().waiting_bytes();
+        let bytes = waiting + links.chain(mailboxes).sum::<usize>() as u64;
+        self.budget.of(Part::Replication).set_used(bytes);
     }
 
     /// Identifier of the cluster; empty before the node belongs to one.

@@ -242,6 +242,7 @@ impl Replicated for Followers {
     }
 
     fn freeze(&self) -> Frozen {
+        self.table.forget_peak();
         self.table.freeze()
     }
 

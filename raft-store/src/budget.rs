@@ -105,6 +105,12 @@ impl Budget {
         self.total_bytes
     }
 
+    /// The limit for one of the four stages of [`Part::Replication`]: commands, records, links and mailboxes. More than
+    /// `useful_bytes` would only add delay.
+    pub fn stage_bytes(&self, useful_bytes: u64) -> u64 {
+        useful_bytes.min(self.of(Part::Replication).share_bytes() / 4)
+    }
+
     /// The account of one part.
     pub fn of(&self, part: Part) -> &Arc<Account> {
         &self.accounts[part as usize]
@@ -140,6 +146,13 @@ impl Account {
     /// The share. For the table and the queues, which every node holds, the smallest share in the cluster.
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes.load(Relaxed)
+    }
+
+    /// Applies the smallest share in the cluster; 0: none is known.
+    pub(crate) fn follow_cluster(&self, smallest_bytes: u64) {
+        let known = Some(smallest_bytes).filter(|bytes| *bytes > 0);
+        let limit = known.map_or(self.share_bytes, |bytes| bytes.min(self.share_bytes));
+        self.limit_bytes.store(limit, Relaxed);
     }
 
     /// The bytes in use. They can exceed the limit, for example after a start with less memory.
@@ -207,6 +220,11 @@ impl Holding {
             self.account.used_bytes.fetch_add(difference, Relaxed);
             self.bytes = bytes;
         }
+    }
+
+    /// Adds the bytes of another holding in the same account.
+    pub fn take_over(&mut self, mut other: Holding) {
+        self.bytes += std::mem::take(&mut other.bytes);
     }
 
     /// Holds `bytes` more if the account has room for them, and returns whether it had.

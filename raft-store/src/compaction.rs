@@ -4,10 +4,13 @@
 //! The groups share the segments, and a segment is removed when neither needs it. So a group also *vacates* old
 //! segments, however short its log is: when they hold little else than purged entries of the other group, and when the
 //! disk is nearly full.
+//!
+//! A state that has shrunk gets a snapshot, too. A restart would otherwise load all that was deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::budget::Part;
 use crate::config::Limits;
 use crate::failure::Failure;
 use crate::groups::Group;
@@ -16,6 +19,7 @@ use crate::queue_log::replica::Replica;
 use crate::raft_types::RaftMetrics;
 use crate::reserve::Reserve;
 use crate::segments::SEGMENT_BYTES;
+use crate::table::SharedTable;
 
 const LOOK: Duration = Duration::from_millis(500);
 /// The interval while the disk is tight.
@@ -24,6 +28,8 @@ const LOOK_TIGHT: Duration = Duration::from_millis(100);
 const TIGHT_BYTES: i64 = 128 << 20;
 /// Even on a full disk, a smaller gain is not worth the snapshots.
 const GAIN_BYTES_MIN: u64 = 1 << 20;
+/// A table that has shrunk by less than this needs no snapshot.
+const SHRUNK_BYTES_MIN: u64 = 16 << 20;
 /// Multiples of [`Limits::log_keep_bytes`] that the leader of the queues keeps for a follower that needs them. A node
 /// that is up gets more, because a snapshot would end its life.
 const KEEP_FOR_DOWN: u64 = 8;
@@ -33,6 +39,7 @@ pub(crate) struct Compaction {
     pub(crate) table: Group,
     pub(crate) queues: Group,
     pub(crate) replica: Arc<Replica>,
+    pub(crate) state: Arc<SharedTable>,
     pub(crate) lives: LivesView,
     pub(crate) limits: Limits,
     pub(crate) reserve: Reserve,
@@ -50,6 +57,8 @@ struct Policy {
     horizon: u64,
     /// Whether the disk has space for a snapshot that vacates them.
     has_space: bool,
+    /// Whether a restart would need much more memory than the state has now.
+    has_shrunk: bool,
 }
 
 impl Compaction {
@@ -97,7 +106,10 @@ impl Compaction {
             |bytes: u64| bytes.saturating_add(bytes / 8 * (table.leader.local.node_id % 4));
         let (growth_bytes, keep_bytes) =
             (self.limits.snapshot_log_bytes, self.limits.log_keep_bytes);
+        let (memory_bytes, peak_bytes) = self.state.bytes_and_peak();
+        let queues_limit = self.limits.budget.of(Part::Queues).limit_bytes();
         let of_table = Policy {
+            has_shrunk: peak_bytes > memory_bytes + (memory_bytes / 2).max(SHRUNK_BYTES_MIN),
             growth_bytes: staggered(growth_bytes),
             keep_for_up_bytes: keep_bytes,
             keep_for_down_bytes: keep_bytes,
@@ -105,6 +117,8 @@ impl Compaction {
             has_space,
         };
         let of_queues = Policy {
+            // Queues fill and empty all the time, so only a snapshot above their limit counts.
+            has_shrunk: self.replica.last_snapshot_bytes() > queues_limit.max(2 * queue_bytes),
             // Each logged byte costs at most one more in a snapshot.
             growth_bytes: if has_space {
                 staggered(growth_bytes.max(queue_bytes))
@@ -158,6 +172,7 @@ impl Compaction {
         let has_grown = group.log.bytes() > policy.growth_bytes
             && group.log.bytes_after(snapshot) > policy.growth_bytes;
         let repairs = policy.has_space && group.snapshot.is_damaged();
+        let has_grown = has_grown || (policy.has_space && policy.has_shrunk);
         if vacates || repairs || (has_grown && snapshot < applied) {
             let _ = group.leader.raft.trigger().snapshot().await;
         }

@@ -84,6 +84,11 @@ pub enum ProposeError {
         /// [`Limits::op_bytes`](crate::Limits::op_bytes).
         limit: usize,
     },
+    /// The table has no room for what the command would add. Nothing was done.
+    #[error(
+        "the memory for sessions, subscriptions and retained messages is used up (mqtt.max_table_bytes)"
+    )]
+    TableFull,
     /// This node is not part of the running cluster (yet). Nothing was done.
     #[error("this node is not serving: {0}")]
     NotReady(String),

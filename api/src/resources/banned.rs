@@ -293,7 +293,7 @@ async fn ban(
     let refused = |refusal: BanRefusal| {
         let code = match refusal {
             BanRefusal::Malformed => Code::InvalidBan,
-            BanRefusal::TooMany => Code::TooManyBans,
+            BanRefusal::TooMany | BanRefusal::TableFull => Code::TooManyBans,
             BanRefusal::NotReplicated(_) => Code::NoLeader,
         };
         ApiError::new(

@@ -296,6 +296,7 @@ settings! {
         /// Bytes that can be on the way to another node without its acknowledgement. When the window is full, QoS 0
         /// messages are dropped, and publishers of QoS 1 and 2 messages have to wait. If the setting is not given,
         /// the window has at least the size of the largest `mqtt.max_packet_size`.
+        /// A node with little memory uses less: all its windows together take at most 1.5 % of `node.max_memory`.
         link_window: ByteCount = ByteCount(8 * MIB as usize), 64 * KIB => GIB;
         /// Changes to the replicated state (connects, subscribes and others) that can wait on this node for the
         /// leader. When the queue is full, clients have to wait with new ones.

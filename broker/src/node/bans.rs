@@ -10,6 +10,7 @@ pub(super) async fn set(engine: &Engine, ban: Ban) -> Result<(), BanRefusal> {
         Ok(Outcome::BanSet) => Ok(()),
         Ok(Outcome::Refused(Refusal::Malformed)) => Err(BanRefusal::Malformed),
         Ok(Outcome::Refused(Refusal::TooMany)) => Err(BanRefusal::TooMany),
+        Err(raftmq_store::ProposeError::TableFull) => Err(BanRefusal::TableFull),
         Ok(other) => Err(BanRefusal::NotReplicated(format!("{other:?}"))),
         Err(error) => Err(BanRefusal::NotReplicated(error.to_string())),
     }

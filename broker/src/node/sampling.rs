@@ -116,6 +116,7 @@ impl Sampler {
         let links = engine.links.list();
         let forwards = links.iter().map(|link| link.under_way());
         gauges.set(Stat::Forwards, forwards.sum());
+        engine.count_replication();
         let counts = {
             let table = engine.store.table().read();
             table.counts(engine.node_id.into())

@@ -41,7 +41,10 @@ use crate::{
 };
 use futures::FutureExt;
 use raftmq_api::{Identity, Phase};
-use raftmq_store::Store;
+use raftmq_store::{
+    Store,
+    budget::{Account, Budget},
+};
 use std::{
     collections::BTreeMap,
     io,
@@ -58,6 +61,10 @@ use tonic::transport::Server;
 
 /// Each HTTP/2 frame costs its sender a system call, so a batch for the leader should fit into one.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
+
+/// The memory of waiting commands on a node with ample memory. Half of it is their encoding, which so stays below the
+/// store's `large_bytes_waiting`: clients are slowed, not refused.
+const COMMANDS_BYTES_MAX: u64 = 96 << 20;
 
 /// File descriptors that a node needs in addition to its connections.
 const FILES_RESERVED: u64 = 256;
@@ -93,12 +100,11 @@ impl Node {
             ended,
             phase,
         };
-        let mailboxes: Vec<_> = ports
-            .listen_sockets
-            .iter()
-            .map(|_| Arc::new(Mailbox::default()))
-            .collect();
-        let links = links(config, &mailboxes)?;
+        let store = store_config(config, addresses.rpc, cluster_port.dialer());
+        let budget = store.limits.budget.clone();
+        tracing::info!(budget_mib = budget.total_bytes() >> 20, "memory");
+        let mailboxes = Mailbox::for_shards(ports.listen_sockets.len(), &budget);
+        let links = links(config, &mailboxes, &budget)?;
         let lives = Arc::new(AtomicU64::new(0));
         let counters = Counters::new(mailboxes.len());
         let gauges = Gauges::default();
@@ -121,9 +127,6 @@ impl Node {
         };
         data_dir::create(&config.node.data_dir)?;
         data_dir::warn_if_in_memory(&config.node.data_dir);
-        let store = store_config(config, addresses.rpc, cluster_port.dialer());
-        let budget = store.limits.budget.clone();
-        tracing::info!(budget_mib = budget.total_bytes() >> 20, "memory");
         let cluster = ClusterThreads::start(mailboxes.len()).map_err(StartError::Thread)?;
         let store = cluster.run(Store::open(store, observer)).await?;
         plugins.forget_overruled().map_err(StartError::Plugins)?;
@@ -131,6 +134,7 @@ impl Node {
         let engine = Arc::new(Engine {
             node_id: config.node.id,
             settings: EngineSettings::new(config),
+            commands: Arc::new(Account::new(budget.stage_bytes(COMMANDS_BYTES_MAX))),
             budget,
             cluster_port,
             pending: PendingSubscriptions::default(),
@@ -307,7 +311,11 @@ fn connections_max(config: &Config) -> usize {
     config.mqtt.max_connections.min(files.max(1))
 }
 
-fn links(config: &Config, mailboxes: &[Arc<Mailbox>]) -> Result<Arc<Links>, StartError> {
+fn links(
+    config: &Config,
+    mailboxes: &[Arc<Mailbox>],
+    budget: &Budget,
+) -> Result<Arc<Links>, StartError> {
     let others = config
         .cluster
         .peers
@@ -319,7 +327,9 @@ fn links(config: &Config, mailboxes: &[Arc<Mailbox>]) -> Result<Arc<Links>, Star
         address.map_err(|error| StartError::Peer(format!("{peer}: {error}")))?;
         configured.insert(peer.id, peer.address.clone());
     }
-    let window = config.cluster.link_window.get();
+    let count = configured.len().max(1) as u64;
+    let wanted = config.cluster.link_window.get() as u64;
+    let window = (budget.stage_bytes(wanted * count) / count) as usize;
     Ok(Arc::new(Links::new(configured, window, mailboxes.to_vec())))
 }
 

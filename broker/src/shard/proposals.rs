@@ -24,6 +24,9 @@ const SHARED_BYTES_MAX: usize = 63 << 10;
 /// A group with this many commands is proposed at once, before the turn ends.
 const SHARED_OPS_MAX: usize = 2000;
 
+/// The structures of a waiting command, and of each of its topic filters.
+const WAITING_ITEM_BYTES: usize = 256;
+
 /// The next step for a command when the table has decided.
 pub(super) enum Continuation {
     Subscribe(flow::Request, PendingRequest),
@@ -66,6 +69,8 @@ pub(super) struct Proposals {
     /// The undecided retained messages of all clients.
     retained: usize,
     staged: Group,
+    /// [`waiting_bytes`] of the staged commands.
+    staged_bytes: u64,
     /// Keeps the order of the groups while they wait for permits.
     order: Arc<tokio::sync::Mutex<()>>,
     /// The pledge that the retained messages of `staged` share.
@@ -117,6 +122,7 @@ impl Proposals {
         engine: &Arc<Engine>,
         me: &Handle,
     ) {
+        self.staged_bytes += op.as_ref().map_or(0, waiting_bytes);
         for group in self.stage(op, continuation) {
             self.send(group, engine, me);
         }
@@ -133,13 +139,20 @@ impl Proposals {
         }
     }
 
-    fn send(&self, group: Group, engine: &Arc<Engine>, me: &Handle) {
-        scheduler::spawn(propose_group(
-            engine.clone(),
-            me.clone(),
-            group,
-            self.order.clone(),
-        ));
+    fn send(&mut self, group: Group, engine: &Arc<Engine>, me: &Handle) {
+        let mut held = engine.commands.holding();
+        held.set(group.ops.iter().map(waiting_bytes).sum());
+        self.staged_bytes = 0;
+        let decided = propose_group(engine.clone(), me.clone(), group, self.order.clone());
+        scheduler::spawn(async move {
+            decided.await;
+            drop(held);
+        });
+    }
+
+    /// Whether the commands of this node take all the memory that they may.
+    pub fn is_congested(&self, engine: &Engine) -> bool {
+        !engine.commands.has_room_for(self.staged_bytes)
     }
 
     /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.
@@ -234,6 +247,16 @@ impl Proposals {
         self.pledge = Weak::new();
         Some(std::mem::take(&mut self.staged))
     }
+}
+
+/// The memory of a command until it is decided. It exists decoded and encoded.
+fn waiting_bytes(op: &v1::Op) -> u64 {
+    let filters = match &op.kind {
+        Some(Kind::Subscribe(op)) => op.subscriptions.len(),
+        Some(Kind::Unsubscribe(op)) => op.subscriptions.len(),
+        _ => 0,
+    };
+    (2 * op.encoded_len() + (1 + filters) * WAITING_ITEM_BYTES) as u64
 }
 
 /// Proposes a command with the other commands of this turn, and waits for its outcome.

@@ -1,6 +1,7 @@
 //! Nodes in a control group of 256 MB survive each kind of careless client, serve others meanwhile, and start again.
 
 mod idle;
+mod table;
 
 use raftmq_cluster_tests::{Cluster, Setup};
 

@@ -10,8 +10,10 @@ use raftmq_proto::v1::Op;
 use tokio::sync::{Notify, oneshot};
 
 use super::{Answer, Outcomes, Proposal, Proposals, encoding};
+use crate::budget::Holding;
 use crate::config::Limits;
 use crate::error::ProposeError;
+use crate::table::SharedTable;
 
 /// Extra timeout for large commands.
 const TIME_PER_MIB: Duration = Duration::from_secs(1);
@@ -29,12 +31,31 @@ pub(crate) struct Queued {
     pub(crate) answer: Answer,
 }
 
+/// Commands that will be queued together.
+#[derive(Default)]
+struct Group {
+    ops: Vec<Op>,
+    encoded: Vec<u8>,
+    growth: Option<Holding>,
+}
+
 /// Clones are handles to the same queue.
 #[derive(Clone, Debug)]
 pub(crate) struct ProposalQueue {
     shared: Arc<Shared>,
     limits: Limits,
     timeout: Duration,
+    /// Decides whether a command has room.
+    table: Option<Room>,
+}
+
+#[derive(Clone)]
+struct Room(Arc<SharedTable>);
+
+impl std::fmt::Debug for Room {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Room")
+    }
 }
 
 #[derive(Debug)]
@@ -60,6 +81,8 @@ pub(super) struct Places {
     open: Arc<Open>,
     commands: usize,
     large_bytes: usize,
+    /// The room of the commands in the table.
+    _growth: Option<Holding>,
 }
 
 impl Drop for Places {
@@ -89,8 +112,22 @@ impl ProposalQueue {
             shared,
             limits: limits.clone(),
             timeout,
+            table: None,
         };
         (queue, taker)
+    }
+
+    /// Makes the queue refuse commands for which this table has no room.
+    pub(crate) fn within(mut self, table: Arc<SharedTable>) -> Self {
+        self.table = Some(Room(table));
+        self
+    }
+
+    fn admit(&self, op: &Op) -> Result<Option<Holding>, ProposeError> {
+        let admitted = self.table.as_ref().map(|table| table.0.admit(op));
+        admitted
+            .unwrap_or(Ok(None))
+            .map_err(|_| ProposeError::TableFull)
     }
 
     /// The size limit for one command.
@@ -105,52 +142,82 @@ impl ProposalQueue {
 
     /// Proposes a decision of the leader, which takes effect in term `only_in_term` or not at all.
     pub(crate) fn propose_in_term(&self, op: Op, incarnation: u64, only_in_term: u64) -> Proposal {
+        let growth = match self.admit(&op) {
+            Ok(growth) => growth,
+            Err(error) => return super::refused(error),
+        };
         let mut encoded = Vec::new();
         encoding::put_op(&op, &mut encoded);
+        let ops = vec![op];
+        let group = Group {
+            ops,
+            encoded,
+            growth,
+        };
         Proposal {
-            outcome: self.enqueue(vec![op], encoded, incarnation, only_in_term),
+            outcome: self.enqueue(group, incarnation, only_in_term),
         }
     }
 
     /// Proposes several commands in the given life of this node. They are answered in groups.
     pub(crate) fn propose_all(&self, ops: Vec<Op>, incarnation: u64) -> Proposals {
         let mut groups = Vec::new();
-        let mut close = |group: &mut Vec<Op>, encoded: &mut Vec<u8>| {
-            let (group, encoded) = (std::mem::take(group), std::mem::take(encoded));
-            if !group.is_empty() {
-                let count = group.len();
-                groups.push((count, self.enqueue(group, encoded, incarnation, 0)));
+        let close = |group: &mut Group, groups: &mut Vec<_>| {
+            let group = std::mem::take(group);
+            if !group.ops.is_empty() {
+                groups.push((group.ops.len(), self.enqueue(group, incarnation, 0)));
             }
         };
-        let (mut group, mut encoded) = (Vec::new(), Vec::new());
+        let mut group = Group::default();
         for op in ops {
-            let before = encoded.len();
-            encoding::put_op(&op, &mut encoded);
+            let growth = match self.admit(&op) {
+                Ok(growth) => growth,
+                Err(error) => {
+                    close(&mut group, &mut groups);
+                    groups.push((1, super::refusal(error)));
+                    continue;
+                }
+            };
+            let before = group.encoded.len();
+            encoding::put_op(&op, &mut group.encoded);
             // A group must fit into one batch. A large command gets a group of its own.
-            if before > 0 && encoded.len() > self.limits.batch_bytes {
-                let own = encoded.split_off(before);
-                close(&mut group, &mut encoded);
-                encoded = own;
+            if before > 0 && group.encoded.len() > self.limits.batch_bytes {
+                let own = group.encoded.split_off(before);
+                close(&mut group, &mut groups);
+                group.encoded = own;
             }
-            group.push(op);
-            if group.len() == self.limits.batch_ops || encoded.len() > self.limits.batch_bytes {
-                close(&mut group, &mut encoded);
+            group.ops.push(op);
+            match (&mut group.growth, growth) {
+                (Some(held), Some(more)) => held.take_over(more),
+                (held, more) => *held = held.take().or(more),
+            }
+            let Limits {
+                batch_ops,
+                batch_bytes,
+                ..
+            } = self.limits;
+            if group.ops.len() == batch_ops || group.encoded.len() > batch_bytes {
+                close(&mut group, &mut groups);
             }
         }
-        close(&mut group, &mut encoded);
+        close(&mut group, &mut groups);
         Proposals { groups }
     }
 
     fn enqueue(
         &self,
-        ops: Vec<Op>,
-        encoded: Vec<u8>,
+        group: Group,
         incarnation: u64,
         only_in_term: u64,
     ) -> oneshot::Receiver<Outcomes> {
+        let Group {
+            ops,
+            encoded,
+            growth,
+        } = group;
         let (reply, outcomes) = oneshot::channel();
         let (commands, bytes) = (ops.len(), encoded.len());
-        let places = match self.places(commands, bytes) {
+        let places = match self.places(commands, bytes, growth) {
             Ok(places) => places,
             Err(error) => {
                 let _ = reply.send(Err(error));
@@ -181,7 +248,12 @@ impl ProposalQueue {
         outcomes
     }
 
-    fn places(&self, commands: usize, bytes: usize) -> Result<Places, ProposeError> {
+    fn places(
+        &self,
+        commands: usize,
+        bytes: usize,
+        growth: Option<Holding>,
+    ) -> Result<Places, ProposeError> {
         if self.shared.closed.load(Ordering::Acquire) {
             return Err(ProposeError::Stopped);
         }
@@ -200,6 +272,7 @@ impl ProposalQueue {
             open: Arc::clone(open),
             commands,
             large_bytes,
+            _growth: growth,
         };
         let commands = open.commands.fetch_add(commands, Ordering::Relaxed) + commands;
         let before = open.large_bytes.fetch_add(large_bytes, Ordering::Relaxed);

@@ -85,7 +85,9 @@ impl Renewal {
             Some(Leader::ThisNode) => {
                 let (node_id, health) = (self.local.node_id, &self.queue_health);
                 let granted = self.leases.lend((node_id, incarnation), applied);
-                granted.inspect(|_| health.heard(health.report_to(node_id, spare_bytes)))
+                granted.inspect(|_| {
+                    health.heard(health.report_to(node_id, spare_bytes, Some(health.shares())))
+                })
             }
             Some(Leader::Other(id, member)) => {
                 let asked = self.ask(id, &member, incarnation, applied, spare_bytes);
@@ -138,6 +140,7 @@ impl Renewal {
             incarnation,
             applied_index,
             spare_bytes,
+            shares: Some(self.queue_health.shares()),
             is_stalled: self.queue_health.is_stalled(),
             flush_us: u64::try_from(self.queue_health.flush_times().average.as_micros()).ok(),
         };

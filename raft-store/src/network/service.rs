@@ -252,7 +252,7 @@ impl ServiceParts {
         self.leases.heard(request.node_id, request.applied_index);
         let queues = granted.is_ok().then(|| {
             self.queue_health
-                .report_to(request.node_id, request.spare_bytes)
+                .report_to(request.node_id, request.spare_bytes, request.shares)
         });
         let result = match granted {
             Ok(span) => Reply::GrantedUs(u64::try_from(span.as_micros()).unwrap_or(0)),

@@ -1,4 +1,5 @@
-//! Decides whether the disks have space for more messages, and whether this replica is behind or stalled.
+//! Decides whether the disks have space for more messages, how much memory the smallest member has, and whether this
+//! replica is behind or stalled.
 //!
 //! The facts travel with the requests for leases and their answers, so an idle group needs no timer or request for them.
 
@@ -8,10 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raftmq_proto::v1::QueuesReport;
+use raftmq_proto::v1::{MemoryShares, QueuesReport};
 
 use super::leadership::HEARTBEAT;
 use super::replica::Replica;
+use crate::budget::{Budget, Part};
 use crate::clock::Moment;
 use crate::config::Timing;
 use crate::groups::Group;
@@ -27,6 +29,7 @@ pub(crate) struct Health {
     group: Group,
     replica: Arc<Replica>,
     reserve: Reserve,
+    budget: Budget,
     age_max: Duration,
     /// 3 s by default: longer than a failover, and shorter than a CONNECT waits for its queue.
     stall: Duration,
@@ -43,6 +46,8 @@ struct Reports {
     /// Only on the leader: the spare bytes of each node.
     spare_bytes: BTreeMap<u64, (Moment, i64)>,
     majority_spare_bytes: Option<i64>,
+    /// Only on the leader. A member that is down stays, because it has to load the states again.
+    shares: BTreeMap<u64, (Moment, MemoryShares)>,
     warned: Option<Moment>,
 }
 
@@ -51,6 +56,7 @@ impl Health {
         group: Group,
         replica: Arc<Replica>,
         reserve: Reserve,
+        budget: Budget,
         timing: &Timing,
     ) -> Self {
         let health = Self {
@@ -59,6 +65,7 @@ impl Health {
             uncommitted_since: Mutex::default(),
             replica,
             reserve,
+            budget,
             age_max: REPORT_AGE_MAX.max(timing.lease * 2),
             is_behind: AtomicBool::new(true),
             reports: Mutex::default(),
@@ -114,9 +121,33 @@ impl Health {
         own
     }
 
+    /// This node's memory for the table and the queues.
+    pub(crate) fn shares(&self) -> MemoryShares {
+        MemoryShares {
+            table_bytes: self.budget.of(Part::Table).share_bytes(),
+            queues_bytes: self.budget.of(Part::Queues).share_bytes(),
+        }
+    }
+
     /// On the leader: records the result of a node's [`Health::measure`], and returns the answer for that node.
-    pub(crate) fn report_to(&self, node_id: u64, spare_bytes: i64) -> QueuesReport {
+    pub(crate) fn report_to(
+        &self,
+        node_id: u64,
+        spare_bytes: i64,
+        shares: Option<MemoryShares>,
+    ) -> QueuesReport {
         let (mut reports, now) = (self.reports.lock(), Moment::now());
+        let known = &mut reports.shares;
+        known.extend(shares.map(|shares| (node_id, (now, shares))));
+        known.retain(|node, (at, _)| now.since(*at) <= self.age_max || self.is_member(*node));
+        let smallest = |bytes: fn(&MemoryShares) -> u64| {
+            let all = known.values().map(|(_, shares)| bytes(shares));
+            all.min().unwrap_or(0)
+        };
+        let smallest_shares = Some(MemoryShares {
+            table_bytes: smallest(|shares| shares.table_bytes),
+            queues_bytes: smallest(|shares| shares.queues_bytes),
+        });
         let nodes = &mut reports.spare_bytes;
         nodes.insert(node_id, (now, spare_bytes));
         nodes.retain(|_, (at, _)| now.since(*at) <= self.age_max);
@@ -124,12 +155,27 @@ impl Health {
         QueuesReport {
             applied_index: self.replica.applied_index(),
             majority_spare_bytes: of_majority(spare, self.voters()),
+            smallest_shares,
         }
+    }
+
+    fn is_member(&self, node_id: u64) -> bool {
+        let membership = self.group.metrics().membership_config;
+        membership
+            .nodes()
+            .any(|(_, member)| member.node_id == node_id)
     }
 
     /// Records the leader's answer.
     pub(crate) fn heard(&self, report: QueuesReport) {
         self.reports.lock().majority_spare_bytes = Some(report.majority_spare_bytes);
+        let smallest = report.smallest_shares.unwrap_or_default();
+        self.budget
+            .of(Part::Table)
+            .follow_cluster(smallest.table_bytes);
+        self.budget
+            .of(Part::Queues)
+            .follow_cluster(smallest.queues_bytes);
         self.leader_has_applied(report.applied_index);
     }
 

@@ -38,8 +38,6 @@ use crate::queues::Queues;
 use crate::raft_types::QUEUES_GROUP;
 use crate::read_index::Scope;
 
-/// The backlog of proposals at which a node counts as congested.
-const WAITING_BYTES_MAX: u64 = 16 << 20;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A node's view of the group of the queues.
@@ -66,6 +64,8 @@ pub struct QueueLog {
     pub(crate) replica: Arc<Replica>,
     pub(crate) health: Arc<Health>,
     pub(crate) is_leader: Arc<AtomicBool>,
+    /// The backlog of proposals at which this node counts as congested.
+    pub(crate) waiting_bytes_max: u64,
 }
 
 impl QueueLog {
@@ -87,7 +87,12 @@ impl QueueLog {
 
     /// Whether so many proposed bytes wait that the node should stop reading messages.
     pub fn is_congested(&self) -> bool {
-        self.replica.proposals.waiting_bytes() > WAITING_BYTES_MAX
+        self.waiting_bytes() > self.waiting_bytes_max
+    }
+
+    /// The bytes of this node's proposals that are not applied yet.
+    pub fn waiting_bytes(&self) -> u64 {
+        self.replica.proposals.waiting_bytes()
     }
 
     /// Whether this replica is more than two seconds behind the leader, or is cut off. An election takes less time.

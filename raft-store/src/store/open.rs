@@ -105,7 +105,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
     let progress = Arc::new(Progress::new());
     let followers = Arc::new(Followers {
         local: Arc::clone(&local),
-        table: Arc::new(SharedTable::default()),
+        table: Arc::new(SharedTable::new(&config.limits.budget)),
         fence: Arc::new(Fence::new(Arc::clone(&progress))),
         progress,
         settled: Settled::new(config.node_id),

@@ -17,6 +17,9 @@ use crate::queue_log::health::Health;
 use crate::queue_log::replica::Replica;
 use crate::raft_types::QUEUES_GROUP;
 
+/// The backlog of proposals at which a node with ample memory counts as congested.
+const WAITING_BYTES_MAX: u64 = 16 << 20;
+
 pub(super) async fn start(
     config: &StoreConfig,
     table: &Group,
@@ -51,6 +54,7 @@ pub(super) async fn start(
         group.clone(),
         Arc::clone(&replica),
         reserve(config),
+        config.limits.budget.clone(),
         &config.timing,
     );
     Ok(QueueLog {
@@ -58,6 +62,7 @@ pub(super) async fn start(
         replica,
         health: Arc::new(health),
         is_leader: Arc::default(),
+        waiting_bytes_max: config.limits.budget.stage_bytes(WAITING_BYTES_MAX),
     })
 }
 

@@ -104,6 +104,7 @@ struct Parts {
 impl Parts {
     fn start(self) -> Store {
         let (queue, taker) = ProposalQueue::new(&self.config.limits, self.config.timing.propose);
+        let queue = queue.within(Arc::clone(&self.followers.table));
         let leader_seen = self.table.leader_seen.clone();
         let leases = self.leader_duties(&queue, &leader_seen);
         let search = Search::default();
@@ -361,6 +362,7 @@ impl Parts {
 
     fn upkeep_tasks(&self) -> [JoinHandle<()>; 3] {
         let compaction = Compaction {
+            state: Arc::clone(&self.followers.table),
             table: self.table.clone(),
             queues: self.queues.group.clone(),
             replica: Arc::clone(&self.queues.replica),

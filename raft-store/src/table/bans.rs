@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use raftmq_proto::v1;
 
-use super::{Refusal, Table};
+use super::{Refusal, Table, bytes::of_ban};
 
 /// Limit on the number of bans; further bans are refused.
 pub const BANS_MAX: usize = 100_000;
@@ -180,6 +180,7 @@ pub(super) struct Bans {
     /// The number of banned networks for each prefix length.
     prefixes: BTreeMap<u8, usize>,
     expiring: BTreeSet<(u64, BanOf, Arc<str>)>,
+    bytes: u64,
 }
 
 impl Bans {
@@ -190,6 +191,7 @@ impl Bans {
             return Err(Refusal::TooMany);
         }
         self.lift(ban.of, &ban.who.clone());
+        self.bytes += of_ban(&ban.who, &ban.by, &ban.reason);
         let ban = Arc::new(ban);
         if let Some(until_ms) = ban.until_ms {
             self.expiring.insert((until_ms, ban.of, ban.who.clone()));
@@ -202,6 +204,11 @@ impl Bans {
         Ok(())
     }
 
+    /// See [`super::Table::bytes`].
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Adds a ban from a snapshot.
     pub fn restore(&mut self, stored: &v1::Ban) -> Result<(), Refusal> {
         self.set(Ban::read(stored).ok_or(Refusal::Malformed)?)
@@ -212,6 +219,7 @@ impl Bans {
         let Some(ban) = self.of_mut(of).remove(who) else {
             return false;
         };
+        self.bytes -= of_ban(&ban.who, &ban.by, &ban.reason);
         if let Some(until_ms) = ban.until_ms {
             self.expiring.remove(&(until_ms, of, ban.who.clone()));
         }

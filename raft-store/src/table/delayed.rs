@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raftmq_proto::v1::{Message, TableDelayed};
 use rustc_hash::FxHashMap;
 
-use super::{NodeId, sessions::SHARDS};
+use super::{NodeId, bytes::of_message, sessions::SHARDS};
 
 /// A message that is to be published later.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,6 +47,7 @@ pub(super) struct Delayed {
     waiting: Order,
     due: BTreeMap<Option<NodeId>, Order>,
     len: usize,
+    bytes: u64,
 }
 
 impl Default for Delayed {
@@ -56,6 +57,7 @@ impl Default for Delayed {
             waiting: Order::new(),
             due: BTreeMap::new(),
             len: 0,
+            bytes: 0,
         }
     }
 }
@@ -69,6 +71,7 @@ impl Delayed {
     /// Adds a message; one with the same id is replaced.
     pub fn insert(&mut self, message: DelayedMessage) {
         self.remove(message.id);
+        self.bytes += of_message(&message.message);
         self.order_of(message.due)
             .insert((message.due_ms, message.id));
         let shard = Arc::make_mut(&mut self.shards[shard_of(message.id)]);
@@ -84,6 +87,7 @@ impl Delayed {
             .remove(&(message.due_ms, message.id));
         self.due.retain(|_, order| !order.is_empty());
         self.len -= 1;
+        self.bytes -= of_message(&message.message);
         Some(message)
     }
 
@@ -142,6 +146,11 @@ impl Delayed {
 
     pub fn first_due_ms(&self) -> Option<u64> {
         self.waiting.first().map(|(due_ms, _)| *due_ms)
+    }
+
+    /// See [`super::Table::bytes`].
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub fn len(&self) -> usize {

@@ -5,12 +5,16 @@ use std::sync::Arc;
 
 /// Client identifiers by topic filter. Derived from the subscriptions, so not stored in snapshots.
 #[derive(Clone, Default)]
-pub(super) struct Limits(BTreeMap<Arc<str>, BTreeSet<Arc<str>>>);
+pub(super) struct Limits {
+    holders: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    /// The number of holders of all filters.
+    pub len: usize,
+}
 
 impl Limits {
     /// Whether fewer than `max` other clients have a limited subscription to `filter`.
     pub fn have_room(&self, filter: &str, client_id: &str, max: u32) -> bool {
-        let Some(clients) = self.0.get(filter) else {
+        let Some(clients) = self.holders.get(filter) else {
             return max > 0;
         };
         let others = clients.len() - usize::from(clients.contains(client_id));
@@ -18,17 +22,17 @@ impl Limits {
     }
 
     pub fn add(&mut self, filter: &Arc<str>, client_id: &Arc<str>) {
-        let clients = self.0.entry(filter.clone()).or_default();
-        clients.insert(client_id.clone());
+        let clients = self.holders.entry(filter.clone()).or_default();
+        self.len += usize::from(clients.insert(client_id.clone()));
     }
 
     pub fn remove(&mut self, filter: &str, client_id: &str) {
-        let Some(clients) = self.0.get_mut(filter) else {
+        let Some(clients) = self.holders.get_mut(filter) else {
             return;
         };
-        clients.remove(client_id);
+        self.len -= usize::from(clients.remove(client_id));
         if clients.is_empty() {
-            self.0.remove(filter);
+            self.holders.remove(filter);
         }
     }
 }

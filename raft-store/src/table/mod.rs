@@ -13,6 +13,7 @@
 //! | `query`, `listing` | routing and single rows; paginated lists |
 //! | `snapshot`, `backup` | the state as a file; as the items of a backup |
 //! | `recovery` | the first table of a recovered cluster |
+//! | `bytes`, `room` | the memory of the items; whether a node may propose more |
 //! | `hash` | a hash of the state |
 //! | `shared` | concurrent access: locks and generations |
 //!
@@ -22,6 +23,7 @@ mod apply;
 mod attributes;
 mod backup;
 mod bans;
+mod bytes;
 mod counts;
 mod delayed;
 mod hash;
@@ -36,6 +38,7 @@ mod query;
 mod recovery;
 mod retained;
 mod retained_search;
+mod room;
 mod sessions;
 mod shared;
 mod snapshot;
@@ -63,6 +66,7 @@ pub use outcome::{
 pub use persistence::QueuesFormed;
 pub use query::{ShareMember, Subscriber, Visitor};
 pub(crate) use recovery::Recovery;
+pub use room::TableFull;
 pub use sessions::{Session, Subscription};
 pub use shared::{Newest, NodeLife, Overflowed, SharedTable, TableGuard};
 pub use snapshot::{Frozen, RestoreError};

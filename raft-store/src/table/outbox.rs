@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raftmq_proto::v1::{Message, TableOutgoing};
 
-use super::{RestoreError, Table};
+use super::{RestoreError, Table, bytes::of_message};
 
 /// A message in the outbox.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,6 +57,7 @@ pub(super) struct Outbox {
     messages: Arc<VecDeque<Outgoing>>,
     /// The place of each client's latest will.
     wills: BTreeMap<String, u64>,
+    bytes: u64,
 }
 
 impl Outbox {
@@ -79,8 +80,12 @@ impl Outbox {
         // The many wills of a dead node mostly have the same targets, and then share them.
         let targets = match self.messages.back() {
             Some(last) if *last.targets == *targets => last.targets.clone(),
-            _ => Bytes::copy_from_slice(targets),
+            _ => {
+                self.bytes += targets.len() as u64;
+                Bytes::copy_from_slice(targets)
+            }
         };
+        self.bytes += of_message(&message);
         Arc::make_mut(&mut self.messages).push_back(Outgoing {
             place,
             message,
@@ -93,7 +98,15 @@ impl Outbox {
     pub fn forget(&mut self, upto: u64) {
         let messages = Arc::make_mut(&mut self.messages);
         let count = messages.partition_point(|outgoing| outgoing.place <= upto);
-        for outgoing in messages.drain(..count) {
+        for _ in 0..count {
+            let Some(outgoing) = messages.pop_front() else {
+                break;
+            };
+            let is_shared = |next: &Outgoing| next.targets.as_ptr() == outgoing.targets.as_ptr();
+            if !messages.front().is_some_and(is_shared) {
+                self.bytes -= outgoing.targets.len() as u64;
+            }
+            self.bytes -= of_message(&outgoing.message);
             self.forgotten = outgoing.place;
             let client_id = &outgoing.message.client_id;
             if self.wills.get(client_id) == Some(&outgoing.place) {
@@ -108,6 +121,11 @@ impl Outbox {
     /// The last place that was given; 0: none.
     pub fn last_place(&self) -> u64 {
         self.forgotten.saturating_add(self.messages.len() as u64)
+    }
+
+    /// See [`super::Table::bytes`].
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub fn forgotten(&self) -> u64 {

@@ -8,6 +8,7 @@ use raftmq_proto::v1::Message;
 use rustc_hash::FxHashMap;
 
 use super::{
+    bytes::of_retained,
     retained_search,
     sessions::{SHARDS, shard_of},
 };
@@ -19,6 +20,7 @@ pub(super) struct Retained {
     shards: Vec<Arc<Shard>>,
     order: BTreeSet<Arc<str>>,
     expiring: BTreeSet<(u64, Arc<str>)>,
+    bytes: u64,
 }
 
 impl Default for Retained {
@@ -27,6 +29,7 @@ impl Default for Retained {
             shards: vec![Arc::default(); SHARDS],
             order: BTreeSet::new(),
             expiring: BTreeSet::new(),
+            bytes: 0,
         }
     }
 }
@@ -52,10 +55,12 @@ impl Retained {
         }
         let shard = Arc::make_mut(&mut self.shards[shard_of(&message.topic)]);
         let after = expires_at_ms(&message);
+        self.bytes += of_retained(&message);
         let before = match shard.get_mut(&*message.topic) {
             // Most messages replace an earlier one on their topic, which leaves `order` unchanged.
             Some(known) => {
                 let old = std::mem::replace(known, message.clone());
+                self.bytes -= of_retained(&old);
                 expires_at_ms(&old)
             }
             None => {
@@ -83,6 +88,7 @@ impl Retained {
             self.expiring.remove(&(at, topic.into()));
         }
         self.order.remove(topic);
+        self.bytes -= of_retained(&old);
         Arc::make_mut(&mut self.shards[shard_of(topic)]).remove(topic);
     }
 
@@ -114,6 +120,11 @@ impl Retained {
         let (topics, next) = retained_search::search(&self.order, filter, after, steps);
         let messages = topics.into_iter().filter_map(|topic| self.get(topic));
         (messages.collect(), next)
+    }
+
+    /// See [`super::Table::bytes`].
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub fn len(&self) -> usize {

@@ -11,7 +11,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 
 use super::attributes::{Attributes, ConnectionKinds};
 use super::subscribers::{Granted, Route};
-use super::{Epoch, NodeId, SessionId};
+use super::{Epoch, NodeId, SessionId, bytes::of_session};
 
 /// The Session Expiry Interval that means "never expires" (MQTT 5 §3.1.2.11.2).
 pub(super) const NEVER: u32 = u32::MAX;
@@ -198,6 +198,8 @@ pub(super) struct Sessions {
     due: BTreeSet<(u64, Arc<str>)>,
     on_nodes: FxHashMap<NodeId, usize>,
     persistent: usize,
+    /// Without the subscriptions.
+    bytes: u64,
     pub kinds: ConnectionKinds,
 }
 
@@ -209,6 +211,7 @@ impl Default for Sessions {
             due: BTreeSet::new(),
             on_nodes: FxHashMap::default(),
             persistent: 0,
+            bytes: 0,
             kinds: ConnectionKinds::default(),
         }
     }
@@ -253,7 +256,9 @@ impl Sessions {
     ) -> Option<T> {
         let session = self.get_mut(client_id)?;
         let before = (session.due_ms(), session.node, session.is_persistent);
+        let bytes_before = of_session(session);
         let result = change(session);
+        let bytes_after = of_session(session);
         let after = (session.due_ms(), session.node, session.is_persistent);
         if after != before {
             let key = session.client_id.clone();
@@ -262,6 +267,7 @@ impl Sessions {
             self.persistent += usize::from(after.2);
             self.persistent -= usize::from(before.2);
         }
+        self.bytes = self.bytes + bytes_after - bytes_before;
         Some(result)
     }
 
@@ -284,7 +290,9 @@ impl Sessions {
         self.count(old.as_ref().map(|old| old.node), Some(node));
         self.move_due(before, after, &key);
         self.persistent += usize::from(session.is_persistent);
+        self.bytes += of_session(&session);
         if let Some(old) = old {
+            self.bytes -= of_session(&old);
             self.persistent -= usize::from(old.is_persistent);
         } else {
             self.order.insert(key);
@@ -299,6 +307,7 @@ impl Sessions {
         let found = shard.find_entry(hash, |session| *session.client_id == *client_id);
         let (session, _) = found.ok()?.remove();
         self.order.remove(client_id);
+        self.bytes -= of_session(&session);
         self.persistent -= usize::from(session.is_persistent);
         self.count(Some(session.node), None);
         self.move_due(session.due_ms(), None, &session.client_id);
@@ -333,6 +342,11 @@ impl Sessions {
         if let Some(node) = joined {
             *self.on_nodes.entry(node).or_default() += 1;
         }
+    }
+
+    /// See [`super::Table::bytes`].
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub fn len(&self) -> usize {

@@ -12,9 +12,12 @@ use raftmq_proto::v1::Entry;
 
 use super::outcome::Changed;
 use super::{Applied, Drain, Frozen, NodeId, Table};
+use crate::budget::{Account, Budget, Holding, Part};
 
 /// Number of changed filters that are kept for lagging readers.
 const CHANGES_MAX: usize = 16 * 1024;
+/// The length of these filters together. They can outlive their subscriptions.
+const CHANGES_BYTES_MAX: usize = 2 << 20;
 
 /// A read lock on the table.
 pub type TableGuard<'a> = RwLockReadGuard<'a, Table>;
@@ -51,13 +54,23 @@ pub struct NodeLife {
 }
 
 /// The table with its lock and its generations.
-#[derive(Default)]
 pub struct SharedTable {
     table: RwLock<Table>,
     /// Number of route changes so far. Incremented after the table is updated, so a read that follows a load of this
     /// value is at least as new as that generation.
     generation: AtomicU64,
     changes: Mutex<Changes>,
+    account: Arc<Account>,
+    /// [`Table::bytes`] in the account.
+    held: Mutex<Holding>,
+    /// The highest [`Table::bytes`] since [`SharedTable::forget_peak`].
+    peak_bytes: AtomicU64,
+}
+
+impl Default for SharedTable {
+    fn default() -> Self {
+        Self::new(&Budget::default())
+    }
 }
 
 #[derive(Default)]
@@ -67,6 +80,7 @@ struct Changes {
     /// Index of the log entry that made the last change.
     index: u64,
     filters: VecDeque<Arc<str>>,
+    filters_bytes: usize,
 }
 
 impl Changes {
@@ -79,6 +93,46 @@ impl Changes {
 }
 
 impl SharedTable {
+    /// An empty table that counts its memory in `budget`.
+    pub fn new(budget: &Budget) -> Self {
+        let account = budget.of(Part::Table).clone();
+        Self {
+            table: RwLock::default(),
+            generation: AtomicU64::default(),
+            changes: Mutex::default(),
+            held: Mutex::new(account.holding()),
+            account,
+            peak_bytes: AtomicU64::default(),
+        }
+    }
+
+    pub(super) fn account(&self) -> &Arc<Account> {
+        &self.account
+    }
+
+    /// Takes the read lock for a thread that may hold it already.
+    pub(super) fn read_nested(&self) -> TableGuard<'_> {
+        self.table.read_recursive()
+    }
+
+    /// The memory of the table now, and its peak. A restart replays the log, and so needs the peak again.
+    pub(crate) fn bytes_and_peak(&self) -> (u64, u64) {
+        let bytes = self.held.lock().bytes();
+        (bytes, self.peak_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Call this when a snapshot begins.
+    pub(crate) fn forget_peak(&self) {
+        let held = self.held.lock();
+        self.peak_bytes.store(held.bytes(), Ordering::Relaxed);
+    }
+
+    fn count_bytes(&self, table: &Table) {
+        let mut held = self.held.lock();
+        held.set(table.bytes());
+        self.peak_bytes.fetch_max(held.bytes(), Ordering::Relaxed);
+    }
+
     /// Takes the read lock. Hold it briefly, because it blocks applying.
     pub fn read(&self) -> TableGuard<'_> {
         self.table.read()
@@ -120,6 +174,7 @@ impl SharedTable {
     pub fn apply(&self, index: u64, entry: &Entry) -> Applied {
         let mut table = self.table.write();
         let mut applied = table.apply(index, entry);
+        self.count_bytes(&table);
         self.note(index, std::mem::take(&mut applied.changed));
         applied
     }
@@ -144,6 +199,7 @@ impl SharedTable {
         let mut current = self.table.write();
         let index = table.applied_index();
         let outdated = std::mem::replace(&mut *current, table);
+        self.count_bytes(&current);
         let everything = Changed {
             filters: Vec::new(),
             everything: true,
@@ -180,14 +236,19 @@ impl SharedTable {
             return;
         }
         let mut changes = self.changes.lock();
+        changes.filters_bytes += changed.filters.iter().map(|it| it.len()).sum::<usize>();
         changes.filters.extend(changed.filters);
-        let excess = match changed.everything {
-            true => changes.filters.len(),
-            false => changes.filters.len().saturating_sub(CHANGES_MAX),
-        };
-        changes.filters.drain(..excess);
+        let mut excess = 0;
+        while (changed.everything
+            || changes.filters.len() > CHANGES_MAX
+            || changes.filters_bytes > CHANGES_BYTES_MAX)
+            && let Some(filter) = changes.filters.pop_front()
+        {
+            changes.filters_bytes -= filter.len();
+            excess += 1;
+        }
         // One more than was dropped, so that a reader of the newest generation notices, too.
-        changes.first += excess as u64 + u64::from(changed.everything);
+        changes.first += excess + u64::from(changed.everything);
         changes.index = index;
         self.generation
             .store(changes.newest().generation, Ordering::Release);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raftmq_mqtt::topic::FilterTree;
 use rustc_hash::FxHashMap;
 
-use super::{NodeId, limits::Limits};
+use super::{NodeId, bytes, limits::Limits};
 
 /// Up to this many subscribers are kept in an unsorted list. More are kept sorted, so that listings can be paginated.
 const FEW: usize = 16;
@@ -378,6 +378,7 @@ pub(super) struct Subscribers {
     tree: FilterTree<Arc<str>, FilterSubscribers>,
     numbers: FxHashMap<NodeId, NodeNumbers>,
     pub limits: Limits,
+    bytes: u64,
 }
 
 impl Subscribers {
@@ -393,6 +394,7 @@ impl Subscribers {
         let (filter, subscribers) = place.ok()?;
         let numbers = self.numbers.entry(route.node).or_default();
         if !existed {
+            self.bytes += bytes::of_subscription(route.filter, route.share);
             numbers.subscriptions += 1;
             numbers.shared += usize::from(route.share.is_some());
         }
@@ -412,6 +414,7 @@ impl Subscribers {
             return;
         };
         let numbers = self.numbers.entry(route.node).or_default();
+        self.bytes -= bytes::of_subscription(route.filter, route.share);
         numbers.subscriptions -= 1;
         numbers.shared -= usize::from(route.share.is_some());
         numbers.routes -= usize::from(subscribers.remove(route));
@@ -421,6 +424,11 @@ impl Subscribers {
         if route.is_limited {
             self.limits.remove(route.filter, route.client_id);
         }
+    }
+
+    /// See [`super::Table::bytes`].
+    pub fn bytes(&self) -> u64 {
+        self.bytes + self.limits.len as u64 * bytes::LIMITED_BYTES
     }
 
     pub fn for_each_match<'a>(&'a self, topic: &str, mut visit: impl FnMut(Entry<'a>)) {

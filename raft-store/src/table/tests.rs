@@ -17,6 +17,7 @@ mod outbox;
 mod parts;
 mod persistence;
 mod restore;
+mod room;
 mod snapshots;
 mod successors;
 mod wills;

@@ -185,6 +185,7 @@ fn not_claimed(error: &ProposeError) -> Refusal {
             ReasonCode::QuotaExceeded,
             "client identifier, user name and will are too long together",
         ),
+        ProposeError::TableFull => Refusal::new(ReasonCode::QuotaExceeded, error.to_string()),
         other => Refusal::try_again(other.to_string()),
     }
 }

@@ -143,6 +143,14 @@ impl Reader<'_> {
             Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.is_at_request_limit(key) => {
                 Next::Pause
             }
+            Packet::Subscribe(it)
+                if self.request_lacks_memory(key, it.filters.iter().map(|it| it.filter)) =>
+            {
+                Next::Pause
+            }
+            Packet::Unsubscribe(it) if self.request_lacks_memory(key, it.filters.iter()) => {
+                Next::Pause
+            }
             Packet::Subscribe(subscribe) => self.subscriptions().subscribe_packet(key, subscribe),
             Packet::Unsubscribe(unsubscribe) => {
                 self.subscriptions().unsubscribe_packet(key, unsubscribe)
@@ -179,9 +187,26 @@ impl Reader<'_> {
         connection.map_or(0, |connection| connection.requests)
     }
 
-    /// Whether the node has reached its limit of proposals in flight.
+    /// Whether the node has reached its limit of proposals in flight, in number or in bytes.
     fn table_is_busy(&self) -> bool {
         self.engine.proposals.available_permits() == 0
+            || self.publishing.proposals.is_congested(self.engine)
+    }
+
+    /// Whether a SUBSCRIBE or UNSUBSCRIBE must wait for memory. A single short one never does, so that a flood of
+    /// commands cannot keep other clients from subscribing.
+    fn request_lacks_memory<'f>(
+        &self,
+        key: SessionKey,
+        filters: impl IntoIterator<Item = &'f str>,
+    ) -> bool {
+        let mut bytes = 0;
+        let is_long = |filter: &str| {
+            bytes += filter.len() + FILTER_BYTES;
+            bytes > SHORT_REQUEST_BYTES
+        };
+        self.publishing.proposals.is_congested(self.engine)
+            && (self.requests_of(key) > 0 || filters.into_iter().any(is_long))
     }
 
     fn puback(&mut self, key: SessionKey, packet_id: u16) -> Next {
@@ -271,6 +296,9 @@ impl Reader<'_> {
 
 /// The most SUBSCRIBE and UNSUBSCRIBE packets that one client may have in flight.
 const REQUESTS_PER_CLIENT_MAX: u16 = 256;
+/// A request is short up to this sum of its filters, each counted with [`FILTER_BYTES`] more.
+const SHORT_REQUEST_BYTES: usize = 2 << 10;
+const FILTER_BYTES: usize = 64;
 /// With this many requests in flight, the next batch of the log is full. More would only wait, and a decoded request
 /// takes many times the memory of its packet.
 const REQUESTS_OF_BUSY_SHARD: usize = 1024;

@@ -8,7 +8,10 @@ use crate::{
         proposals::{Command, Continuation, Decision, Group},
     },
 };
-use raftmq_store::ProposeError;
+use raftmq_store::{
+    ProposeError,
+    table::{Outcome, Subscribed},
+};
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
@@ -31,6 +34,13 @@ pub(in crate::shard) async fn propose_group(
                 Command::Own => outcomes.next(),
                 Command::Next => outcomes.as_slice().first().cloned(),
             };
+            let outcome = outcome.map(|outcome| match (&continuation, outcome) {
+                (Continuation::Subscribe(request, _), Err(ProposeError::TableFull)) => {
+                    let each = vec![Subscribed::Full; request.entries.len()];
+                    Ok(Outcome::Subscribed { each })
+                }
+                (_, outcome) => outcome,
+            });
             (continuation, outcome.or(Some(Err(ProposeError::Unknown))))
         });
     let (requests, others) =

@@ -27,8 +27,8 @@ use std::{
     task::Poll,
 };
 
-/// Bytes of publications that may wait in one mailbox.
-const MAILBOX_BYTES_MAX: usize = 64 << 20;
+/// Bytes of publications that may wait in one mailbox of a node with ample memory.
+const MAILBOX_BYTES_MAX: u64 = 64 << 20;
 
 /// A message from another thread to a shard.
 pub(crate) enum Mail {
@@ -82,6 +82,8 @@ impl Mail {
 pub struct Mailbox {
     mail: Mutex<Vec<Mail>>,
     waiting_bytes: AtomicUsize,
+    /// `None`: no limit.
+    bytes_max: Option<usize>,
     /// The mail that is not handled yet, including the batch that the shard has taken out.
     unopened: AtomicUsize,
     waker: AtomicWaker,
@@ -89,6 +91,24 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
+    /// One mailbox for each shard. They divide their memory equally.
+    pub fn for_shards(shards: usize, budget: &raftmq_store::budget::Budget) -> Vec<Arc<Mailbox>> {
+        let count = shards.max(1) as u64;
+        let bytes_max = Some((budget.stage_bytes(MAILBOX_BYTES_MAX * count) / count) as usize);
+        let mailbox = |_| {
+            Arc::new(Mailbox {
+                bytes_max,
+                ..Mailbox::default()
+            })
+        };
+        (0..shards).map(mailbox).collect()
+    }
+
+    /// The bytes of the publications that wait.
+    pub fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes.load(Ordering::Relaxed)
+    }
+
     /// Appends mail, and wakes the shard if the mailbox was empty.
     pub(crate) fn put(&self, mail: Mail) {
         self.unopened.fetch_add(1, Ordering::Relaxed);
@@ -117,7 +137,7 @@ impl Mailbox {
 
     /// Whether no more publications should be put in for now.
     pub fn is_full(&self) -> bool {
-        self.waiting_bytes.load(Ordering::Relaxed) > MAILBOX_BYTES_MAX
+        self.bytes_max.is_some_and(|max| self.waiting_bytes() > max)
     }
 
     /// Runs `question` in a task of the shard and returns its answer; `None` when the shard is gone.

@@ -284,7 +284,9 @@ impl Policy<'_> {
         }
         match self.may_client_retain(publish) {
             Ok(()) => return PublishDecision::Accepted,
-            Err(NotRetained::DiskFull) if publish.qos != QoS::AtMostOnce => {
+            Err(NotRetained::DiskFull | NotRetained::TableFull)
+                if publish.qos != QoS::AtMostOnce =>
+            {
                 return PublishDecision::NotKept;
             }
             Err(_) => {}

@@ -6,6 +6,7 @@ use crate::{
     plugin::{Extensions, RetainLimits},
 };
 use raftmq_mqtt::{codec::Publish, publication::Publication};
+use raftmq_store::table::TableFull;
 
 /// The encoding overhead of a command that carries a message: numeric fields and length prefixes.
 const COMMAND_BYTES: usize = 128;
@@ -25,6 +26,9 @@ pub enum NotRetained {
     /// The disk is nearly full.
     #[error("the disk of this node is nearly full")]
     DiskFull,
+    /// The table has no room.
+    #[error("the memory for retained messages is used up (mqtt.max_table_bytes)")]
+    TableFull,
 }
 
 /// The properties of a message that decide whether it may be retained.
@@ -69,13 +73,25 @@ pub(crate) fn fits_table(engine: &Engine, publication: &Publication<'_>) -> Resu
     }
 }
 
+/// Checks that the table has room for a delayed message.
+///
+/// # Errors
+/// It has none.
+pub(crate) fn has_room_to_delay(
+    engine: &Engine,
+    publication: &Publication<'_>,
+) -> Result<(), TableFull> {
+    let table = engine.store.table();
+    table.check_room_for_message(None, table_bytes(publication))
+}
+
 /// Whether messages may be retained at all.
 pub(in crate::shard) fn retain_available(engine: &Engine, extensions: &Extensions) -> bool {
     engine.settings.retain_available && extensions.retain.is_some()
 }
 
 /// Checks whether a message may be retained. Nodes that check concurrently can slightly exceed the limit on the count.
-/// A refusal for size or count is reported to the operator, because the publisher may never learn of it.
+/// A refusal for size, count or memory is reported to the operator, because the publisher may never learn of it.
 ///
 /// # Errors
 /// The reason why the message may not be retained.
@@ -85,7 +101,10 @@ pub(crate) fn may_retain(
     message: &Candidate<'_>,
 ) -> Result<(), NotRetained> {
     let checked = check(engine, limits, message);
-    if let Err(why @ (NotRetained::TooLarge(_) | NotRetained::TooMany(_))) = &checked {
+    if let Err(
+        why @ (NotRetained::TooLarge(_) | NotRetained::TooMany(_) | NotRetained::TableFull),
+    ) = &checked
+    {
         let bytes = message.payload_bytes;
         engine.not_retained.note(message.topic, bytes, why);
     }
@@ -116,10 +135,13 @@ fn check(
     if engine.is_disk_full() {
         return Err(NotRetained::DiskFull);
     }
+    let table = engine.store.table();
+    let room = table.check_room_for_message(Some(message.topic), message.bytes);
+    room.map_err(|_| NotRetained::TableFull)?;
     let Some(max) = limits.messages_max else {
         return Ok(());
     };
-    let table = engine.store.table().read();
+    let table = table.read();
     let count = table.counts(engine.node_id.into()).retained as u64;
     match count < max || table.retained(message.topic).is_some() {
         true => Ok(()),

@@ -1,0 +1,78 @@
+//! The memory that each item of the table takes. These are estimates from above: `tests/table_bytes.rs` compares them
+//! with the allocator's counts. No result of the table depends on them, so they can change without a new protocol.
+
+use raftmq_proto::v1::{ClaimSession, Message};
+
+use super::{Session, Table};
+
+/// A session with its entries in all indexes.
+const SESSION_BYTES: u64 = 420;
+/// A subscription in its session and in the routing index.
+const SUBSCRIPTION_BYTES: u64 = 190;
+/// What a member of a share group needs in addition, if it is alone in its group.
+const SHARED_BYTES: u64 = 400;
+/// The entry of a limited subscription among the holders of its filter.
+pub(super) const LIMITED_BYTES: u64 = 320;
+/// A message or ban with its entries in all indexes.
+const ITEM_BYTES: u64 = 400;
+
+/// The allocator rounds a block up by an eighth on average.
+fn allocated(bytes: usize) -> u64 {
+    (bytes + bytes / 8) as u64
+}
+
+/// A message or ban with this much content.
+pub(super) fn of_item(content_bytes: usize) -> u64 {
+    ITEM_BYTES + allocated(content_bytes)
+}
+
+fn content_bytes(message: &Message) -> usize {
+    message.topic.len() + message.client_id.len() + message.payload.len() + message.properties.len()
+}
+
+/// A will, a delayed message or a message in the outbox.
+pub(super) fn of_message(message: &Message) -> u64 {
+    of_item(content_bytes(message))
+}
+
+/// A retained message. One index has a copy of its topic, and another one if it expires.
+pub(super) fn of_retained(message: &Message) -> u64 {
+    let copies = 1 + usize::from(message.expiry_seconds.is_some());
+    of_item(content_bytes(message) + copies * message.topic.len())
+}
+
+/// The routing index can hold half of a filter a second time, as a prefix that two filters share.
+pub(super) fn of_subscription(filter: &str, share: Option<&str>) -> u64 {
+    let shared = share.map_or(0, |share| SHARED_BYTES + allocated(2 * share.len()));
+    SUBSCRIPTION_BYTES + allocated(filter.len() * 3 / 2) + shared
+}
+
+pub(super) fn of_ban(who: &str, by: &str, reason: &str) -> u64 {
+    of_item(who.len() + by.len() + reason.len())
+}
+
+/// A session without will and subscriptions.
+pub(super) fn of_client(client_id: &str, user_name: &str) -> u64 {
+    SESSION_BYTES + allocated(client_id.len() + user_name.len())
+}
+
+/// The session of a claim, without subscriptions.
+pub(super) fn of_claim(claim: &ClaimSession) -> u64 {
+    let user_name = claim.attributes.as_ref().map_or("", |it| &it.username);
+    let will = claim.will.as_ref().and_then(|will| will.message.as_ref());
+    of_client(&claim.client_id, user_name) + will.map_or(0, of_message)
+}
+
+/// A session without its subscriptions.
+pub(super) fn of_session(session: &Session) -> u64 {
+    let will = session.will().and_then(|will| will.message.as_ref());
+    of_client(&session.client_id, session.attributes.username()) + will.map_or(0, of_message)
+}
+
+impl Table {
+    /// The memory of all items.
+    pub fn bytes(&self) -> u64 {
+        let clients = self.sessions.bytes() + self.subscribers.bytes() + self.bans.bytes();
+        clients + self.retained.bytes() + self.delayed.bytes() + self.outbox.bytes()
+    }
+}
