@@ -3,7 +3,7 @@
 use crate::{
     config::{
         Compatibility, Config, Durability, ListenerConfig, MqttConfig, ProxyProtocol, QueueDrop,
-        SocketKind,
+        QueueLength, SocketKind,
     },
     connect_request::{self, ConnectRequest},
 };
@@ -32,6 +32,8 @@ pub struct EngineSettings {
     pub connect_timeout: Duration,
     /// See `mqtt.max_inflight`.
     pub max_inflight: u16,
+    /// Whether `mqtt.queue_drop` is `refuse`.
+    pub refuses_when_full: bool,
     /// See `mqtt.max_queued_messages`.
     pub outbound_limits: OutboundLimits,
     /// See `mqtt.sessions`.
@@ -99,6 +101,7 @@ impl EngineSettings {
             refuse_long_keep_alive: mqtt.refuse_long_keep_alive,
             max_inflight: mqtt.max_inflight,
             outbound_limits: outbound_limits(mqtt),
+            refuses_when_full: mqtt.queue_drop == QueueDrop::Refuse,
             durability: mqtt.sessions,
             max_qos: QoS::from_number(mqtt.max_qos).unwrap_or(QoS::ExactlyOnce),
             retain_available: mqtt.retain_available,
@@ -142,8 +145,13 @@ impl EngineSettings {
         self.topic_alias_max = listener.topic_alias_max.unwrap_or(self.topic_alias_max);
         self.allow_anonymous = listener.allow_anonymous.unwrap_or(self.allow_anonymous);
         self.mount_point = listener.mount_point.clone().unwrap_or_default();
-        if let Some(queue) = listener.max_queued_messages {
-            self.outbound_limits.queue_messages_max = u32::try_from(queue).unwrap_or(u32::MAX);
+        if let Some(length) = listener.max_queued_messages {
+            self.outbound_limits.queue_messages_max = queue_messages_max(length);
+            self.outbound_limits.grows = length == QueueLength::Auto;
+        }
+        if let Some(policy) = listener.queue_drop {
+            self.outbound_limits.queue_drop = queue_drop(policy);
+            self.refuses_when_full = policy == QueueDrop::Refuse;
         }
         self.durability = listener.sessions.unwrap_or(self.durability);
         let levels = listener.max_topic_levels;
@@ -164,6 +172,7 @@ impl EngineSettings {
     /// Adapts the settings for a bridge's local client: its own queue limit, and no PROXY protocol header.
     pub fn for_bridge(mut self, queue_messages_max: u32) -> EngineSettings {
         self.outbound_limits.queue_messages_max = queue_messages_max;
+        self.outbound_limits.grows = false;
         self.proxy_protocol = ProxyProtocol::Off;
         self
     }
@@ -263,13 +272,25 @@ fn keep_alive(duration: Duration) -> u16 {
     u16::try_from(duration.as_secs()).unwrap_or(u16::MAX)
 }
 
+fn queue_messages_max(length: QueueLength) -> u32 {
+    match length {
+        QueueLength::Auto => raftmq_store::queues::WAITING_MAX_BEFORE_AUTO,
+        QueueLength::Fixed(messages) => messages,
+    }
+}
+
+fn queue_drop(policy: QueueDrop) -> session::QueueDrop {
+    match policy {
+        QueueDrop::Newest | QueueDrop::Refuse => session::QueueDrop::Newest,
+        QueueDrop::Oldest => session::QueueDrop::Oldest,
+    }
+}
+
 fn outbound_limits(mqtt: &MqttConfig) -> OutboundLimits {
     OutboundLimits {
-        queue_messages_max: u32::try_from(mqtt.max_queued_messages).unwrap_or(u32::MAX),
-        queue_drop: match mqtt.queue_drop {
-            QueueDrop::Newest => session::QueueDrop::Newest,
-            QueueDrop::Oldest => session::QueueDrop::Oldest,
-        },
+        queue_messages_max: queue_messages_max(mqtt.max_queued_messages),
+        grows: mqtt.max_queued_messages == QueueLength::Auto,
+        queue_drop: queue_drop(mqtt.queue_drop),
         queue_qos_0: match mqtt.queue_qos0 {
             true => QueuedQos0::Kept,
             false => QueuedQos0::Dropped,

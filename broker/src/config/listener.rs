@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use super::load::Layers;
 use super::origin::Problem;
+use super::queue_length::QueueLength;
 use super::settings::{MAX_PACKET_SIZE, Range};
 use super::suggest::hint;
 use super::types::{
     ByteCount, CertificateName, CertificateUse, ClientCertificates, Durability, ProxyProtocol,
-    TlsVersion, TransportKind, UrlPaths,
+    QueueDrop, TlsVersion, TransportKind, UrlPaths,
 };
 use super::value::{Input, Value};
 
@@ -143,7 +144,9 @@ listener_settings! {
     /// Replaces `mqtt.topic_alias_max` for this listener.
     topic_alias_max: Option<u16> = None, 0 => 65_535;
     /// Replaces `mqtt.max_queued_messages` for the clients of this listener, from the time they connect.
-    max_queued_messages: Option<usize> = None, 0 => 10_000_000;
+    max_queued_messages: Option<QueueLength> = None, 0 => 10_000_000;
+    /// Replaces `mqtt.queue_drop` for the queues of the clients of this listener, from the time they connect.
+    queue_drop: Option<QueueDrop> = None;
     /// Replaces `mqtt.sessions` for the sessions of clients whose latest CONNECT came through this listener.
     sessions: Option<Durability> = None;
     /// Replaces `mqtt.max_topic_levels` for this listener.

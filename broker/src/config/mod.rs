@@ -23,6 +23,7 @@ mod listener;
 mod load;
 mod memory;
 mod origin;
+mod queue_length;
 mod reference;
 mod remarks;
 mod rmqtt;
@@ -44,6 +45,7 @@ pub use listener::{ListenerConfig, Listeners};
 pub use load::{FILE_VARIABLE, FlagValue, Loaded, Sources, load, read};
 pub use memory::MemoryLimit;
 pub use origin::{Origin, Problem, Problems};
+pub use queue_length::QueueLength;
 pub use reference::{default_toml, effective_toml, markdown};
 pub use rmqtt::RmqttVariable;
 pub use settings::{

@@ -232,6 +232,8 @@ words! {
         Newest = "newest",
         /// The message that has waited longest.
         Oldest = "oldest",
+        /// None: the publisher is refused. The queue of an ordinary session drops the newest.
+        Refuse = "refuse",
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    config::{self, Config, Sources},
+    config::{self, Config, QueueLength, Sources},
     passwords::hash::tests::SALTED,
 };
 use std::{fs, os::unix::fs::PermissionsExt};
@@ -118,7 +118,7 @@ fn files_are_read_as_people_save_them() {
     assert_eq!(mqtt.max_session_expiry.as_secs(), 60 * 86_400);
     assert_eq!(
         (mqtt.max_queued_messages, mqtt.max_payload_size.get()),
-        (10_000_000, 9)
+        (QueueLength::Fixed(10_000_000), 9)
     );
 }
 
@@ -150,7 +150,7 @@ fn included_files_come_in_alphabetical_order_and_begin_without_a_listener() {
     .config();
     assert_eq!(
         (config.mqtt.max_queued_messages, config.mqtt.addr.port()),
-        (2, 1999)
+        (QueueLength::Fixed(2), 1999)
     );
     assert_eq!(config.listeners["tcp-1883"].max_connections, 7);
 }

@@ -180,7 +180,7 @@ fn live(
         queue_max: limits.queue_messages_max.into(),
         queues_qos0: limits.queue_qos_0 == QueuedQos0::Kept,
         drops_oldest: limits.queue_drop == QueueDrop::Oldest,
-        queue_is_full: None,
+        queue_is_full: limits.grows.then_some(false),
     }
 }
 

@@ -16,6 +16,7 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
     let status = log.status();
     let outbox_messages = engine.store.table().read().outbox_after(0).count() as u64;
     let unimported = log.read().offline_on(|node| node == 0).sessions;
+    let bytes = log.read().message_bytes();
     QueuesState {
         // The group has the table's voters, so it loses its majority with the table.
         leader_id: engine.store.status().leader.and(status.leader),
@@ -24,7 +25,7 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
         applied_index: status.applied_index,
         log_bytes: status.log_bytes,
         voters: status.voters,
-        bytes: log.bytes(),
+        bytes,
         bytes_max: engine
             .budget
             .of(raftmq_store::budget::Part::Queues)

@@ -1,13 +1,18 @@
 //! The task that makes the queues follow the table. Only the leader of their group works, but every record of this task
 //! counts once, so two leaders do no harm. A new leader derives all open work from the two states.
 
-use super::{chosen_ends::ChosenEnds, ends::Suspects, forwarding};
-use crate::engine::Engine;
+use super::{
+    chosen_ends::ChosenEnds,
+    ends::Suspects,
+    forwarding, limits,
+    sweep::{Rules, Sweep},
+};
+use crate::{clock::wall_clock_ms, engine::Engine};
 use parking_lot::Mutex;
 use raftmq_proto::v1;
 use raftmq_store::{
     RecordsLost, Urgency,
-    queues::{Records, SessionId},
+    queues::{Queues, Record, Records, Room, SessionId},
     table::{Countable, TableEvent},
 };
 use std::{
@@ -18,6 +23,46 @@ use tokio::sync::Notify;
 
 /// The longest pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause between two attempts to get the queues below their mark without a new message.
+const RELIEF_PAUSE: Duration = Duration::from_secs(1);
+
+/// The jobs that an ordinary member gets from other queues in a second, if its own queue can grow.
+const GROWING_PLACES: usize = 8_192;
+
+/// The open work of a node while it leads.
+#[derive(Default)]
+struct Work {
+    suspects: Suspects,
+    sweep: Sweep,
+    room_set_at: Option<Instant>,
+}
+
+impl Work {
+    fn set_room(&mut self, room: Room, queues: &Queues, records: &mut Records) {
+        let has_paused = self
+            .room_set_at
+            .is_none_or(|at| at.elapsed() >= RELIEF_PAUSE);
+        if queues.room() != Some(room) || (has_paused && queues.is_beyond_mark()) {
+            self.room_set_at = Some(Instant::now());
+            records.push(&Record::Room {
+                room,
+                at_ms: wall_clock_ms(),
+            });
+        }
+    }
+}
+
+fn sweep_rules(engine: &Engine, room: Room) -> Rules {
+    let limits = engine.settings.outbound_limits;
+    Rules {
+        pins: room.pins,
+        ordinary_places: match limits.grows {
+            true => GROWING_PLACES,
+            false => (limits.queue_messages_max as usize / 2).max(1),
+        },
+    }
+}
 
 /// Hints that save the task from comparing all sessions in each round.
 #[derive(Default)]
@@ -69,7 +114,7 @@ impl Duties {
 pub(super) async fn run(engine: Arc<Engine>) {
     let duties = &engine.queue_duties;
     // `None` while this node is not on duty.
-    let mut on_duty: Option<Suspects> = None;
+    let mut on_duty: Option<Work> = None;
     while !*engine.ended.borrow() {
         let _ = tokio::time::timeout(PAUSE, duties.wake.notified()).await;
         let (mut hints, earlier) = (std::mem::take(&mut *duties.hints.lock()), on_duty.take());
@@ -86,25 +131,38 @@ pub(super) async fn run(engine: Arc<Engine>) {
                     .map(|(session, _)| session),
             );
         }
-        let mut suspects = earlier.unwrap_or_default();
-        suspects.add(hints.sessions, Instant::now());
-        on_duty = round(&engine, &mut suspects)
-            .await
-            .is_ok()
-            .then_some(suspects);
+        let mut work = earlier.unwrap_or_default();
+        work.suspects.add(hints.sessions, Instant::now());
+        on_duty = round(&engine, &mut work).await.is_ok().then_some(work);
     }
 }
 
-async fn round(engine: &Arc<Engine>, suspects: &mut Suspects) -> Result<(), RecordsLost> {
+async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost> {
     let (mut records, mut ends) = (Records::default(), Records::default());
+    let room = limits::room(engine);
     let unwanted = {
         let queues = engine.store.queues().read();
         let table = engine.store.table().read();
-        if suspects.examine(&queues, &table, Instant::now(), &mut ends) {
+        if work
+            .suspects
+            .examine(&queues, &table, Instant::now(), &mut ends)
+        {
             engine.queue_duties.wake();
         }
+        if let Some(room) = room {
+            work.set_room(room, &queues, &mut records);
+        }
         forwarding::carry(&queues, &table, &mut records);
-        forwarding::reassign(&queues, &table, engine.resolver(), &mut records)
+        let unwanted = forwarding::reassign(&queues, &table, &mut records);
+        // After the orphans, because they would be dropped if a move took their places.
+        if let Some(rules) = room.map(|room| sweep_rules(engine, room))
+            && work
+                .sweep
+                .round(&queues, &table, rules, wall_clock_ms(), &mut records)
+        {
+            engine.queue_duties.wake();
+        }
+        unwanted
     };
     if !ends.is_empty() {
         tokio::spawn(propose_ends(engine.clone(), ends));

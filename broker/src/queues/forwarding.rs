@@ -1,21 +1,19 @@
 //! Messages that enter a queue without a publisher's connection: wills and delayed messages from the table's outbox, and
-//! the messages of a share group member that has ended (§4.8.2).
+//! the messages of a share group member that has ended or is full (§4.8.2).
 
-use super::publication_in;
+use super::{
+    heirs::{Fitness, Heirs},
+    publication_in,
+};
 use crate::{
     clock::wall_clock_ms,
     engine::Engine,
-    ids::ShardId,
-    router::{GroupMember, Resolver},
     shard::{event_loop::mailbox::Mail, publication_of},
 };
-use raftmq_mqtt::{
-    publication::{Origin, Publication},
-    share::Choice,
-};
+use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_proto::v1;
 use raftmq_store::{
-    queues::{Delivery, Message, Queues, Record, Records, Source, TABLE_LOG},
+    queues::{Message, Queues, Record, Records, Source, TABLE_LOG},
     table::{Outgoing, OutgoingKind, Table},
 };
 
@@ -23,7 +21,7 @@ use raftmq_store::{
 const ROUND_BYTES: usize = 1 << 20;
 
 /// The most orphans that one round reassigns.
-const ROUND_ORPHANS: usize = 512;
+const ROUND_ORPHANS: usize = 4_096;
 
 /// Appends the next messages of the table's outbox.
 pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) {
@@ -91,22 +89,23 @@ pub(super) fn forget_carried(engine: &Engine) {
 }
 
 /// Gives each orphan to another member of its group. Returns the messages that have expired or found none.
-pub(super) fn reassign(
-    queues: &Queues,
-    table: &Table,
-    resolver: Resolver,
-    records: &mut Records,
-) -> Vec<Message> {
+pub(super) fn reassign(queues: &Queues, table: &Table, records: &mut Records) -> Vec<Message> {
     let (mut unwanted, mut targets) = (Vec::new(), Vec::new());
     let is_fresh = |p: &Publication<'_>| {
         p.expiry
             .is_none_or(|expiry| expiry.remaining_seconds(wall_clock_ms()).is_some())
     };
+    let mut heirs = Heirs::new(queues, table, wall_clock_ms(), usize::MAX);
     for orphan in queues.orphans().take(ROUND_ORPHANS) {
         let message = queues.message(orphan);
         targets.clear();
         if let Some(publication) = publication_in(message).filter(is_fresh)
-            && let Some(member) = heir(queues, table, resolver, orphan, publication.topic)
+            && let Some(member) = heirs.take(
+                orphan.options().group,
+                publication.topic,
+                Fitness::Full,
+                orphan.number,
+            )
         {
             member.append_target(orphan.options().group, &publication, &mut targets);
         } else {
@@ -118,30 +117,6 @@ pub(super) fn reassign(
         });
     }
     unwanted
-}
-
-/// The member that gets an orphan.
-fn heir(
-    queues: &Queues,
-    table: &Table,
-    resolver: Resolver,
-    orphan: &Delivery,
-    topic: &str,
-) -> Option<GroupMember> {
-    let mut groups = resolver
-        .destinations(table, topic, ShardId(0), Vec::new())
-        .groups
-        .into_iter();
-    let mut members = groups
-        .find(|group| *group.name == *orphan.options().group)?
-        .members;
-    // The message would return at once from a member without a queue.
-    members.retain(|member| {
-        !member.is_queued()
-            || member.recipient.is_inherited
-            || queues.queue(member.recipient.session).is_some()
-    });
-    Choice::in_turn(orphan.number).among(&members).cloned()
 }
 
 pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {
@@ -158,7 +133,7 @@ pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::router::testing::{Cluster, RESOLVER, message};
+    use crate::router::testing::{Cluster, message};
     use raftmq_store::queues::{Claim, Options, Path, SessionId, Target};
 
     fn subscriber(cluster: &mut Cluster, client_id: &str, filter: &str) -> Claim {
@@ -199,7 +174,7 @@ mod tests {
             targets: &targets,
         });
         let mut records = Records::default();
-        let unwanted = reassign(&cluster.queues, &cluster.table, RESOLVER, &mut records);
+        let unwanted = reassign(&cluster.queues, &cluster.table, &mut records);
         // Two leaders may propose the same records.
         cluster.apply(&records);
         cluster.apply(&records);

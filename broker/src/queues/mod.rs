@@ -6,6 +6,9 @@
 //! | `purge` | empties a queue for an operator |
 //! | `gauges` | counts the messages of offline sessions |
 //! | `duties` | the task that makes the queues follow the table, on the node that leads their group |
+//! | `limits` | the settings that records carry |
+//! | `sweep` | finds expired messages, and jobs that wait for an absent member of a share group |
+//! | `heirs` | chooses the member that takes over a job |
 //! | `ends` | finds queues whose session or connection has ended |
 //! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
 //! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
@@ -15,12 +18,16 @@ mod duties;
 mod ends;
 mod forwarding;
 mod gauges;
+mod heirs;
+mod limits;
 mod observer;
 mod purge;
+mod sweep;
 
 pub use duties::Duties;
 pub(crate) use forwarding::{carry_all, carry_places};
 pub(crate) use gauges::count_offline;
+pub(crate) use limits::{notice_protocol, queue_limits};
 pub(crate) use observer::{Lost, News, Passed};
 pub use purge::{PurgeError, purge};
 

@@ -3,7 +3,7 @@
 use super::Resolver;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{
-    queues::{Claim, DropPolicy, Owner, QueueLimits, Queues, Record, Records},
+    queues::{Claim, DropPolicy, Growth, Owner, QueueLimits, Queues, Record, Records},
     table::{NodeId, Table},
 };
 
@@ -105,6 +105,7 @@ impl Cluster {
                 waiting_max: 100,
                 window: 10,
                 policy: DropPolicy::Newest,
+                growth: Growth::Unstated,
             };
             self.record(Record::Claimed(Owner {
                 claim,

@@ -11,10 +11,9 @@ use super::{
     progress::Progress,
 };
 use crate::engine::Engine;
-use raftmq_mqtt::session::QueueDrop;
 use raftmq_store::{
     RecordsLost,
-    queues::{Claim, DropPolicy, Owner, QueueLimits, Queues, Record, Records},
+    queues::{Claim, Owner, QueueLimits, Queues, Record, Records},
     table::{Session, Table},
 };
 use std::{
@@ -204,14 +203,12 @@ fn openings(
 
 pub fn limits_of(engine: &Engine, client_id: &str) -> QueueLimits {
     let limits = engine.settings.outbound_limits_of(client_id);
-    QueueLimits {
-        waiting_max: limits.queue_messages_max,
-        window: engine.settings.max_inflight,
-        policy: match limits.queue_drop {
-            QueueDrop::Newest => DropPolicy::Newest,
-            QueueDrop::Oldest => DropPolicy::Oldest,
-        },
-    }
+    crate::queues::queue_limits(
+        engine,
+        &engine.settings,
+        limits,
+        engine.settings.max_inflight,
+    )
 }
 
 /// The members of the cluster at one moment.

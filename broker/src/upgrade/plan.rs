@@ -8,8 +8,8 @@ use super::{
     progress::Progress,
 };
 use raftmq_store::queues::{
-    Claim, DropPolicy, ImportedDelivery, Options, Owner, Path, QueueLimits, Record, Records,
-    SessionId, Source, Stage, Target,
+    Claim, DropPolicy, Growth, ImportedDelivery, Options, Owner, Path, QueueLimits, Record,
+    Records, SessionId, Source, Stage, Target,
 };
 use std::collections::BTreeMap;
 
@@ -22,6 +22,7 @@ const UNUSED_LIMITS: QueueLimits = QueueLimits {
     waiting_max: 0,
     window: 0,
     policy: DropPolicy::Newest,
+    growth: Growth::Unstated,
 };
 
 /// A journal, ready for its import.

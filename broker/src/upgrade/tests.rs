@@ -13,7 +13,9 @@ use raftmq_mqtt::{
 };
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{
-    queues::{Claim, DropPolicy, Options, Owner, QueueLimits, Queues, Record, Records, SessionId},
+    queues::{
+        Claim, DropPolicy, Growth, Options, Owner, QueueLimits, Queues, Record, Records, SessionId,
+    },
     segments::{self, SegmentLog},
     table::Table,
 };
@@ -75,6 +77,7 @@ fn open(queues: &mut Queues, session: SessionId) {
         waiting_max: 100,
         window: 10,
         policy: DropPolicy::Newest,
+        growth: Growth::Unstated,
     };
     let owner = Owner {
         claim: Claim {

@@ -14,6 +14,7 @@ mod load;
 mod one_node;
 mod partition;
 mod per_listener;
+mod room;
 mod small_disks;
 mod wills;
 

@@ -110,6 +110,12 @@ impl QueueLog {
         self.replica.bytes()
     }
 
+    /// [`Queues::may_refuse`], without the lock.
+    #[inline]
+    pub fn may_refuse(&self) -> bool {
+        self.replica.may_refuse.load(Ordering::Relaxed)
+    }
+
     /// Whether this node is up and considers itself the group's leader.
     pub fn leads(&self) -> bool {
         self.is_leader.load(Ordering::Relaxed) && self.replica.proposals.is_up()

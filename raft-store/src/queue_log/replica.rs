@@ -4,7 +4,7 @@
 
 use std::io::{self, BufReader, Read, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
@@ -51,6 +51,7 @@ pub(crate) struct Replica {
     applied: watch::Sender<u64>,
     bytes: AtomicU64,
     sessions: AtomicU64,
+    pub(super) may_refuse: AtomicBool,
     frozen_bytes: AtomicU64,
 }
 
@@ -67,6 +68,7 @@ impl Replica {
             applied: watch::Sender::new(0),
             bytes: AtomicU64::new(0),
             sessions: AtomicU64::new(0),
+            may_refuse: AtomicBool::new(false),
             frozen_bytes: AtomicU64::new(0),
         }
     }
@@ -101,6 +103,8 @@ impl Replica {
 
     fn measure(&self, queues: &Queues) {
         self.bytes.store(queues.bytes(), Ordering::Relaxed);
+        self.may_refuse
+            .store(queues.may_refuse(), Ordering::Relaxed);
         self.sessions
             .store(queues.iter().len() as u64, Ordering::Relaxed);
     }

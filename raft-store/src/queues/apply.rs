@@ -5,14 +5,14 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::counts::Offline;
+use super::enqueue::Overflow;
 use super::messages::Proposal;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader};
-use super::slots::Slot;
 use super::{
-    Claim, Delivery, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
-    SessionId, Source, Stage, Target,
+    Claim, DropPolicy, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
+    SessionId, Source, Stage, TABLE_LOG, Target,
 };
 
 type Sessions = FxHashMap<SessionId, Arc<Queue>>;
@@ -60,7 +60,10 @@ impl Queues {
         effects: &mut dyn Effects,
     ) -> Result<(), Refusal> {
         match record {
-            Record::Claimed(owner) => self.claim(&owner, effects)?,
+            Record::Claimed(owner) => {
+                let owner = self.completed(owner);
+                self.claim(&owner, effects)?;
+            }
             Record::Disconnected { claim, sent_upto } => {
                 if let Ok(queue) = owned(&mut self.sessions, claim) {
                     self.offline.change(queue, |queue| {
@@ -75,9 +78,14 @@ impl Queues {
                 targets,
             } => {
                 if self.admit(source)? && !targets.is_empty() {
+                    self.ease();
                     let slot = self.messages.insert_from(proposal, frame, at_ms);
-                    self.distribute(slot, targets, effects)?;
+                    self.distribute(slot, targets, Overflow::Orphan, effects)?;
                     self.messages.release(slot);
+                    match source {
+                        Source::Carried { log, .. } if log != TABLE_LOG => self.keep_all(),
+                        _ => self.relieve(at_ms, effects),
+                    }
                 }
             }
             Record::Released { claim, packet_id } => {
@@ -104,7 +112,7 @@ impl Queues {
             Record::Reassigned { number, targets } => {
                 let at = self.orphans.binary_search_by_key(&number, |d| d.number);
                 if let Some(orphan) = at.ok().and_then(|at| self.orphans.remove(at)) {
-                    self.distribute(orphan.slot, targets, effects)?;
+                    self.distribute(orphan.slot, targets, Overflow::Stay, effects)?;
                     self.messages.finish(orphan);
                 }
             }
@@ -113,9 +121,28 @@ impl Queues {
                 owner,
                 unreleased,
                 deliveries,
-            } => self.import(&owner, unreleased, deliveries, effects)?,
+            } => {
+                let owner = self.completed(owner);
+                self.import(&owner, unreleased, deliveries, effects)?;
+                self.keep_all();
+            }
+            Record::Room { room, at_ms } => self.set_room(room, at_ms, effects),
+            Record::Expired { claim, numbers } => self.expire(claim, numbers, effects),
+            Record::Moved {
+                claim,
+                at_ms,
+                moves,
+            } => self.hand_over(claim, at_ms, moves, effects)?,
         }
         Ok(())
+    }
+
+    fn completed<'o>(&mut self, mut owner: Owner<'o>) -> Owner<'o> {
+        if let Some(room) = self.room() {
+            owner.limits = room.complete(owner.limits);
+        }
+        self.has_refusing |= owner.limits.policy == DropPolicy::Refuse;
+        owner
     }
 
     fn claim(&mut self, owner: &Owner<'_>, effects: &mut dyn Effects) -> Result<(), Refusal> {
@@ -187,76 +214,6 @@ impl Queues {
             self.publishers.insert(client, claim.epoch);
         }
         Ok(())
-    }
-
-    fn distribute(
-        &mut self,
-        slot: Slot,
-        mut targets: &[u8],
-        effects: &mut dyn Effects,
-    ) -> Result<(), Malformed> {
-        while !targets.is_empty() {
-            let target = Target::take(&mut targets)?;
-            match target.path {
-                Path::Queue => self.enqueue(slot, target, effects),
-                Path::InheritedQueue(client_id) => {
-                    created(
-                        &mut self.sessions,
-                        &mut self.offline,
-                        target.session,
-                        client_id,
-                        effects,
-                    );
-                    self.enqueue(slot, target, effects);
-                }
-                Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
-            }
-        }
-        Ok(())
-    }
-
-    fn enqueue(
-        &mut self,
-        slot: Slot,
-        Target {
-            session, options, ..
-        }: Target<'_>,
-        effects: &mut dyn Effects,
-    ) {
-        let messages = &mut self.messages;
-        let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) else {
-            // The session has ended since the message was routed.
-            if !options.group.is_empty() {
-                let delivery = messages.delivery(slot, options);
-                self.orphan(delivery, effects);
-            }
-            return;
-        };
-        if queue.is_full(messages.get(slot).at_ms, messages) {
-            let Some(displaced) = self
-                .offline
-                .change(queue, |queue| queue.displace(options.qos, messages))
-            else {
-                return effects.lost(queue, messages.get(slot), Loss::QueueFull);
-            };
-            effects.lost(queue, messages.get(displaced.slot), Loss::QueueFull);
-            messages.finish(displaced);
-        }
-        self.offline.change(queue, |queue| {
-            queue.push(messages.delivery(slot, options), messages)
-        });
-        effects.queued(queue, messages.get(slot), options);
-        queue.assign_ids(self.id_space);
-        if queue.is_connected() {
-            effects.sendable(session, queue);
-        }
-    }
-
-    fn orphan(&mut self, mut delivery: Delivery, effects: &mut dyn Effects) {
-        self.last_orphan += 1;
-        delivery.number = self.last_orphan;
-        self.orphans.push_back(delivery);
-        effects.orphaned();
     }
 
     /// Messages of share groups go to other members, except QoS 2 messages that the client may have [MQTT-4.8.2-5].
@@ -366,6 +323,7 @@ impl Queues {
                         path: Path::Queue,
                         options,
                     },
+                    Overflow::Stay,
                     effects,
                 );
                 self.messages.release(slot);
@@ -382,7 +340,7 @@ fn owned(sessions: &mut Sessions, claim: Claim) -> Result<&mut Queue, Refusal> {
 }
 
 /// The queue of a session, created if there is none.
-fn created<'q>(
+pub(super) fn created<'q>(
     sessions: &'q mut Sessions,
     offline: &mut Offline,
     session: SessionId,

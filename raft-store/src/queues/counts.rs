@@ -65,11 +65,6 @@ impl Queues {
             sum.combined(*counts, u64::saturating_add)
         })
     }
-
-    /// Whether a message that arrives at `now_ms` would exceed the limit of a queue of this state.
-    pub fn is_at_limit(&self, queue: &Queue, now_ms: u64) -> bool {
-        queue.is_full(now_ms, &self.messages)
-    }
 }
 
 /// The sums by node. Every change of a queue stands between [`Offline::subtract`] and [`Offline::add`].

@@ -7,8 +7,10 @@
 //! | `record`, `target`, `reader` | the records and their encoding |
 //! | `batches` | which batches of the log count |
 //! | `apply` | the effect of each record |
+//! | `enqueue` | whether a new message enters a queue |
+//! | `room` | the memory of all queues together |
 //! | `removal` | records that take waiting deliveries out of a queue |
-//! | `queue` | one session: its claim, its limit, and the deliveries that its client may have seen |
+//! | `queue`, `limits` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
@@ -19,7 +21,9 @@ mod apply;
 mod backup;
 mod batches;
 mod counts;
+mod enqueue;
 mod frame;
+mod limits;
 mod messages;
 mod packet_ids;
 mod queue;
@@ -27,6 +31,7 @@ mod reader;
 mod recent;
 mod record;
 mod removal;
+mod room;
 mod slots;
 mod snapshot;
 mod target;
@@ -42,13 +47,16 @@ pub use self::batches::{BatchId, Batches};
 pub use self::counts::Counts;
 use self::counts::Offline;
 pub use self::frame::Frame;
+pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;
-pub use self::queue::{DropPolicy, Queue, QueueLimits};
+pub use self::queue::Queue;
 pub use self::reader::Malformed;
 pub use self::recent::Recent;
 pub use self::record::{Claim, ImportedDelivery, Owner, Record, Records, Source};
+use self::room::Pressure;
+pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 pub use self::snapshot::QUEUES_FORMAT;
 pub use self::target::{Options, Path, Target};
 pub use crate::table::SessionId;
@@ -61,7 +69,7 @@ pub const TABLE_LOG: u64 = 0;
 pub struct Queues {
     sessions: FxHashMap<SessionId, Arc<Queue>>,
     messages: Messages,
-    /// Deliveries of share groups whose chosen member has ended, by ascending number.
+    /// Deliveries of share groups whose chosen member has ended or is full, by ascending number.
     orphans: VecDeque<Delivery>,
     last_orphan: u64,
     /// The last place that was carried from each log.
@@ -70,6 +78,10 @@ pub struct Queues {
     publishers: Recent<u64>,
     offline: Offline,
     id_space: IdSpace,
+    /// `None` until the first [`Record::Room`].
+    pressure: Option<Pressure>,
+    /// See [`Queues::may_refuse`].
+    has_refusing: bool,
 }
 
 /// Why a queue lost a message.
@@ -153,8 +165,13 @@ impl Queues {
         claims.chain(publishers).max().unwrap_or(0)
     }
 
+    /// `false` if no queue has [`DropPolicy::Refuse`]. `true` is only a hint, and can differ between nodes.
+    pub fn may_refuse(&self) -> bool {
+        self.has_refusing
+    }
+
     /// The memory of all messages and deliveries. Equal on all nodes.
-    pub fn bytes(&self) -> u64 {
+    pub fn message_bytes(&self) -> u64 {
         self.messages.bytes()
     }
 }

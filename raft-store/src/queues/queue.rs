@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::messages::Messages;
 use super::packet_ids::IdCounter;
-use super::{Delivery, IdSpace, Owner, Stage};
+use super::{Delivery, DropPolicy, Growth, IdSpace, Owner, QueueLimits, Stage};
 
 /// The queue of a client that keeps up may grow to this multiple of its limit. Messages arrive by the commit, and those
 /// of a whole election arrive at once.
@@ -23,25 +23,8 @@ const BURST_MS: u64 = 3_000;
 /// The capacity that an empty queue keeps while its client is connected.
 const CAPACITY_KEPT: usize = 256;
 
-/// The message that a full queue drops, after all QoS 0 messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DropPolicy {
-    /// The arriving message.
-    Newest = 0,
-    /// The oldest message that is not in flight.
-    Oldest = 1,
-}
-
-/// The limits of one queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueueLimits {
-    /// The most messages that wait behind those in flight.
-    pub waiting_max: u32,
-    /// The most messages in flight on the connection.
-    pub window: u16,
-    /// The policy of a full queue.
-    pub policy: DropPolicy,
-}
+/// A queue with more capacity than a burst needs gives it back while its client reads, not only when it is empty.
+const CAPACITY_LARGE: usize = 32_768;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
@@ -57,7 +40,7 @@ pub struct Queue {
     client_id: Arc<str>,
     node: u64,
     epoch: u64,
-    limits: QueueLimits,
+    pub(super) limits: QueueLimits,
     pub(super) presence: Presence,
     pub(super) unreleased: BTreeSet<u16>,
     /// By ascending number. While the client is offline, those with `Stage::Waiting` come last.
@@ -79,6 +62,7 @@ impl Queue {
                 waiting_max: u32::MAX,
                 window: 0,
                 policy: DropPolicy::Newest,
+                growth: Growth::Unstated,
             },
             presence: Presence::Offline,
             unreleased: BTreeSet::new(),
@@ -232,21 +216,67 @@ impl Queue {
 
     /// Whether a message that arrives at `now_ms` exceeds the limit.
     pub(super) fn is_full(&self, now_ms: u64, messages: &Messages) -> bool {
-        let (len, waiting_max) = (self.deliveries.len(), self.limits.waiting_max as usize);
-        if len < waiting_max {
-            return false;
+        self.deliveries.len() >= self.limits.waiting_max as usize
+            && self.places(now_ms, messages) == 0
+    }
+
+    /// The number of further messages that stay within the limit.
+    pub(super) fn places(&self, now_ms: u64, messages: &Messages) -> usize {
+        if self.limits.growth == Growth::Auto {
+            return usize::MAX;
         }
-        let is_recent = |d: &Delivery| now_ms.saturating_sub(messages.get(d.slot).at_ms) < BURST_MS;
         let keeps_up = self.presence == Presence::Acknowledging
-            && self.deliveries.front().is_some_and(is_recent);
-        len >= (waiting_max + self.in_flight()) * if keeps_up { BURST_FACTOR } else { 1 }
+            && !self.deliveries.is_empty()
+            && self.is_up_to_date(now_ms, messages);
+        let most = self.limits.waiting_max as usize + self.in_flight();
+        (most * if keeps_up { BURST_FACTOR } else { 1 }).saturating_sub(self.deliveries.len())
+    }
+
+    /// Whether the client is connected, and no message has waited long for it.
+    pub(super) fn is_up_to_date(&self, now_ms: u64, messages: &Messages) -> bool {
+        let is_recent = |d: &Delivery| now_ms.saturating_sub(messages.get(d.slot).at_ms) < BURST_MS;
+        self.is_connected() && self.deliveries.front().is_none_or(is_recent)
+    }
+
+    pub(super) fn has_qos_0(&self) -> bool {
+        self.qos_0_count > 0
+    }
+
+    /// The ascending positions of at least one delivery, and of about `bytes`, that give way when memory is short: QoS 0
+    /// first, then as the policy says.
+    pub(super) fn victims(&self, bytes: u64, messages: &Messages) -> Vec<usize> {
+        let (reach, len) = (self.lazy_reach(), self.deliveries.len());
+        let is_removable = |at: &usize| self.is_removable(*at, &reach);
+        let enough = |all: &mut dyn Iterator<Item = usize>| {
+            let (mut positions, mut freed) = (Vec::new(), 0);
+            while freed < bytes.max(1)
+                && let Some(at) = all.next()
+            {
+                freed += messages.weight(&self.deliveries[at]);
+                positions.push(at);
+            }
+            positions.sort_unstable();
+            positions
+        };
+        if self.has_qos_0() {
+            return enough(&mut (0..len).rev().filter(|at| self.deliveries[*at].qos == 0));
+        }
+        let waiting = match self.limits.policy {
+            DropPolicy::Oldest => self.in_flight().min(len),
+            DropPolicy::Newest | DropPolicy::Refuse => len,
+        };
+        let oldest = enough(&mut (waiting..len).filter(is_removable));
+        match oldest.is_empty() {
+            true => enough(&mut (0..waiting).rev().filter(is_removable)),
+            false => oldest,
+        }
     }
 
     /// Removes the delivery that gives way to a new one with this QoS. `None`: the new one is dropped.
     pub(super) fn displace(&mut self, qos: u8, messages: &Messages) -> Option<Delivery> {
         let at = match self.limits.policy {
             _ if qos > 0 && self.qos_0_count > 0 => self.deliveries.iter().position(|d| d.qos == 0),
-            DropPolicy::Newest => None,
+            DropPolicy::Newest | DropPolicy::Refuse => None,
             DropPolicy::Oldest => self
                 .oldest()
                 .filter(|at| qos > 0 || self.deliveries[*at].qos == 0),
@@ -273,6 +303,13 @@ impl Queue {
         (start..end)
             .zip(self.deliveries.range(start..end))
             .filter(move |(at, _)| self.is_removable(*at, &reach))
+    }
+
+    /// The [removable](Queue::removable) deliveries that wait behind those in flight.
+    pub fn unsent(&self, numbers: RangeInclusive<u64>) -> impl Iterator<Item = (usize, &Delivery)> {
+        let in_flight = self.in_flight();
+        self.removable(numbers)
+            .filter(move |(at, d)| *at >= in_flight && d.stage != Stage::Sent)
     }
 
     fn lazy_reach(&self) -> LazyCell<usize, impl FnOnce() -> usize> {
@@ -307,7 +344,7 @@ impl Queue {
         removed
     }
 
-    pub(super) fn free_spare_capacity(&mut self) {
+    fn free_spare_capacity(&mut self) {
         let kept = if self.is_connected() {
             CAPACITY_KEPT
         } else {
@@ -371,8 +408,8 @@ impl Queue {
         if self.is_connected() {
             self.presence = Presence::Acknowledging;
         }
-        if self.deliveries.is_empty() {
-            self.deliveries.shrink_to(CAPACITY_KEPT);
+        if self.deliveries.is_empty() || self.deliveries.capacity() > CAPACITY_LARGE {
+            self.free_spare_capacity();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The changes of the queues. Each is a tag byte and its fields in order, and is applied from its encoding in place.
 
 use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
-use super::{DropPolicy, Options, QueueLimits, SessionId, Stage};
+use super::{Options, QueueLimits, Room, SessionId, Stage};
 
 /// One connection's right to a session. A later claim invalidates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -102,6 +102,22 @@ pub enum Record<'a> {
     },
     /// An operator drops the [removable](super::Queue::removable) deliveries up to the number `upto`. Protocol version 7.
     Purged { session: SessionId, upto: u64 },
+    /// The leader's settings at `at_ms`. The rules for the memory of all queues apply from the first of these records
+    /// on. Protocol version 7.
+    Room { room: Room, at_ms: u64 },
+    /// The messages of the [unsent](super::Queue::unsent) deliveries with these ascending numbers, in little endian, have
+    /// expired. Protocol version 7.
+    Expired {
+        claim: Claim,
+        numbers: &'a [[u8; 8]],
+    },
+    /// Unsent jobs of share groups go to other members. `moves` has ascending numbers in little endian, each followed
+    /// by one encoded target. Protocol version 7.
+    Moved {
+        claim: Claim,
+        at_ms: u64,
+        moves: &'a [u8],
+    },
 }
 
 /// A delivery in [`Record::Imported`].
@@ -193,6 +209,9 @@ const ENDED: u8 = 7;
 const REASSIGNED: u8 = 8;
 const IMPORTED: u8 = 9;
 const PURGED: u8 = 10;
+const ROOM: u8 = 11;
+const EXPIRED: u8 = 12;
+const MOVED: u8 = 13;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -261,6 +280,26 @@ impl<'a> Record<'a> {
                 put_u64(out, session.0);
                 put_u64(out, upto);
             }
+            Record::Room { room, at_ms } => {
+                out.push(ROOM);
+                room.append_to(out);
+                put_u64(out, at_ms);
+            }
+            Record::Expired { claim, numbers } => {
+                out.push(EXPIRED);
+                claim.append_to(out);
+                put_bytes(out, numbers.as_flattened());
+            }
+            Record::Moved {
+                claim,
+                at_ms,
+                moves,
+            } => {
+                out.push(MOVED);
+                claim.append_to(out);
+                put_u64(out, at_ms);
+                put_bytes(out, moves);
+            }
         }
     }
 
@@ -304,6 +343,19 @@ impl<'a> Record<'a> {
                 session: SessionId(from.u64()?),
                 upto: from.u64()?,
             },
+            ROOM => Record::Room {
+                room: Room::read(from)?,
+                at_ms: from.u64()?,
+            },
+            EXPIRED => Record::Expired {
+                claim: Claim::read(from)?,
+                numbers: from.packed()?,
+            },
+            MOVED => Record::Moved {
+                claim: Claim::read(from)?,
+                at_ms: from.u64()?,
+                moves: from.bytes()?,
+            },
             _ => return Err(Malformed),
         })
     }
@@ -328,9 +380,7 @@ impl<'a> Owner<'a> {
         self.claim.append_to(out);
         put_bytes(out, self.client_id.as_bytes());
         put_u64(out, self.node);
-        out.extend_from_slice(&self.limits.waiting_max.to_le_bytes());
-        put_u16(out, self.limits.window);
-        out.push(self.limits.policy as u8);
+        self.limits.append_to(out);
     }
 
     pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
@@ -338,15 +388,7 @@ impl<'a> Owner<'a> {
             claim: Claim::read(from)?,
             client_id: from.text()?,
             node: from.u64()?,
-            limits: QueueLimits {
-                waiting_max: from.u32()?,
-                window: from.u16()?,
-                policy: match from.u8()? {
-                    0 => DropPolicy::Newest,
-                    1 => DropPolicy::Oldest,
-                    _ => return Err(Malformed),
-                },
-            },
+            limits: QueueLimits::read(from)?,
         })
     }
 }

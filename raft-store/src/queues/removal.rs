@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Effects, Loss, Queues, SessionId};
+use super::reader::{Malformed, Reader};
+use super::slots::Slot;
+use super::{Claim, Effects, Loss, Path, Queues, SessionId, Target};
 
 impl Queues {
     pub(super) fn purge(&mut self, session: SessionId, upto: u64, effects: &mut dyn Effects) {
@@ -12,6 +14,64 @@ impl Queues {
             .flat_map(|queue| queue.removable(0..=upto));
         let positions: Vec<_> = removable.map(|(at, _)| at).collect();
         self.remove(session, &positions, Some(Loss::Purged), effects);
+    }
+
+    pub(super) fn expire(&mut self, claim: Claim, numbers: &[[u8; 8]], effects: &mut dyn Effects) {
+        let numbers: Vec<_> = numbers
+            .iter()
+            .map(|number| u64::from_le_bytes(*number))
+            .collect();
+        let found = self.find_unsent(claim, &numbers);
+        let positions: Vec<_> = found.into_iter().map(|(_, at, _)| at).collect();
+        self.remove(claim.session, &positions, Some(Loss::Expired), effects);
+    }
+
+    /// A job whose new member has ended or is full stays where it is, so a move loses nothing.
+    pub(super) fn hand_over(
+        &mut self,
+        claim: Claim,
+        now_ms: u64,
+        moves: &[u8],
+        effects: &mut dyn Effects,
+    ) -> Result<(), Malformed> {
+        let (mut from, mut numbers, mut targets) = (Reader(moves), Vec::new(), Vec::new());
+        while !from.is_empty() {
+            numbers.push(from.u64()?);
+            targets.push(Target::take(&mut from.0)?);
+        }
+        let mut positions = Vec::new();
+        for (index, at, slot) in self.find_unsent(claim, &numbers) {
+            let target = targets[index];
+            let heir = self
+                .queue(target.session)
+                .filter(|_| target.session != claim.session);
+            match target.path {
+                Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
+                _ if heir.is_some_and(|heir| !heir.is_full(now_ms, &self.messages)) => {
+                    self.append(slot, target, effects);
+                }
+                _ => continue,
+            }
+            positions.push(at);
+        }
+        self.remove(claim.session, &positions, None, effects);
+        Ok(())
+    }
+
+    /// The index, position and message of each of the ascending `numbers` that is still unsent. A later connection may
+    /// have sent more than the state knows, so nothing is found after a new claim.
+    fn find_unsent(&self, claim: Claim, numbers: &[u64]) -> Vec<(usize, usize, Slot)> {
+        let queue = self
+            .queue(claim.session)
+            .filter(|queue| queue.epoch() == claim.epoch);
+        let (Some(queue), Some(first), Some(last)) = (queue, numbers.first(), numbers.last())
+        else {
+            return Vec::new();
+        };
+        let unsent = queue.unsent(*first..=*last);
+        let found =
+            unsent.filter_map(|(at, d)| Some((numbers.binary_search(&d.number).ok()?, at, d.slot)));
+        found.collect()
     }
 
     /// Removes the deliveries at these ascending positions. Without a `loss` they live on in other queues.

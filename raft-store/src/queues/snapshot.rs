@@ -12,11 +12,16 @@ use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
 use super::recent::GENERATION_MAX;
+use super::room::Pressure;
 use super::slots::Slot;
-use super::{Claim, Delivery, IdSpace, Options, Owner, Queue, Queues, SessionId, Stage};
+use super::{
+    Claim, Delivery, DropPolicy, Growth, IdSpace, Options, Owner, Queue, Queues, SessionId, Stage,
+};
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 2;
+pub const QUEUES_FORMAT: u16 = 3;
+/// The format of a state without anything of protocol version 7. Nodes of version 6 read and hash only this one and 1.
+const WITHOUT_ROOM: u16 = 2;
 /// The format of a state without publishers. Nodes of protocol versions 4 and 5 read and hash only this one.
 const WITHOUT_PUBLISHERS: u16 = 1;
 
@@ -26,6 +31,7 @@ const MESSAGE: u8 = 3;
 const DELIVERY: u8 = 4;
 const END: u8 = 5;
 const PUBLISHERS: u8 = 6;
+const PRESSURE: u8 = 7;
 
 fn is_known(format: u16) -> bool {
     (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
@@ -47,9 +53,11 @@ impl Queues {
             item: Vec::new(),
             written: FxHashMap::default(),
         };
+        let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
         let format = match self.publishers.is_empty() {
+            _ if self.pressure.is_some() || self.iter().any(states_growth) => QUEUES_FORMAT,
             true => WITHOUT_PUBLISHERS,
-            false => QUEUES_FORMAT,
+            false => WITHOUT_ROOM,
         };
         writer.item(HEADER, |out| {
             put_u16(out, format);
@@ -61,6 +69,9 @@ impl Queues {
                 put_u64(out, *place);
             }
         })?;
+        if let Some(pressure) = &self.pressure {
+            writer.item(PRESSURE, |out| pressure.append_to(out))?;
+        }
         for generation in self
             .publishers
             .generations
@@ -206,6 +217,7 @@ impl Loader {
             HEADER if !self.has_header => self.header(from)?,
             _ if !self.has_header => return Err(Malformed),
             PUBLISHERS => self.publishers(from)?,
+            PRESSURE => self.state.pressure = Some(Pressure::read(from)?),
             QUEUE => self.queue(from)?,
             MESSAGE => {
                 let at_ms = from.u64()?;
@@ -289,6 +301,7 @@ impl Loader {
         }
         for (_, queue) in &self.queues {
             self.state.offline.add(queue);
+            self.state.has_refusing |= queue.limits().policy == DropPolicy::Refuse;
         }
         let queues = self.queues.into_iter();
         self.state.sessions = queues.map(|(id, queue)| (id, Arc::new(queue))).collect();

@@ -21,7 +21,9 @@ use crate::identity::{self, Identity};
 use crate::log::offline;
 use crate::queue_log::offline::State;
 use crate::queue_log::replica::Replica;
-use crate::queues::{self, Claim, DropPolicy, QueueLimits, Queues, Record, Records, TABLE_LOG};
+use crate::queues::{
+    self, Claim, DropPolicy, Growth, QueueLimits, Queues, Record, Records, TABLE_LOG,
+};
 use crate::raft_types::{
     LogId, Member, Membership, QUEUES_GROUP, SnapshotMeta, StoredMembership, TABLE_GROUP,
 };
@@ -175,6 +177,7 @@ fn add_missing_queues(table: &Table, queues: &mut Queues) -> io::Result<()> {
                     waiting_max: u32::MAX,
                     window: 0,
                     policy: DropPolicy::Newest,
+                    growth: Growth::Unstated,
                 },
             };
             records.push(&Record::Imported {

@@ -12,8 +12,8 @@ use super::*;
 use crate::identity::DataDir;
 use crate::log::offline;
 use crate::queues::{
-    self, Claim, DropPolicy, Options, QueueLimits, Record, Records, SessionId, Source, TABLE_LOG,
-    Target,
+    self, Claim, DropPolicy, Growth, Options, QueueLimits, Record, Records, SessionId, Source,
+    TABLE_LOG, Target,
 };
 use crate::raft_types::{Command, LogEntry, LogId, Member, Membership, QUEUES_GROUP, TABLE_GROUP};
 use crate::rollback::origin::Origin;
@@ -133,6 +133,7 @@ impl Logs {
                 waiting_max: 10,
                 window: 10,
                 policy: DropPolicy::Newest,
+                growth: Growth::Unstated,
             },
         }));
         let mut targets = Vec::new();

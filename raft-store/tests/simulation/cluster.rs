@@ -21,6 +21,8 @@ pub struct Setup {
     pub nodes: usize,
     pub without: Option<Rule>,
     pub traces: bool,
+    /// The room that the leader sets. `None`: the cluster uses no record of protocol version 7.
+    pub room_bytes: Option<u64>,
 }
 
 /// The properties of a run that its seed chooses.
@@ -134,7 +136,10 @@ impl Cluster {
                     ..Client::default()
                 })
                 .collect(),
-            ledger: Ledger::default(),
+            ledger: Ledger {
+                room_bytes: setup.room_bytes,
+                ..Ledger::default()
+            },
         }
     }
 

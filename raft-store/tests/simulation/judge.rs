@@ -158,7 +158,7 @@ impl Cluster {
             }
         }
         let reference = &self.group.reference;
-        if reference.queues.bytes() > 0
+        if reference.queues.message_bytes() > 0
             || reference
                 .queues
                 .iter()

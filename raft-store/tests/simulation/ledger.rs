@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_store::queues::{Effects, Loss, Message, Queue, SessionId};
+use raftmq_store::queues::{DropPolicy, Effects, Growth, Loss, Message, Queue, SessionId};
 
-use crate::table::{CLIENT_IDS, Publication};
+use crate::table::{CLIENT_IDS, Publication, granted};
+
+/// A room that no run fills.
+pub const AMPLE_BYTES: u64 = 1 << 30;
 
 /// The position of a message in the ledger. It is also the message's frame.
 pub type Serial = usize;
@@ -73,6 +76,7 @@ pub struct Ledger {
     pub latest_epochs: [u64; CLIENT_IDS.len()],
     /// How often each notable situation has occurred.
     pub situations: BTreeMap<&'static str, u64>,
+    pub room_bytes: Option<u64>,
     /// The first broken guarantee.
     pub failure: Option<String>,
 }
@@ -106,16 +110,33 @@ impl Ledger {
 
 impl Effects for Ledger {
     fn lost(&mut self, queue: &Queue, message: &Message, loss: Loss) {
-        if loss == Loss::QueueFull {
-            self.count("full queue");
-            // A displaced delivery has left the queue already.
-            if queue.after(0).len() + 1 < queue.limits().waiting_max as usize {
-                self.fail_message(serial(message), "is dropped below the limit");
-            }
-            self.fates[serial(message)]
-                .excused
-                .insert(queue.client_id().parse().expect("a number"));
+        let (serial, limits) = (serial(message), queue.limits());
+        let (fate, client) = (
+            &self.fates[serial],
+            queue.client_id().parse().expect("a number"),
+        );
+        let must_stay =
+            limits.policy == DropPolicy::Refuse && granted(client, fate.topic, fate.qos) > 0;
+        // A displaced delivery has left the queue already.
+        let is_short = queue.after(0).len() + 1 < limits.waiting_max as usize;
+        let (situation, is_wrong) = match loss {
+            Loss::SessionEnded => return,
+            Loss::QueueFull => (
+                "full queue",
+                must_stay || is_short || limits.growth == Growth::Auto,
+            ),
+            Loss::NoRoom => (
+                "no room",
+                must_stay || self.room_bytes.is_none_or(|bytes| bytes == AMPLE_BYTES),
+            ),
+            Loss::Expired => ("expired in a queue", fate.expires_at.is_none()),
+            Loss::Purged => ("purged", false),
+        };
+        self.count(situation);
+        if is_wrong {
+            self.fail_message(serial, &format!("is dropped without cause ({situation})"));
         }
+        self.fates[serial].excused.insert(client);
     }
 
     fn orphaned(&mut self) {

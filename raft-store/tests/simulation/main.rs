@@ -52,9 +52,18 @@ fn seeds(count: u64) -> Box<dyn Iterator<Item = u64>> {
 
 /// Returns how often each notable situation occurred.
 fn play(nodes: usize, seeds: impl Iterator<Item = u64>) -> BTreeMap<&'static str, u64> {
+    play_with(nodes, None, seeds)
+}
+
+fn play_with(
+    nodes: usize,
+    room_bytes: Option<u64>,
+    seeds: impl Iterator<Item = u64>,
+) -> BTreeMap<&'static str, u64> {
     let setup = Setup {
         nodes,
         without: None,
+        room_bytes,
         traces: variable("RAFTMQ_SEED").is_some(),
     };
     let mut situations = BTreeMap::new();
@@ -89,6 +98,23 @@ fn five_nodes_keep_the_guarantees() {
 }
 
 #[test]
+fn queues_that_share_a_small_room_keep_the_guarantees() {
+    let situations = play_with(3, Some(3_000), seeds(100));
+    assert!(situations.contains_key("no room") || variable("RAFTMQ_SEED").is_some());
+}
+
+#[test]
+fn purges_expiry_and_moves_keep_the_guarantees() {
+    let situations = play_with(3, Some(ledger::AMPLE_BYTES), seeds(100));
+    for situation in ["purged", "expired in a queue", "job is to move"] {
+        assert!(
+            situations.contains_key(situation) || variable("RAFTMQ_SEED").is_some(),
+            "{situation}"
+        );
+    }
+}
+
+#[test]
 fn the_runs_reach_the_rare_situations() {
     let situations = play(3, 0..50);
     for situation in [
@@ -115,6 +141,7 @@ fn each_rule_that_is_left_out_is_noticed() {
                     nodes: 3,
                     without,
                     traces: false,
+                    room_bytes: None,
                 },
                 seed,
             )

@@ -9,7 +9,7 @@ use crate::ledger::Ledger;
 use crate::rules::Rule;
 use crate::table::{Command, PERSISTENT, Table};
 
-const STEPS: usize = 8_000;
+pub const STEPS: usize = 8_000;
 const STALL_STEPS: u64 = 300;
 const RECOVERY_ROUNDS_MAX: usize = 2_000;
 
@@ -131,7 +131,7 @@ impl Cluster {
         self.run_until("all nodes but one serve", Cluster::serves_despite_cut);
         self.cut.clear();
 
-        if self.conditions.waiting_max == ROOMY {
+        if self.conditions.waiting_max == ROOMY && self.setup.room_bytes.is_none() {
             self.run_until("only unacknowledged messages remain", Cluster::is_at_rest);
         }
         for client in &mut self.clients {

@@ -196,7 +196,7 @@ fn taken(live: Option<&LiveSubscriber>, qos: u8) -> Reason {
     let (queue, most) = (live.queue, live.queue_max);
     if qos == 0 {
         return match (live.connected, live.slow) {
-            (false, _) if live.queues_qos0 && queue < most => (
+            (false, _) if live.queues_qos0 && !live.queue_is_full.unwrap_or(queue >= most) => (
                 Outcome::Queued,
                 "offline",
                 format!("the client is offline; {queue} of {most} are queued"),

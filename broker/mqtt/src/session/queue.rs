@@ -35,6 +35,8 @@ pub enum QueuedQos0 {
 pub struct OutboundLimits {
     /// Maximum number of queued messages.
     pub queue_messages_max: u32,
+    /// Whether the queue may exceed that number while the sessions have plenty of memory.
+    pub grows: bool,
     /// The drop policy of a full queue.
     pub queue_drop: QueueDrop,
     /// Whether QoS 0 messages are queued while the client is offline.

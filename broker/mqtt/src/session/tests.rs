@@ -39,6 +39,7 @@ impl Peer {
     fn with_limits(window: u16, queue_drop: QueueDrop, queue_qos_0: QueuedQos0) -> Peer {
         let limits = OutboundLimits {
             queue_messages_max: 3,
+            grows: false,
             queue_drop,
             queue_qos_0,
         };
@@ -316,6 +317,7 @@ fn a_ticket_of_a_replaced_session_acknowledges_nothing_in_the_new_session() {
     let old = peer.session.inbound.defer(AtLeastOnce, 1);
     let limits = OutboundLimits {
         queue_messages_max: 3,
+        grows: false,
         queue_drop: QueueDrop::Newest,
         queue_qos_0: QueuedQos0::Dropped,
     };

@@ -16,6 +16,7 @@ pub const QUEUE_MAX: u32 = 25;
 
 const LIMITS: OutboundLimits = OutboundLimits {
     queue_messages_max: QUEUE_MAX,
+    grows: false,
     queue_drop: QueueDrop::Newest,
     queue_qos_0: QueuedQos0::Dropped,
 };

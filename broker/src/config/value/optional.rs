@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use super::{Input, Value};
 use crate::config::origin::Problem;
+use crate::config::queue_length::QueueLength;
 use crate::config::settings::Range;
-use crate::config::types::{ByteCount, Durability, ProxyProtocol};
+use crate::config::types::{ByteCount, Durability, ProxyProtocol, QueueDrop};
 
 macro_rules! optional {
     ($($type:ty = $start:expr),+ $(,)?) => {$(
@@ -44,5 +45,7 @@ optional! {
     Duration = Duration::ZERO,
     ProxyProtocol = ProxyProtocol::Off,
     Durability = Durability::Disk,
+    QueueLength = QueueLength::Auto,
+    QueueDrop = QueueDrop::Newest,
     SocketAddr = SocketAddr::from(([0, 0, 0, 0], 0)),
 }

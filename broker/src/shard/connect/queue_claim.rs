@@ -16,9 +16,9 @@ use crate::{
     queues::carry_places,
     shard::{Shard, ShardRef, sessions::SessionKey},
 };
-use raftmq_mqtt::{codec::ReasonCode, session::QueueDrop};
+use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::{
-    queues::{Claim, DropPolicy, Owner, QueueLimits, Record, Records, TABLE_LOG},
+    queues::{Claim, Owner, Record, Records, TABLE_LOG},
     table::Previous,
 };
 use std::time::Duration;
@@ -75,6 +75,9 @@ pub(super) async fn claim_queue(
     let Some(claim) = won.queue else {
         return Ok(());
     };
+    crate::queues::notice_protocol(&engine);
+    let window = request.receive_maximum.min(settings.max_inflight);
+    let limits = crate::queues::queue_limits(&engine, settings, settings.outbound_limits, window);
     let applied = {
         let mut shard = shard.lock();
         shard.claimant().replace_connection(key, won.epoch);
@@ -82,7 +85,7 @@ pub(super) async fn claim_queue(
             claim,
             client_id,
             node: engine.node_id,
-            limits: limits(request, settings),
+            limits,
         }));
         shard.records_applied()
     };
@@ -130,15 +133,4 @@ fn is_end_recorded(engine: &Engine, claim: Claim, previous: Previous) -> bool {
     queues
         .queue(claim.session)
         .is_some_and(|queue| queue.epoch() >= previous.epoch.0 && !queue.is_connected())
-}
-
-fn limits(request: &ConnectRequest, settings: &EngineSettings) -> QueueLimits {
-    QueueLimits {
-        waiting_max: settings.outbound_limits.queue_messages_max,
-        window: request.receive_maximum.min(settings.max_inflight),
-        policy: match settings.outbound_limits.queue_drop {
-            QueueDrop::Newest => DropPolicy::Newest,
-            QueueDrop::Oldest => DropPolicy::Oldest,
-        },
-    }
 }

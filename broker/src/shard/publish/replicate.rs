@@ -8,11 +8,12 @@ use super::{
     Publishing,
     parked::Gate,
     pending_acks::{AckId, ReplyTo},
-    route::Route,
+    route::{Queued, Route},
 };
 use crate::{
     config::Durability,
     log_limit::LogLimit,
+    router::{GroupMember, Recipient},
     shard::sessions::{SessionEntry, SessionKey},
 };
 use raftmq_mqtt::{
@@ -21,6 +22,7 @@ use raftmq_mqtt::{
 };
 use raftmq_store::{
     Pledge,
+    budget::Part,
     queues::{Claim, Source},
 };
 use std::sync::Arc;
@@ -105,8 +107,9 @@ impl Publishing<'_> {
     ) {
         let queued = route.queued(self.engine, self.extensions, publication.topic);
         let is_delayed = matches!(reply_to, ReplyTo::Delayed(_));
-        if queued.is_some() && !is_delayed && self.engine.are_queues_full() {
-            self.log_refusal();
+        let checked = queued.filter(|_| !is_delayed);
+        if let Some(why) = checked.and_then(|queued| self.refusal(publication, route, queued)) {
+            self.log_refusal(why);
             return self.refuse_pending_ack(reply_to);
         }
         let publisher = self.persistent_publisher(&reply_to);
@@ -176,13 +179,66 @@ impl Publishing<'_> {
         }
     }
 
-    fn log_refusal(&self) {
-        if let Some(left_out) = REFUSED.admit(self.clock.now) {
-            let left_out = Some(left_out).filter(|count| *count > 0);
-            let why = match self.engine.store.queues().lacks_disk_space() {
+    /// Why the queues do not take a message, if they do not.
+    #[inline]
+    fn refusal(
+        &self,
+        publication: &Publication<'_>,
+        route: &Route,
+        queued: &Queued,
+    ) -> Option<&'static str> {
+        let log = self.engine.store.queues();
+        if self.engine.are_queues_full() {
+            return Some(match log.lacks_disk_space() {
                 true => "the disks are nearly full",
                 false => "all queues together have reached mqtt.max_queued_bytes",
-            };
+            });
+        }
+        let is_refused = log.may_refuse() && self.meets_refusing_queue(publication, route, queued);
+        is_refused.then_some("the queue of a subscriber is full, and its queue_drop is refuse")
+    }
+
+    /// A share group refuses only if no member has room, or if the member to which the message is pinned has none.
+    #[cold]
+    fn meets_refusing_queue(
+        &self,
+        publication: &Publication<'_>,
+        route: &Route,
+        queued: &Queued,
+    ) -> bool {
+        let queues = self.engine.store.queues().read();
+        let (bytes, now_ms) = (publication.payload.len() as u64, self.clock.unix_ms());
+        let refuses = |recipient: Recipient| {
+            let queue = queues.queue(recipient.session);
+            queue.is_some_and(|queue| queues.refuses(queue, bytes, now_ms))
+        };
+        let member_refuses = |member: &GroupMember| member.is_queued() && refuses(member.recipient);
+        let is_full = |member: &GroupMember| {
+            let queue = queues.queue(member.recipient.session);
+            member_refuses(member) || queue.is_some_and(|queue| queues.is_at_limit(queue, now_ms))
+        };
+        let groups = &route.others.groups;
+        queued
+            .subscribers
+            .iter()
+            .any(|subscriber| refuses(subscriber.recipient))
+            || match queues.room().is_some_and(|room| room.pins) {
+                true => {
+                    let mut chosen = self.chooser(publication).members(groups, 0);
+                    chosen.any(|(_, member)| member.is_some_and(member_refuses))
+                }
+                false => groups.iter().any(|group| {
+                    group.members.iter().all(is_full) && group.members.iter().any(member_refuses)
+                }),
+            }
+    }
+
+    fn log_refusal(&self, why: &str) {
+        if !self.engine.store.queues().lacks_disk_space() {
+            self.engine.budget.of(Part::Queues).count_limited();
+        }
+        if let Some(left_out) = REFUSED.admit(self.clock.now) {
+            let left_out = Some(left_out).filter(|count| *count > 0);
             tracing::warn!(
                 left_out,
                 "a message for persistent sessions was refused: {why}"

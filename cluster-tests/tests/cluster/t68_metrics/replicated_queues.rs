@@ -80,6 +80,7 @@ async fn a_queue_is_counted_once_while_connected_offline_and_without_its_node() 
 async fn full_queues_are_explained_until_the_session_is_ended() {
     let cluster = Setup::nodes(1)
         .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "4KiB")
+        .set("RAFTMQ_MQTT_QUEUE_DROP", "refuse")
         .start()
         .await;
     let mut mute = raw(&cluster, 1, 4, "mute", false).await;

@@ -11,7 +11,12 @@ use super::reference::{all_still_there, versions};
 type Way<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);
 
 /// Defaults that have changed: setting, old value, reason.
-const CHANGED_DEFAULTS: [(&str, &str, &str); 3] = [
+const CHANGED_DEFAULTS: [(&str, &str, &str); 4] = [
+    (
+        "mqtt.max_queued_messages",
+        "1000",
+        "an offline client lost acknowledged messages while the memory was nearly unused",
+    ),
     (
         "mqtt.tcp_keepalive",
         r#""0s""#,

@@ -8,8 +8,8 @@ use super::subscribe_and_leave;
 
 const QUOTA_EXCEEDED: u8 = 0x97;
 const PAYLOAD_BYTES: usize = 100 << 10;
-/// The last of these messages crosses the limit of 1 MiB.
-const ACCEPTED: u8 = 11;
+/// A refusing queue with these messages has more than four times the space that remains below 90 % of 1 MiB.
+const ACCEPTED: u8 = 8;
 
 async fn fill_queues(publisher: &Client) {
     for number in 0..ACCEPTED {
@@ -37,7 +37,9 @@ async fn receive_accepted(client: &mut Client) {
 }
 
 fn limited(nodes: u64) -> Setup {
-    Setup::nodes(nodes).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB")
+    Setup::nodes(nodes)
+        .set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB")
+        .set("RAFTMQ_MQTT_QUEUE_DROP", "refuse")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

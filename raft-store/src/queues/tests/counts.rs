@@ -4,6 +4,12 @@ use super::*;
 
 /// Compares the sums with a recount. All tests do so after each record.
 pub(super) fn check(queues: &Queues) {
+    for (_, queue) in queues.iter() {
+        let weights = queue
+            .after(0)
+            .map(|delivery| queues.messages.weight(delivery));
+        assert_eq!(queue.bytes(), weights.sum::<u64>());
+    }
     let mut recounted = Queues::default();
     queues
         .iter()

@@ -6,6 +6,8 @@ mod encoding;
 mod limits;
 mod packet_ids;
 mod publishers;
+mod removal;
+mod room;
 mod sessions;
 
 use super::*;
@@ -29,6 +31,7 @@ const fn limits(waiting_max: u32, window: u16, policy: DropPolicy) -> QueueLimit
         waiting_max,
         window,
         policy,
+        growth: Growth::Unstated,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raftmq_store::queues::{Claim, DropPolicy, Owner, QueueLimits, Record, TABLE_LOG};
+use raftmq_store::queues::{Claim, DropPolicy, Growth, Owner, QueueLimits, Record, TABLE_LOG};
 
 use super::Purpose;
 use super::delivering::Outbound;
@@ -145,7 +145,13 @@ impl Cluster {
         } else {
             DropPolicy::Oldest
         };
+        let (policy, growth) = match self.setup.room_bytes.map(|_| (node + 2 * client) % 5) {
+            None | Some(0) => (policy, Growth::Unstated),
+            Some(1) => (DropPolicy::Refuse, Growth::Fixed),
+            Some(_) => (policy, Growth::Auto),
+        };
         let limits = QueueLimits {
+            growth,
             waiting_max: self.conditions.waiting_max + node as u32,
             window,
             policy,

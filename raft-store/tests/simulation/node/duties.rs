@@ -16,10 +16,11 @@ impl Cluster {
             self.end_sessions(leader);
             self.carry(leader);
             self.reassign(leader);
+            self.sweep(leader);
         }
     }
 
-    fn propose_duty(&mut self, node: usize, record: Record<'_>, duty: Duty) {
+    pub(super) fn propose_duty(&mut self, node: usize, record: Record<'_>, duty: Duty) {
         self.nodes[node].memory.pending_duties += 1;
         self.propose(node, record, Purpose::Duty(duty));
     }

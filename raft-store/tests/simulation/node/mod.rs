@@ -5,6 +5,7 @@ mod delivering;
 mod duties;
 mod import;
 mod publishing;
+mod sweep;
 
 use std::collections::{BTreeMap, VecDeque};
 

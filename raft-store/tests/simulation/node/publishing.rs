@@ -74,7 +74,7 @@ impl Cluster {
         let queues = &self.nodes[node].replica.queues;
         let own_queue = exactly_once.and_then(|claim| queues.queue(claim.session));
         let is_repeat = own_queue.is_some_and(|queue| queue.unreleased().any(|id| id == packet_id));
-        let is_full = !queued.is_empty() && queues.bytes() >= self.conditions.bytes_max;
+        let is_full = !queued.is_empty() && queues.message_bytes() >= self.conditions.bytes_max;
         let is_refused = is_full && !(is_repeat && self.keeps(Rule::RepeatIsNotRefused));
         let mut targets = Vec::new();
         queued

@@ -61,6 +61,7 @@ fn qos_0_never_displaces_a_higher_qos() {
 fn a_queue_with_limit_0_drops_every_message() {
     let limits = OutboundLimits {
         queue_messages_max: 0,
+        grows: false,
         queue_drop: QueueDrop::Oldest,
         queue_qos_0: QueuedQos0::Kept,
     };

@@ -1,0 +1,138 @@
+//! Chooses the member of a share group that takes over a job. One round reads each group once, however many jobs it has.
+
+use crate::router::{GroupMember, Recipient};
+use raftmq_store::{
+    queues::{Queues, SessionId},
+    table::{ShareMember, Table},
+};
+use rustc_hash::FxHashMap;
+
+/// How well a member can take a job, the best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fitness {
+    /// Connected, and without a backlog as far as the leader knows.
+    Idle = 0,
+    /// Connected, with room.
+    Busy = 1,
+    /// Offline, with room.
+    Absent = 2,
+    /// Its policy decides the fate of the job.
+    Full = 3,
+}
+
+/// The members of the groups that a round has asked for.
+pub(super) struct Heirs<'s> {
+    queues: &'s Queues,
+    table: &'s Table,
+    now_ms: u64,
+    /// The members of each group by [`Fitness`].
+    groups: FxHashMap<Box<str>, [Vec<GroupMember>; 4]>,
+    /// The jobs that each member can still take, from all its groups.
+    pub places: FxHashMap<SessionId, usize>,
+    /// The first value of `places` for a member whose queue only its own node knows.
+    ordinary_places: usize,
+}
+
+impl<'s> Heirs<'s> {
+    pub fn new(
+        queues: &'s Queues,
+        table: &'s Table,
+        now_ms: u64,
+        ordinary_places: usize,
+    ) -> Heirs<'s> {
+        Heirs {
+            queues,
+            table,
+            now_ms,
+            groups: FxHashMap::default(),
+            places: FxHashMap::default(),
+            ordinary_places,
+        }
+    }
+
+    /// Whether [`Heirs::take`] may find a member.
+    pub fn has_any(&mut self, group: &str, topic: &str, worst: Fitness) -> bool {
+        self.read(group, topic);
+        self.groups[group][..=worst as usize]
+            .iter()
+            .any(|members| !members.is_empty())
+    }
+
+    /// One of the fittest members of a group whose filter matches `topic`, if it is at least as fit as `worst`.
+    /// Consecutive turns get them in rotation.
+    pub fn take(
+        &mut self,
+        group: &str,
+        topic: &str,
+        worst: Fitness,
+        turn: u64,
+    ) -> Option<GroupMember> {
+        self.read(group, topic);
+        let ranks = self.groups.get_mut(group)?;
+        loop {
+            let rank = (0..=worst as usize).find(|rank| !ranks[*rank].is_empty())?;
+            let at = (turn % ranks[rank].len() as u64) as usize;
+            let places = self
+                .places
+                .entry(ranks[rank][at].recipient.session)
+                .or_default();
+            if *places > 0 || rank == Fitness::Full as usize {
+                *places = places.saturating_sub(1);
+                return Some(ranks[rank][at].clone());
+            }
+            let full = ranks[rank].swap_remove(at);
+            ranks[Fitness::Full as usize].push(full);
+        }
+    }
+
+    fn read(&mut self, group: &str, topic: &str) {
+        if self.groups.contains_key(group) {
+            return;
+        }
+        let (mut ranks, table) = (<[Vec<GroupMember>; 4]>::default(), self.table);
+        table.for_each_share_member(topic, |share, member| {
+            let filter = group
+                .strip_prefix(&**share)
+                .and_then(|rest| rest.strip_prefix('/'));
+            if filter == Some(&**member.filter)
+                && let Some((fitness, member)) = self.judge(member)
+            {
+                ranks[fitness as usize].push(member);
+            }
+        });
+        self.groups.insert(group.into(), ranks);
+    }
+
+    /// `None` for a member from which the job would return at once, or never.
+    fn judge(&mut self, found: ShareMember<'_>) -> Option<(Fitness, GroupMember)> {
+        let is_up = self.table.is_node_up(found.node);
+        let member = GroupMember {
+            client_id: found.client_id.clone(),
+            is_stranded: !is_up,
+            recipient: Recipient::of(self.table, found.client_id),
+            node: found.node,
+            options: found.options,
+            subscription_id: found.subscription_id,
+        };
+        let (session, is_connected) = (member.recipient.session, found.connected && is_up);
+        let (fitness, places) = match self.queues.queue(session).filter(|_| member.is_queued()) {
+            Some(queue) => {
+                let fitness = match is_connected && queue.is_connected() {
+                    true if self.queues.is_idle(queue, self.now_ms) => Fitness::Idle,
+                    true => Fitness::Busy,
+                    false => Fitness::Absent,
+                };
+                (fitness, self.queues.places_in(queue, self.now_ms))
+            }
+            None if member.is_queued() && member.recipient.is_inherited => {
+                (Fitness::Absent, usize::MAX)
+            }
+            None if !member.is_queued() && is_connected => (Fitness::Idle, self.ordinary_places),
+            None => return None,
+        };
+        match *self.places.entry(session).or_insert(places) {
+            0 => Some((Fitness::Full, member)),
+            _ => Some((fitness, member)),
+        }
+    }
+}

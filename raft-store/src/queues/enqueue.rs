@@ -1,0 +1,200 @@
+//! Whether a message enters the queues of its targets, and what gives way to it.
+
+use std::sync::Arc;
+
+use super::apply::created;
+use super::reader::Malformed;
+use super::slots::Slot;
+use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, Target};
+
+/// The fate of a share group's job whose member is full.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Overflow {
+    /// It becomes an orphan, and the leader looks for a member with room.
+    Orphan,
+    /// The member's policy applies.
+    Stay,
+}
+
+impl Queues {
+    /// The number of messages that a queue of this state takes at `now_ms` before it is full, if they are small.
+    pub fn places_in(&self, queue: &Queue, now_ms: u64) -> usize {
+        match self.is_at_limit(queue, now_ms) {
+            true => 0,
+            false => queue.places(now_ms, &self.messages),
+        }
+    }
+
+    /// Whether a queue of this state is full at `now_ms`, by its own limit or for lack of memory.
+    pub fn is_at_limit(&self, queue: &Queue, now_ms: u64) -> bool {
+        self.excess(queue, 1, 1, now_ms).is_some()
+    }
+
+    /// Whether the publisher of a message of `bytes` for this queue must be refused.
+    pub fn refuses(&self, queue: &Queue, bytes: u64, now_ms: u64) -> bool {
+        queue.limits().policy == DropPolicy::Refuse
+            && self.excess(queue, bytes, 1, now_ms).is_some()
+    }
+
+    /// Whether the client of a queue of this state would be sent a new message at once, and is likely to take it.
+    pub fn is_idle(&self, queue: &Queue, now_ms: u64) -> bool {
+        queue.delivery_count() < queue.in_flight() && queue.is_up_to_date(now_ms, &self.messages)
+    }
+
+    #[inline]
+    fn excess(&self, queue: &Queue, bytes: u64, qos: u8, now_ms: u64) -> Option<Loss> {
+        if queue.is_full(now_ms, &self.messages) {
+            return Some(Loss::QueueFull);
+        }
+        let is_stopped = self
+            .shortage()?
+            .stops(queue, bytes, qos, now_ms, &self.messages);
+        is_stopped.then_some(Loss::NoRoom)
+    }
+
+    pub(super) fn distribute(
+        &mut self,
+        slot: Slot,
+        mut targets: &[u8],
+        overflow: Overflow,
+        effects: &mut dyn Effects,
+    ) -> Result<(), Malformed> {
+        while !targets.is_empty() {
+            let target = Target::take(&mut targets)?;
+            match target.path {
+                Path::Queue => self.enqueue(slot, target, overflow, effects),
+                Path::InheritedQueue(client_id) => {
+                    created(
+                        &mut self.sessions,
+                        &mut self.offline,
+                        target.session,
+                        client_id,
+                        effects,
+                    );
+                    self.enqueue(slot, target, overflow, effects);
+                }
+                Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn enqueue(
+        &mut self,
+        slot: Slot,
+        target: Target<'_>,
+        overflow: Overflow,
+        effects: &mut dyn Effects,
+    ) {
+        let (options, message) = (target.options, self.messages.get(slot));
+        let Some(queue) = self.queue(target.session) else {
+            // The session has ended since the message was routed.
+            if !options.group.is_empty() {
+                let delivery = self.messages.delivery(slot, options);
+                self.orphan(delivery, effects);
+            }
+            return;
+        };
+        match self.excess(
+            queue,
+            message.frame.len() as u64,
+            options.qos,
+            message.at_ms,
+        ) {
+            None => self.append(slot, target, effects),
+            // Orphans belong to no queue, so nothing could make them give way.
+            Some(_)
+                if overflow == Overflow::Orphan
+                    && !options.group.is_empty()
+                    && self.room().is_some_and(|room| !room.pins)
+                    && !self.is_beyond_mark() =>
+            {
+                let delivery = self.messages.delivery(slot, options);
+                self.orphan(delivery, effects);
+            }
+            Some(loss) if self.make_place(slot, target, loss, effects) => {
+                self.append(slot, target, effects)
+            }
+            Some(loss) => {
+                if let Some(queue) = self.queue(target.session) {
+                    effects.lost(queue, self.messages.get(slot), loss);
+                }
+            }
+        }
+    }
+
+    /// Applies the policy of a full queue. Returns whether the new message enters it.
+    #[cold]
+    fn make_place(
+        &mut self,
+        slot: Slot,
+        target: Target<'_>,
+        loss: Loss,
+        effects: &mut dyn Effects,
+    ) -> bool {
+        let (session, qos, shortage) = (target.session, target.options.qos, self.shortage());
+        let Some(queue) = self.sessions.get_mut(&session) else {
+            return false;
+        };
+        let policy = queue.limits().policy;
+        if policy == DropPolicy::Refuse {
+            return qos > 0;
+        }
+        if let Some(shortage) = shortage.filter(|_| loss == Loss::NoRoom) {
+            let (before, needed) = (queue.bytes(), self.messages.get(slot).frame.len() as u64);
+            // The search for QoS 0 messages can read the whole queue, so it makes room for many messages.
+            let wanted = if queue.has_qos_0() {
+                needed.max(shortage.slice)
+            } else {
+                needed
+            };
+            let gives_way = match queue.has_qos_0() {
+                true => qos > 0,
+                false => qos > 0 && policy == DropPolicy::Oldest,
+            };
+            return gives_way
+                && before >= needed
+                && self
+                    .shrink(session, wanted, effects)
+                    .is_some_and(|left| before - left >= needed);
+        }
+        let queue = Arc::make_mut(queue);
+        let displaced = self
+            .offline
+            .change(queue, |queue| queue.displace(qos, &self.messages));
+        displaced.is_some_and(|displaced| {
+            effects.lost(queue, self.messages.get(displaced.slot), loss);
+            self.messages.finish(displaced);
+            true
+        })
+    }
+
+    /// Adds a delivery, whatever the limits say.
+    #[inline]
+    pub(super) fn append(&mut self, slot: Slot, target: Target<'_>, effects: &mut dyn Effects) {
+        let (
+            Target {
+                session, options, ..
+            },
+            messages,
+        ) = (target, &mut self.messages);
+        let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) else {
+            return;
+        };
+        self.offline.change(queue, |queue| {
+            queue.push(messages.delivery(slot, options), messages)
+        });
+        effects.queued(queue, messages.get(slot), options);
+        queue.assign_ids(self.id_space);
+        if queue.is_connected() {
+            effects.sendable(session, queue);
+        }
+    }
+
+    pub(super) fn orphan(&mut self, mut delivery: Delivery, effects: &mut dyn Effects) {
+        self.last_orphan += 1;
+        delivery.number = self.last_orphan;
+        self.orphans.push_back(delivery);
+        effects.orphaned();
+    }
+}

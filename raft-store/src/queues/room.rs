@@ -1,0 +1,306 @@
+//! Shares the memory of all queues, so that a queue that nobody reads hurts only itself.
+//!
+//! Queues grow freely up to the *mark*. Beyond it the largest ones drop a slice, and the size at which they end becomes
+//! the *ceiling* of all queues until the pressure ends. Nodes refuse publishers only when the whole room is used, so the
+//! space above the mark serves the clients that keep up.
+
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+
+use super::messages::Messages;
+use super::reader::{Malformed, Reader, put_u64};
+use super::{DropPolicy, Effects, Growth, Loss, Queue, QueueLimits, Queues, SessionId};
+
+/// The limit that a claim of an earlier protocol version states in the place of `auto`.
+pub const WAITING_MAX_BEFORE_AUTO: u32 = 1_000;
+
+/// The mark lies above the budget's warning at 80 %, so that the warning comes before the first loss.
+const MARK_PERCENT: u64 = 90;
+/// A slice is this part of the room. Finding the largest queues reads all of them, so it is not done for each message.
+const SLICES: u64 = 64;
+/// Bounds the time for which one record holds the lock.
+const SLICE_BYTES_MAX: u64 = 2 << 20;
+/// A client that keeps up is spared while its queue has at most this part of the room.
+const SPARED_PARTS: u64 = 8;
+/// Messages that cannot be dropped later may take this multiple of the space that remains below the mark.
+const FREE_FACTOR: u64 = 4;
+/// The memory of an empty queue: itself, a short client identifier, and its entry in the map.
+const QUEUE_BYTES: u64 = 256;
+
+/// The settings of the leader that all nodes apply to the queues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Room {
+    /// The limit of [`Queues::bytes`].
+    pub bytes: u64,
+    /// Whether a queue with [`Growth::Unstated`] and [`WAITING_MAX_BEFORE_AUTO`] gets [`Growth::Auto`].
+    pub grows: bool,
+    /// Whether a queue with [`Growth::Unstated`] gets [`DropPolicy::Refuse`].
+    pub refuses: bool,
+    /// Whether a job of a share group stays with a member that is full.
+    pub pins: bool,
+}
+
+impl Room {
+    /// Completes the limits of a claim that was made before protocol version 7 was in use.
+    pub(super) fn complete(self, limits: QueueLimits) -> QueueLimits {
+        if limits.growth != Growth::Unstated {
+            return limits;
+        }
+        let grows = self.grows && limits.waiting_max == WAITING_MAX_BEFORE_AUTO;
+        QueueLimits {
+            growth: if grows { Growth::Auto } else { Growth::Fixed },
+            policy: if self.refuses {
+                DropPolicy::Refuse
+            } else {
+                limits.policy
+            },
+            ..limits
+        }
+    }
+
+    fn slice(self) -> u64 {
+        (self.bytes / SLICES).min(SLICE_BYTES_MAX)
+    }
+
+    pub(super) fn append_to(self, out: &mut Vec<u8>) {
+        put_u64(out, self.bytes);
+        out.extend([self.grows, self.refuses, self.pins].map(u8::from));
+    }
+
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Room, Malformed> {
+        Ok(Room {
+            bytes: from.u64()?,
+            grows: from.u8()? != 0,
+            refuses: from.u8()? != 0,
+            pins: from.u8()? != 0,
+        })
+    }
+}
+
+/// The room, and what the queues have done to stay within it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Pressure {
+    pub room: Room,
+    /// The least that the queues have held since the room changed or an import added messages. Nothing is dropped to
+    /// get below it, so a node that starts with less memory loses nothing.
+    kept_bytes: u64,
+    /// The size beyond which no queue grows; 0: none.
+    ceiling: u64,
+    /// After a search that found too little to drop, the next one waits until the queues have this size.
+    retry_bytes: u64,
+}
+
+impl Pressure {
+    #[inline]
+    fn mark(&self) -> u64 {
+        let usual = self.room.bytes / 100 * MARK_PERCENT;
+        usual.max(self.kept_bytes.saturating_add(self.room.slice()))
+    }
+
+    #[inline]
+    fn has_ended_at(&self, bytes: u64) -> bool {
+        bytes + 2 * self.room.slice() < self.mark()
+    }
+
+    pub fn append_to(&self, out: &mut Vec<u8>) {
+        self.room.append_to(out);
+        for number in [self.kept_bytes, self.ceiling, self.retry_bytes] {
+            put_u64(out, number);
+        }
+    }
+
+    pub fn read(from: &mut Reader<'_>) -> Result<Pressure, Malformed> {
+        Ok(Pressure {
+            room: Room::read(from)?,
+            kept_bytes: from.u64()?,
+            ceiling: from.u64()?,
+            retry_bytes: from.u64()?,
+        })
+    }
+}
+
+/// The sizes that a queue may reach while memory is short.
+#[derive(Clone, Copy)]
+pub(super) struct Shortage {
+    ceiling: Option<u64>,
+    free_bytes: u64,
+    spared_bytes: u64,
+    pub slice: u64,
+}
+
+impl Shortage {
+    /// Whether a queue is too large for `bytes` more with this QoS.
+    pub fn stops(
+        self,
+        queue: &Queue,
+        bytes: u64,
+        qos: u8,
+        now_ms: u64,
+        messages: &Messages,
+    ) -> bool {
+        let is_in_window = queue.delivery_count() < queue.in_flight();
+        let is_for_good = queue.limits().policy == DropPolicy::Refuse || (qos == 2 && is_in_window);
+        let most = self
+            .ceiling
+            .or(is_for_good.then(|| self.free_bytes.saturating_mul(FREE_FACTOR)));
+        most.is_some_and(|most| queue.bytes() + bytes > most)
+            && !self.spares(queue, now_ms, messages)
+    }
+
+    /// An import checks the room itself, so a queue that awaits one is spared too.
+    fn spares(self, queue: &Queue, now_ms: u64, messages: &Messages) -> bool {
+        let is_small = queue.bytes() <= self.spared_bytes || queue.delivery_count() == 1;
+        queue.epoch() == 0 || (is_small && queue.is_up_to_date(now_ms, messages))
+    }
+}
+
+impl Queues {
+    /// The room of the latest [`Record::Room`](super::Record::Room).
+    pub fn room(&self) -> Option<Room> {
+        self.pressure.map(|pressure| pressure.room)
+    }
+
+    /// The memory that counts against the room. Equal on all nodes.
+    ///
+    /// The queues themselves count for at most half of it. Only the table can refuse a session, and sessions alone must
+    /// not stop all messages.
+    #[inline]
+    pub fn bytes(&self) -> u64 {
+        let most = self
+            .pressure
+            .as_ref()
+            .map_or(0, |pressure| pressure.room.bytes / 2);
+        self.messages.bytes() + most.min(QUEUE_BYTES * self.sessions.len() as u64)
+    }
+
+    /// Whether the queues are beyond the mark. Another [`Record::Room`](super::Record::Room) then drops what has become
+    /// droppable since the last message.
+    pub fn is_beyond_mark(&self) -> bool {
+        self.pressure
+            .as_ref()
+            .is_some_and(|pressure| self.bytes() > pressure.mark())
+    }
+
+    pub(super) fn set_room(&mut self, room: Room, now_ms: u64, effects: &mut dyn Effects) {
+        if self.pressure.is_none() {
+            for queue in self
+                .sessions
+                .values_mut()
+                .filter(|queue| queue.epoch() != 0)
+            {
+                Arc::make_mut(queue).limits = room.complete(queue.limits);
+            }
+        }
+        let pressure = self.pressure.get_or_insert_default();
+        let is_resized = std::mem::replace(&mut pressure.room, room).bytes != room.bytes;
+        pressure.retry_bytes = 0;
+        self.has_refusing |= room.refuses;
+        if is_resized {
+            self.keep_all();
+        }
+        self.relieve(now_ms, effects);
+    }
+
+    /// Protects the messages that the queues have now from [`Queues::relieve`].
+    pub(super) fn keep_all(&mut self) {
+        let kept_bytes = self.bytes();
+        if let Some(pressure) = &mut self.pressure {
+            (pressure.kept_bytes, pressure.ceiling) = (kept_bytes, 0);
+        }
+    }
+
+    /// Notes the memory that was freed since the last message.
+    #[inline]
+    pub(super) fn ease(&mut self) {
+        let bytes = self.bytes();
+        if let Some(pressure) = &mut self.pressure {
+            pressure.kept_bytes = pressure.kept_bytes.min(bytes);
+            if pressure.ceiling != 0 && pressure.has_ended_at(bytes) {
+                (pressure.ceiling, pressure.retry_bytes) = (0, 0);
+            }
+        }
+    }
+
+    /// `None` while no queue can be too large.
+    #[inline]
+    pub(super) fn shortage(&self) -> Option<Shortage> {
+        let (pressure, bytes) = (self.pressure.as_ref()?, self.bytes());
+        (bytes > pressure.room.bytes / 2).then(|| Shortage {
+            ceiling: Some(pressure.ceiling)
+                .filter(|most| *most != 0 && !pressure.has_ended_at(bytes)),
+            free_bytes: pressure.mark().saturating_sub(bytes),
+            spared_bytes: pressure.room.bytes / SPARED_PARTS,
+            slice: pressure.room.slice(),
+        })
+    }
+
+    /// Has the largest queues drop messages if all together are beyond the mark.
+    #[inline]
+    pub(super) fn relieve(&mut self, now_ms: u64, effects: &mut dyn Effects) {
+        if let Some(shortage) = self.shortage()
+            && let Some(pressure) = self.pressure
+            && self.bytes() > pressure.mark().max(pressure.retry_bytes)
+        {
+            let goal = pressure.mark() - shortage.slice;
+            let goal = goal.max(self.bytes().saturating_sub(2 * SLICE_BYTES_MAX));
+            let ceiling = self.shed(goal, shortage, now_ms, effects);
+            let has_failed = self.bytes() > goal;
+            self.pressure = Some(Pressure {
+                ceiling: ceiling.max(1),
+                retry_bytes: if has_failed {
+                    self.bytes() + shortage.slice
+                } else {
+                    0
+                },
+                ..pressure
+            });
+        }
+    }
+
+    /// Drops from the largest queue, again and again, until all together have `goal` bytes. Returns the size at which the
+    /// last of them has ended.
+    #[cold]
+    fn shed(
+        &mut self,
+        goal: u64,
+        shortage: Shortage,
+        now_ms: u64,
+        effects: &mut dyn Effects,
+    ) -> u64 {
+        let may_drop = |queue: &Queue| {
+            queue.bytes() > 0
+                && queue.limits().policy != DropPolicy::Refuse
+                && !shortage.spares(queue, now_ms, &self.messages)
+        };
+        let all = self.iter().filter(|(_, queue)| may_drop(queue));
+        let mut largest: BinaryHeap<_> = all
+            .map(|(session, queue)| (queue.bytes(), session))
+            .collect();
+        let mut ceiling = 0;
+        while self.bytes() > goal
+            && let Some((bytes, session)) = largest.pop()
+        {
+            // One pass for many messages keeps the heap out of the cost of each.
+            let lead = bytes - largest.peek().map_or(0, |(next, _)| *next);
+            if let Some(left) = self.shrink(session, lead.min(self.bytes() - goal), effects) {
+                largest.push((left, session));
+                ceiling = left.max(bytes - lead);
+            }
+        }
+        ceiling
+    }
+
+    /// Drops at least one message of a queue, and about `bytes`. Returns its new size; `None`: it can drop nothing.
+    pub(super) fn shrink(
+        &mut self,
+        session: SessionId,
+        bytes: u64,
+        effects: &mut dyn Effects,
+    ) -> Option<u64> {
+        let positions = self.queue(session)?.victims(bytes, &self.messages);
+        self.remove(session, &positions, Some(Loss::NoRoom), effects);
+        self.queue(session)
+            .filter(|_| !positions.is_empty())
+            .map(Queue::bytes)
+    }
+}

@@ -1,0 +1,69 @@
+//! Purged, expired and moved deliveries.
+
+use super::DropPolicy::Newest;
+use super::*;
+
+fn packed(numbers: &[u64]) -> Vec<[u8; 8]> {
+    numbers.iter().map(|number| number.to_le_bytes()).collect()
+}
+
+#[test]
+fn a_purge_keeps_later_messages_and_qos_2_that_the_client_may_have() {
+    let mut replica = Replica::connected(ROOMY);
+    replica.fill(&[1, 2, 2, 2, 1, 1]);
+    for _ in 0..2 {
+        replica.apply(Record::Purged {
+            session: FIRST.session,
+            upto: 5,
+        });
+        assert_eq!(replica.serials(), [2, 3, 6]);
+    }
+    assert_eq!(
+        replica.seen.lost,
+        [1, 4, 5].map(|serial| (serial, Loss::Purged))
+    );
+}
+
+#[test]
+fn only_unsent_deliveries_of_the_named_claim_expire() {
+    let mut replica = Replica::connected(ROOMY);
+    replica.fill(&[1; 6]);
+    replica.disconnect(FIRST, Some(1));
+    let numbers = &packed(&[1, 2, 4, 6]);
+    replica.apply(Record::Expired {
+        claim: SECOND,
+        numbers,
+    });
+    assert!(replica.seen.lost.is_empty());
+    replica.apply(Record::Expired {
+        claim: FIRST,
+        numbers,
+    });
+    assert_eq!(replica.serials(), [1, 3, 5]);
+    assert_eq!(
+        replica.seen.lost,
+        [2, 4, 6].map(|serial| (serial, Loss::Expired))
+    );
+}
+
+#[test]
+fn a_job_moves_once_and_only_to_a_queue_with_room() {
+    let mut replica = Replica::offline(ROOMY);
+    replica.fill(&[2; 5]);
+    replica.connect(OTHER, limits(1, 2, Newest));
+    let entry = |number: u64| [&number.to_le_bytes()[..], &encoded(&[target(OTHER, 2)])].concat();
+    let moves: Vec<u8> = (1..=5).flat_map(entry).collect();
+    for _ in 0..2 {
+        replica.apply(Record::Moved {
+            claim: FIRST,
+            at_ms: 0,
+            moves: &moves,
+        });
+        assert_eq!(replica.serials(), [4, 5]);
+        assert_eq!(
+            replica.queues.queue(OTHER.session).unwrap().after(0).len(),
+            3
+        );
+    }
+    assert!(replica.seen.lost.is_empty());
+}
