@@ -49,6 +49,8 @@ pub(super) struct ClientJson<'a> {
     max_inflight: u64,
     max_mqueue: u64,
     max_subscriptions: u64,
+    /// Memory of the messages of a persistent session, each shared one in full; null for other sessions.
+    mqueue_bytes: Option<u64>,
     /// False if only the node of the session has its queue, and that node does not answer.
     mqueue_known: bool,
     /// Messages that wait for the client. Has no meaning while `mqueue_known` is false.
@@ -117,6 +119,7 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
             max_inflight: row.inflight_max,
             max_mqueue: row.queue_max,
             max_subscriptions: row.subscriptions_max,
+            mqueue_bytes: row.queue_is_replicated.then_some(row.queue_bytes),
             mqueue_known: *node_answers || row.queue_is_replicated,
             mqueue_len: row.queue,
             node_answers: *node_answers,

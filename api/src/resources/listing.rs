@@ -141,6 +141,7 @@ fn complete(row: &mut ClientRow, live: &ClientRow) {
         will: _,
         listener: _,
         queue_is_replicated: _,
+        queue_bytes: _,
     } = *live;
     row.connected &= connected;
     row.inflight = inflight;

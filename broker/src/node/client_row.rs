@@ -43,6 +43,7 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
         listener: attributes.listener,
         dropped_recently: 0,
         queue_is_replicated: false,
+        queue_bytes: 0,
     }
 }
 

@@ -52,6 +52,7 @@ pub(super) fn complete_rows<'r>(
         (row.inflight, row.queue) = (counts.in_flight, counts.waiting);
         if is_complete(queue) {
             row.queue_is_replicated = true;
+            row.queue_bytes = queue.bytes();
             row.queue_max = queue.limits().waiting_max.into();
         }
     }

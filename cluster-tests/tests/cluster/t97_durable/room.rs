@@ -18,6 +18,13 @@ async fn an_absent_client_gets_far_more_than_1_000_messages_by_default() {
     let publisher = cluster.connect(1, "publisher").open().await;
     publish_all(&publisher, "jobs", 1, 0..5_000).await;
     replicas_agree(&cluster).await;
+    let rows = cluster
+        .node(1)
+        .http()
+        .try_json("/api/v1/clients?clientid=worker")
+        .await;
+    let bytes = rows.expect("a listing")[0]["mqueue_bytes"].as_u64();
+    assert!(bytes.is_some_and(|bytes| bytes > 5_000 * 96), "{bytes:?}");
     resumes_with(cluster.connect(3, "worker"), 5_000).await;
 }
 
