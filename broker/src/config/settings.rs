@@ -104,16 +104,17 @@ settings! {
         max_inflight: u16 = 1_000, 1 => 65_535;
         /// Messages that can wait for one session, in addition to those in flight. With `auto`, a queue grows while all
         /// queues together have room, and the HTTP API shows a limit of 1,000. A full queue drops and counts messages:
-        /// QoS 0 first, then as `queue_drop` says. During a burst, a persistent session whose client keeps up can hold 8
-        /// times the sum of a number and its messages in flight.
+        /// QoS 0 first, then as `queue_drop` says. During a burst, a persistent session whose client keeps up can hold
+        /// 8 times the sum of a number and its messages in flight.
         max_queued_messages: QueueLength = QueueLength::Auto, 0 => 10_000_000;
-        /// Memory for the messages of all persistent sessions of the cluster. Every node holds all of them. From 90 % on,
-        /// the largest queues are full. At the limit, QoS 1 and 2 messages with a persistent subscriber are rejected with
-        /// 0x97 (Quota exceeded). `auto` is a quarter of `node.max_memory`. The lowest value in the cluster applies.
+        /// Memory for the messages of all persistent sessions of the cluster. Every node holds all of them. From 90 %
+        /// on, the largest queues are full. At the limit, QoS 1 and 2 messages with a persistent subscriber are
+        /// rejected with 0x97 (Quota exceeded). `auto` is a quarter of `node.max_memory`. The lowest value in the
+        /// cluster applies.
         max_queued_bytes: MemoryLimit = MemoryLimit::Auto, KIB => 4_096 * GIB;
         /// Which QoS 1 or 2 message a full queue drops: `newest` is the one that arrives, `oldest` the one that has
-        /// waited longest. With `refuse`, the queue of a persistent session drops none, and the publisher gets 0x97 (Quota
-        /// exceeded) instead. With `node.compatibility = "rmqtt"` the default is `oldest`.
+        /// waited longest. With `refuse`, the queue of a persistent session drops none, and the publisher gets 0x97
+        /// (Quota exceeded) instead. With `node.compatibility = "rmqtt"` the default is `oldest`.
         queue_drop: QueueDrop = QueueDrop::Newest;
         /// Memory for the sessions, subscriptions, wills, retained and delayed messages and bans of the cluster. Every
         /// node holds all of them. At the limit, new ones are rejected with 0x97 (Quota exceeded). `auto` is a fifth of

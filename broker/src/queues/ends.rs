@@ -15,6 +15,9 @@ const GRACE: Duration = Duration::from_secs(2);
 /// The most sessions examined under one lock.
 const ROUND_SESSIONS: usize = 4_096;
 
+/// A longer queue ends in parts of this many deliveries, one in each round.
+const PART_DELIVERIES: usize = 32_768;
+
 /// Sessions to compare with the table, each with the time since which it is listed.
 #[derive(Default)]
 pub(super) struct Suspects {
@@ -26,6 +29,8 @@ enum Verdict {
     InOrder,
     Undecided,
     Needs(Record<'static>),
+    /// The session needs more after this record.
+    NeedsFirst(Record<'static>),
 }
 
 impl Suspects {
@@ -48,6 +53,10 @@ impl Suspects {
                 Verdict::InOrder => {}
                 Verdict::Undecided => self.undecided.push((session, since)),
                 Verdict::Needs(record) => records.push(&record),
+                Verdict::NeedsFirst(record) => {
+                    records.push(&record);
+                    self.undecided.push((session, since));
+                }
             }
         }
         let has_more = !self.unexamined.is_empty();
@@ -78,9 +87,17 @@ fn judge(queues: &Queues, table: &Table, session: SessionId, waited: Duration) -
         },
         Some(_) => return Verdict::InOrder,
     };
-    match queue.is_connected() && table.is_node_up(queue.node().into()) && waited < GRACE {
-        true => Verdict::Undecided,
-        false => Verdict::Needs(record),
+    if queue.is_connected() && table.is_node_up(queue.node().into()) && waited < GRACE {
+        return Verdict::Undecided;
+    }
+    let is_divisible = record == Record::Ended(session) && queues.room().is_some();
+    let mut unsent = queue.unsent(0..=u64::MAX).take_while(|_| is_divisible);
+    match unsent.nth(PART_DELIVERIES) {
+        Some((_, last)) => Verdict::NeedsFirst(Record::Ending {
+            session,
+            upto: last.number,
+        }),
+        None => Verdict::Needs(record),
     }
 }
 

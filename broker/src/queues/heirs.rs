@@ -1,4 +1,5 @@
-//! Chooses the member of a share group that takes over a job. One round reads each group once, however many jobs it has.
+//! Chooses the member of a share group that takes over a job. One round reads each group once, however many jobs it
+//! has.
 
 use crate::router::{GroupMember, Recipient};
 use raftmq_store::{

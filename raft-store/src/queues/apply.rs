@@ -116,6 +116,7 @@ impl Queues {
                     self.messages.finish(orphan);
                 }
             }
+            Record::Ending { session, upto } => self.end_part(session, upto, effects),
             Record::Purged { session, upto } => self.purge(session, upto, effects),
             Record::Imported {
                 owner,

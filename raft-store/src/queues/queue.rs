@@ -242,8 +242,8 @@ impl Queue {
         self.qos_0_count > 0
     }
 
-    /// The ascending positions of at least one delivery, and of about `bytes`, that give way when memory is short: QoS 0
-    /// first, then as the policy says.
+    /// The ascending positions of at least one delivery, and of about `bytes`, that give way when memory is short: QoS
+    /// 0 first, then as the policy says.
     pub(super) fn victims(&self, bytes: u64, messages: &Messages) -> Vec<usize> {
         let (reach, len) = (self.lazy_reach(), self.deliveries.len());
         let is_removable = |at: &usize| self.is_removable(*at, &reach);

@@ -102,11 +102,14 @@ pub enum Record<'a> {
     },
     /// An operator drops the [removable](super::Queue::removable) deliveries up to the number `upto`. Protocol version 7.
     Purged { session: SessionId, upto: u64 },
+    /// The table no longer has the session, and the [unsent](super::Queue::unsent) deliveries up to the number `upto`
+    /// end ahead of [`Record::Ended`], so that no record takes long. Protocol version 7.
+    Ending { session: SessionId, upto: u64 },
     /// The leader's settings at `at_ms`. The rules for the memory of all queues apply from the first of these records
     /// on. Protocol version 7.
     Room { room: Room, at_ms: u64 },
-    /// The messages of the [unsent](super::Queue::unsent) deliveries with these ascending numbers, in little endian, have
-    /// expired. Protocol version 7.
+    /// The messages of the [unsent](super::Queue::unsent) deliveries with these ascending numbers, in little endian,
+    /// have expired. Protocol version 7.
     Expired {
         claim: Claim,
         numbers: &'a [[u8; 8]],
@@ -212,6 +215,7 @@ const PURGED: u8 = 10;
 const ROOM: u8 = 11;
 const EXPIRED: u8 = 12;
 const MOVED: u8 = 13;
+const ENDING: u8 = 14;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -280,6 +284,11 @@ impl<'a> Record<'a> {
                 put_u64(out, session.0);
                 put_u64(out, upto);
             }
+            Record::Ending { session, upto } => {
+                out.push(ENDING);
+                put_u64(out, session.0);
+                put_u64(out, upto);
+            }
             Record::Room { room, at_ms } => {
                 out.push(ROOM);
                 room.append_to(out);
@@ -340,6 +349,10 @@ impl<'a> Record<'a> {
                 deliveries: from.bytes()?,
             },
             PURGED => Record::Purged {
+                session: SessionId(from.u64()?),
+                upto: from.u64()?,
+            },
+            ENDING => Record::Ending {
                 session: SessionId(from.u64()?),
                 upto: from.u64()?,
             },

@@ -16,6 +16,25 @@ impl Queues {
         self.remove(session, &positions, Some(Loss::Purged), effects);
     }
 
+    pub(super) fn end_part(&mut self, session: SessionId, upto: u64, effects: &mut dyn Effects) {
+        let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) else {
+            return;
+        };
+        let positions: Vec<_> = queue.unsent(0..=upto).map(|(at, _)| at).collect();
+        let removed = self
+            .offline
+            .change(queue, |queue| queue.extract(&positions, &self.messages));
+        queue.assign_ids(self.id_space);
+        let (others, jobs): (Vec<_>, _) = removed
+            .into_iter()
+            .partition(|d| d.options().group.is_empty());
+        for delivery in others {
+            effects.lost(queue, self.messages.get(delivery.slot), Loss::SessionEnded);
+            self.messages.finish(delivery);
+        }
+        jobs.into_iter().for_each(|job| self.orphan(job, effects));
+    }
+
     pub(super) fn expire(&mut self, claim: Claim, numbers: &[[u8; 8]], effects: &mut dyn Effects) {
         let numbers: Vec<_> = numbers
             .iter()

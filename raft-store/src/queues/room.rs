@@ -1,8 +1,8 @@
 //! Shares the memory of all queues, so that a queue that nobody reads hurts only itself.
 //!
 //! Queues grow freely up to the *mark*. Beyond it the largest ones drop a slice, and the size at which they end becomes
-//! the *ceiling* of all queues until the pressure ends. Nodes refuse publishers only when the whole room is used, so the
-//! space above the mark serves the clients that keep up.
+//! the *ceiling* of all queues until the pressure ends. Nodes refuse publishers only when the whole room is used, so
+//! the space above the mark serves the clients that keep up.
 
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -20,6 +20,8 @@ const MARK_PERCENT: u64 = 90;
 const SLICES: u64 = 64;
 /// Bounds the time for which one record holds the lock.
 const SLICE_BYTES_MAX: u64 = 2 << 20;
+/// A queue drops at least this part of itself at once, because finding the messages can read all of it.
+const STEPS_MAX: u64 = 256;
 /// A client that keeps up is spared while its queue has at most this part of the room.
 const SPARED_PARTS: u64 = 8;
 /// Messages that cannot be dropped later may take this multiple of the space that remains below the mark.
@@ -257,8 +259,8 @@ impl Queues {
         }
     }
 
-    /// Drops from the largest queue, again and again, until all together have `goal` bytes. Returns the size at which the
-    /// last of them has ended.
+    /// Drops from the largest queue, again and again, until all together have `goal` bytes. Returns the size at which
+    /// the last of them has ended.
     #[cold]
     fn shed(
         &mut self,
@@ -280,9 +282,9 @@ impl Queues {
         while self.bytes() > goal
             && let Some((bytes, session)) = largest.pop()
         {
-            // One pass for many messages keeps the heap out of the cost of each.
             let lead = bytes - largest.peek().map_or(0, |(next, _)| *next);
-            if let Some(left) = self.shrink(session, lead.min(self.bytes() - goal), effects) {
+            let step = lead.max(bytes / STEPS_MAX).min(self.bytes() - goal);
+            if let Some(left) = self.shrink(session, step, effects) {
                 largest.push((left, session));
                 ceiling = left.max(bytes - lead);
             }

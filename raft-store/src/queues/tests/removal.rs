@@ -25,6 +25,23 @@ fn a_purge_keeps_later_messages_and_qos_2_that_the_client_may_have() {
 }
 
 #[test]
+fn a_session_can_end_in_parts() {
+    let (mut replica, mut job) = (Replica::offline(ROOMY), target(FIRST, 2));
+    job.options.group = "g/t";
+    replica.publish(Source::Unchecked, &[job]);
+    replica.fill(&[1, 1]);
+    replica.apply(Record::Ending {
+        session: FIRST.session,
+        upto: 2,
+    });
+    assert_eq!(
+        (replica.serials(), replica.queues.orphans().count()),
+        (vec![3], 1)
+    );
+    assert_eq!(replica.seen.lost, [(2, Loss::SessionEnded)]);
+}
+
+#[test]
 fn only_unsent_deliveries_of_the_named_claim_expire() {
     let mut replica = Replica::connected(ROOMY);
     replica.fill(&[1; 6]);

@@ -37,6 +37,10 @@ impl Cluster {
                 continue;
             }
             match table.session(session) {
+                None if self.setup.room_bytes.is_some() && self.random.one_in(2) => {
+                    let upto = self.random.below(100) as u64;
+                    self.propose_duty(node, Record::Ending { session, upto }, Duty::Other);
+                }
                 None => self.propose_duty(node, Record::Ended(session), Duty::End(session)),
                 Some(row) if is_connected && (row.claim != claim || row.node.is_none()) => {
                     self.propose_duty(

@@ -1,4 +1,4 @@
-//! The leader's records of protocol version 7. They are bolder than the product's: any member may lose a job to any other.
+//! The leader's records of protocol version 7. Unlike in the product, any member can lose a job to any other.
 
 use raftmq_store::queues::{Claim, Record, Room, SessionId};
 
