@@ -5,7 +5,7 @@
 
 use raftmq_api::node::{Backlog, QueueMark};
 use raftmq_store::{
-    queues::{Queue, Queues},
+    queues::{Growth, Queue, Queues},
     table::{Session, Table},
 };
 
@@ -50,7 +50,11 @@ impl BacklogScan {
             Some(QueueMark { client_id, value })
         };
         let age_ms = now_ms.saturating_sub(queues.message(first).at_ms);
-        let percent = counts.waiting * 100 / u64::from(queue.limits().waiting_max).max(1);
+        let percent = match queue.limits().growth {
+            // The budget warns for such a queue.
+            Growth::Auto => 0,
+            _ => counts.waiting * 100 / u64::from(queue.limits().waiting_max).max(1),
+        };
         for (highest, value) in [
             (&mut found.longest_messages, counts.deliveries()),
             (&mut found.largest_bytes, queue.bytes()),
