@@ -12,7 +12,7 @@ use crate::{
 };
 use raftmq_api::counters::LossReason;
 use raftmq_mqtt::codec::ReasonCode;
-use raftmq_store::queues::Claim;
+use raftmq_store::{budget::Part, queues::Claim};
 
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {
@@ -102,6 +102,9 @@ impl Shard {
         let topic = topic.filter(|_| lost.is_reported_by_topic());
         self.deliverer()
             .count_loss(&lost.client_id, topic, lost.reason, lost.count);
+        if lost.reason == LossReason::NoRoom {
+            self.engine.budget.of(Part::Queues).count_limited();
+        }
         // Plugins have one reason for each kind of event that RMQTT knows.
         let reason = match lost.reason {
             LossReason::SessionExpired => LossReason::SessionEnded,
