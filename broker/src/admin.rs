@@ -83,7 +83,7 @@ fn check(
         })?;
         shard::has_room_to_delay(engine, publication).map_err(|_| {
             let (topic, why) = (publication.topic, raftmq_store::ProposeError::TableFull);
-            NodeError::Refused(format!(
+            NodeError::TableFull(format!(
                 "the message for {topic:?} may not be delayed: {why}"
             ))
         })?;
@@ -95,9 +95,8 @@ fn not_retained(publication: &Publication<'_>, why: NotRetained) -> NodeError {
     let message = format!("{:?} may not be retained: {why}", publication.topic);
     match why {
         NotRetained::TooLarge(_) => NodeError::TooLarge(message),
-        NotRetained::Unavailable | NotRetained::TooMany(_) | NotRetained::TableFull => {
-            NodeError::Refused(message)
-        }
+        NotRetained::Unavailable | NotRetained::TooMany(_) => NodeError::Refused(message),
+        NotRetained::TableFull => NodeError::TableFull(message),
         NotRetained::DiskFull => NodeError::NotKept(message),
     }
 }

@@ -26,6 +26,9 @@ use crate::snapshot::{self, DurableSnapshot, SnapshotFile};
 /// A node that catches up applies many entries at once. After this time it lets its thread send and answer heartbeats.
 const APPLY_SLICE: Duration = Duration::from_millis(2);
 
+/// A group that installs a snapshot holds its state twice. The memory budget has room for one such copy.
+static INSTALLING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 type CurrentSnapshot = Arc<Mutex<Option<(SnapshotMeta, SnapshotFile)>>>;
 
 /// The snapshot storage of a group.
@@ -198,6 +201,7 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
         meta: &openraft::SnapshotMeta<u64, Member>,
         snapshot: Box<SnapshotFile>,
     ) -> Result<(), StorageError> {
+        let _alone = INSTALLING.lock().await;
         let path = snapshot.path.clone();
         let read = tokio::task::spawn_blocking(move || snapshot::read::<M>(&path)).await;
         let (_, state) = read

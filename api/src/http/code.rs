@@ -119,8 +119,10 @@ codes! {
         NoQuorum = "no_quorum",
         /// The change of the membership is refused; the message says why.
         ChangeRefused = "change_refused",
-        /// The limit of 100,000 bans is reached.
+        /// The limit of 100,000 bans is reached, or the memory for them is used up.
         TooManyBans = "too_many_bans",
+        /// The memory for sessions, subscriptions, retained and delayed messages is used up.
+        TableFull = "table_full",
     }
     REQUEST_TIMEOUT {
         /// The body did not arrive in time.

@@ -91,6 +91,7 @@ impl From<NodeError> for ApiError {
             NodeError::ClientOffline => Self::new(Code::ClientOffline, message),
             NodeError::Refused(_) => Self::new(Code::Refused, message),
             NodeError::TooLarge(_) => Self::new(Code::MessageTooLarge, message),
+            NodeError::TableFull(_) => Self::new(Code::TableFull, message),
             NodeError::NotKept(_) => Self::new(Code::NotKept, message),
             NodeError::Failed(_) => Self::internal(message),
         }

@@ -192,6 +192,9 @@ pub enum NodeError {
     /// The message is larger than the node can store. Nothing was done.
     #[error("{0}")]
     TooLarge(String),
+    /// The replicated table has no room. Nothing was done.
+    #[error("{0}")]
+    TableFull(String),
     /// Some node that must store the message could not; others may have it.
     #[error("{0}")]
     NotKept(String),

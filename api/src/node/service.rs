@@ -92,7 +92,7 @@ fn status(error: NodeError) -> Status {
         NodeError::ClientOffline => Status::failed_precondition(message),
         NodeError::Refused(_) => Status::invalid_argument(message),
         NodeError::TooLarge(_) => Status::out_of_range(message),
-        NodeError::NotKept(_) => Status::aborted(message),
+        NodeError::NotKept(_) | NodeError::TableFull(_) => Status::aborted(message),
         NodeError::Failed(_) => Status::internal(message),
     }
 }

@@ -46,7 +46,12 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                     Code::InvalidBase64,
                     Code::InvalidProperties,
                 ])
-                .fails([Code::Refused, Code::MessageTooLarge, Code::NotKept])
+                .fails([
+                    Code::Refused,
+                    Code::MessageTooLarge,
+                    Code::TableFull,
+                    Code::NotKept,
+                ])
                 .asks_a_node(),
         )
         .post(
