@@ -105,6 +105,7 @@ fn judge(queues: &Queues, table: &Table, session: SessionId, waited: Duration) -
 mod tests {
     use super::*;
     use crate::router::testing::Cluster;
+    use raftmq_store::queues::{Growth, Options, Owner, Path, QueueLimits, Room, Source, Target};
 
     /// Runs a round at once, and one after the grace. Returns after each whether the queue, if any, is connected.
     fn rounds(cluster: &mut Cluster, claim: Claim) -> [Option<bool>; 2] {
@@ -146,6 +147,48 @@ mod tests {
         let claim = cluster.connect(2, "a", 60);
         cluster.table = behind;
         assert_eq!(rounds(&mut cluster, claim), [Some(true); 2]);
+    }
+
+    #[test]
+    fn a_long_queue_ends_in_parts() {
+        let mut cluster = Cluster::up().formed();
+        let [claim, _] = [(); 2].map(|()| cluster.connect(2, "a", 60));
+        let room = Room {
+            bytes: 1 << 30,
+            ..Room::default()
+        };
+        cluster.record(Record::Room { room, at_ms: 0 });
+        let (session, epoch) = (claim.session, claim.epoch + 1);
+        let limits = QueueLimits {
+            growth: Growth::Auto,
+            ..cluster.queues.queue(session).expect("a queue").limits()
+        };
+        cluster.record(Record::Claimed(Owner {
+            claim: Claim { session, epoch },
+            client_id: "a",
+            node: 2,
+            limits,
+        }));
+        cluster.record(Record::Disconnected {
+            claim: Claim { session, epoch },
+            sent_upto: Some(0),
+        });
+        let mut targets = Vec::new();
+        Target {
+            session,
+            path: Path::Queue,
+            options: Options::default(),
+        }
+        .append_to(&mut targets);
+        for _ in 0..PART_DELIVERIES + 10 {
+            cluster.record(Record::Published {
+                source: Source::Unchecked,
+                at_ms: 0,
+                frame: b"m",
+                targets: &targets,
+            });
+        }
+        assert_eq!(rounds(&mut cluster, claim), [Some(false), None]);
     }
 
     #[test]

@@ -268,6 +268,68 @@ mod tests {
         assert!(queued(&cluster, stranger).is_empty());
     }
 
+    /// Publishes `count` messages to a member of `g/t`.
+    fn offer(cluster: &mut Cluster, session: SessionId, count: usize) {
+        let (mut frame, mut targets, message) = (Vec::new(), Vec::new(), message(1));
+        publication_of(&message, Origin::Client)
+            .expect("a QoS")
+            .append_to(&mut frame);
+        let options = Options {
+            qos: 1,
+            group: "g/t",
+            ..Options::default()
+        };
+        Target {
+            session,
+            path: Path::Queue,
+            options,
+        }
+        .append_to(&mut targets);
+        for _ in 0..count {
+            cluster.record(Record::Published {
+                source: Source::Unchecked,
+                at_ms: 0,
+                frame: &frame,
+                targets: &targets,
+            });
+        }
+    }
+
+    #[test]
+    fn orphans_go_to_an_offline_member_with_room_when_the_connected_one_is_full() {
+        let mut cluster = Cluster::up().formed();
+        let [connected, offline] = ["a", "b"].map(|id| subscriber(&mut cluster, id, "g/t"));
+        cluster.record(Record::Disconnected {
+            claim: offline,
+            sent_upto: Some(0),
+        });
+        offer(&mut cluster, SessionId(1), 200);
+        let mut records = Records::default();
+        reassign(&cluster.queues, &cluster.table, &mut records);
+        cluster.apply(&records);
+        assert_eq!(
+            [connected, offline].map(|claim| queued(&cluster, claim).len()),
+            [110, 90]
+        );
+    }
+
+    /// Reading the group for each orphan would take a thousand times as long.
+    #[test]
+    fn a_thousand_orphans_of_a_large_group_cost_little_more_than_one() {
+        let mut cluster = Cluster::up().formed();
+        (0..3_000).for_each(|id| _ = subscriber(&mut cluster, &id.to_string(), "g/t"));
+        let [one, many] = [1, 1_000].map(|count| {
+            offer(&mut cluster, SessionId(1), count);
+            let times = [(); 5].map(|()| {
+                let start = std::time::Instant::now();
+                reassign(&cluster.queues, &cluster.table, &mut Records::default());
+                start.elapsed()
+            });
+            times.into_iter().min().expect("five")
+        });
+        assert!(many < 100 * one, "{one:?}, {many:?}");
+    }
+
     #[test]
     fn an_orphan_is_given_up_if_its_group_is_empty_or_it_has_expired() {
         let (mut cluster, mut message) = (Cluster::up().formed(), message(1));
