@@ -174,5 +174,5 @@ export function query(values) {
   return given.length ? `?${new URLSearchParams(given.map(([name, value]) => [name, String(value)]))}` : "";
 }
 
-/** One segment of a path. */
+/** One segment of a path. Not for names that clients choose: a browser resolves `.` and `..`, also when they are encoded. */
 export const segment = encodeURIComponent;

@@ -2,7 +2,7 @@
 // Bans: clients, users, addresses and networks that may not connect.
 
 import { adminButton, h, heading, notice, show } from "./dom.js";
-import { ask, segment } from "./api.js";
+import { ask, query } from "./api.js";
 import { confirm } from "./dialog.js";
 import { byCursor, List } from "./list.js";
 import { field, input, select, valuesOf } from "./search.js";
@@ -60,7 +60,7 @@ function askToLift({ as, who }, done) {
     title: "Lift this ban?",
     content: `${kindOf(as)} ${who} can connect again at once.`,
     verb: "Lift the ban",
-    act: () => ask(`/banned/${segment(as)}/${segment(who)}`, { method: "DELETE" }),
+    act: () => ask(`/banned${query({ as, who })}`, { method: "DELETE" }),
     done: () => done(`The ban of ${who} was lifted.`),
     isHarmless: true,
   });

@@ -2,7 +2,7 @@
 // The details of one client, and the dialog that ends its session.
 
 import { adminButton, badge, facts, failure, h, missing, notice, show } from "./dom.js";
-import { ask, query, segment } from "./api.js";
+import { ask, query } from "./api.js";
 import { askToBan } from "./bans.js";
 import { confirm, dialog } from "./dialog.js";
 import { count, plural } from "./format.js";
@@ -39,7 +39,7 @@ export async function showClient(id, done) {
   const change = h("span", { class: "actions" });
   const box = dialog(id, content, { actions: [...places, change] });
   try {
-    const { body, unreachable } = await ask(`/clients/${segment(id)}`);
+    const { body, unreachable } = await ask(`/client${query({ clientid: id })}`);
     const close = (/** @type {() => void} */ next) => () => { box.close(); next(); };
     show(change,
       adminButton("Ban…", close(() => askToBan({ as: "clientid", who: id }, done)), { class: "danger" }),
@@ -108,7 +108,7 @@ function askToEnd(row, done) {
     title: connected ? "Disconnect this client?" : "End this session?",
     content: [h("p", {}, first), queue || !isKnown ? notice("warn", queued) : h("p", {}, "No messages are queued."), h("p", {}, "The client can connect again.")],
     verb: queue || !isKnown ? `End session (${lost})` : connected ? "Disconnect" : "End session",
-    act: () => ask(`/clients/${segment(id)}`, { method: "DELETE" }),
+    act: () => ask(`/client${query({ clientid: id })}`, { method: "DELETE" }),
     done: () => done(connected ? `${id} was disconnected, and its session ended.` : `The session of ${id} was ended.`),
   });
 }

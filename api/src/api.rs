@@ -1,11 +1,13 @@
 //! State shared by all handlers: the configuration, the replicated table, and the nodes to query.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use ipnet::IpNet;
+use raftmq_store::budget::{Budget, Part};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::http::code::Code;
@@ -28,7 +30,7 @@ pub struct ApiConfig {
     pub peer_timeout: Duration,
     /// Maximum size of a request body. Default 2 MiB: a 1 MiB payload in base64 fits.
     pub max_body_bytes: usize,
-    /// Connections served at a time, 1 to 1,000,000; more wait. Default 1,024.
+    /// Connections served at a time, 1 to 1,000,000. A further one replaces the one idle longest. Default 1,024.
     pub max_connections: usize,
     /// How long a client may take for the header of a request, and how long a connection may be idle
     /// between two. Default 30 s.
@@ -61,6 +63,22 @@ pub struct ApiConfig {
     /// Heartbeat interval of an idle `/tail` stream. Default 15 s, because many proxies close an idle connection after
     /// 30 or 60 s.
     pub tail_heartbeat: Duration,
+    /// The node's memory. Requests and answers count as `Part::Http`.
+    pub budget: Budget,
+    /// The folder that holds a large backup during its import. Default: the system's folder for temporary files.
+    pub spool_dir: PathBuf,
+}
+
+impl ApiConfig {
+    /// A page of messages takes no further one once it has this size. Each list reserves as much while it is read.
+    pub(crate) fn message_page_bytes(&self) -> usize {
+        (self.budget.of(Part::Http).limit_bytes() / 8).min(16 << 20) as usize
+    }
+
+    /// The approximate memory limit for a page of other rows, regardless of the row limit.
+    pub fn row_page_bytes(budget: &Budget) -> usize {
+        (budget.of(Part::Http).limit_bytes() / 2).min(64 << 20) as usize
+    }
 }
 
 impl Default for ApiConfig {
@@ -85,6 +103,8 @@ impl Default for ApiConfig {
             drain_timeout: Duration::from_secs(5),
             max_listeners: 64,
             tail_heartbeat: Duration::from_secs(15),
+            budget: Budget::default(),
+            spool_dir: std::env::temp_dir(),
         }
     }
 }

@@ -36,4 +36,4 @@ pub use replicated::{
     ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
     SubscriptionPlace, SubscriptionScope,
 };
-pub use resources::backup::{ImportCounts, ImportError, ImportReport, SessionExpiry};
+pub use resources::backup::{BackupFile, ImportCounts, ImportError, ImportReport, SessionExpiry};

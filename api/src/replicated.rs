@@ -71,7 +71,7 @@ pub trait ReplicatedView: Send + Sync + 'static {
         client_id: &str,
         epoch: u64,
     ) -> BoxFuture<'_, Result<bool, ReplicationError>>;
-    /// Scans `count` retained messages following `after`, in ascending order of topic, and returns the ones that match
+    /// Scans up to `count` retained messages following `after`, in ascending order of topic, and returns the ones that match
     /// `filter`, even if they have expired.
     fn retained_after(&self, filter: &str, after: Option<&str>, count: usize) -> RetainedPiece;
     /// The retained message of a topic, also when it has expired.
@@ -123,7 +123,7 @@ pub trait ReplicatedView: Send + Sync + 'static {
     /// Checks a whole backup file, and then adds the items that the cluster lacks.
     fn import(
         &self,
-        file: Vec<u8>,
+        file: crate::BackupFile,
         expiry: crate::SessionExpiry,
     ) -> BoxFuture<'_, Result<crate::ImportReport, crate::ImportError>>;
     /// Whether this node may serve, else why not.
@@ -262,6 +262,13 @@ pub struct KnownDelayed {
 }
 
 impl KnownRetained {
+    /// The memory of its parts that have a variable size.
+    pub fn bytes(&self) -> usize {
+        let pairs = size_of_val(&self.properties.user_properties[..]);
+        let properties = prost::Message::encoded_len(&self.properties) + pairs;
+        self.topic.len() + self.payload.len() + self.client_id.len() + properties
+    }
+
     /// Seconds until it expires, 0 when it has; `None`: it never does.
     pub fn seconds_left(&self, now_ms: u64) -> Option<u64> {
         let lifetime_ms = u64::from(self.properties.expiry_seconds?) * 1_000;

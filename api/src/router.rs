@@ -15,7 +15,7 @@ use crate::event::name_administrator;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::{Declared, name_ignored};
-use crate::http::{access, auth, cors, head, rate, server};
+use crate::http::{access, auth, cors, head, metered, rate, server};
 use crate::openapi::Operation;
 use crate::resources;
 
@@ -43,8 +43,8 @@ impl Endpoint {
 }
 
 /// Endpoints, served and described.
-#[derive(Default)]
 pub(crate) struct Endpoints {
+    api: Api,
     router: Router<Api>,
     list: Vec<Endpoint>,
 }
@@ -100,9 +100,14 @@ impl Endpoints {
         if endpoint.method != Method::GET {
             endpoint.operation = endpoint.operation.needs_full_token();
         }
-        let declared = Declared::from(endpoint.operation.query_names());
+        let names = endpoint.operation.query_names();
+        let is_list = names.iter().any(|name| matches!(*name, "_limit" | "limit"));
+        let declared = Declared::from(names);
         let ignored = from_fn_with_state(declared.clone(), name_ignored);
         let mut route = on(method, handler).route_layer(ignored);
+        if is_list {
+            route = route.route_layer(from_fn_with_state(self.api.clone(), metered::admit_list));
+        }
         // Debug builds assert that a handler reads only the parameters in its description.
         if cfg!(debug_assertions) {
             route = route.route_layer(Extension(declared));
@@ -120,7 +125,12 @@ impl Endpoints {
 /// The router with all routes and middleware.
 pub(crate) fn router(api: Api) -> Router {
     let catalogue = Arc::<resources::Catalogue>::default();
-    let endpoints = resources::endpoints(Endpoints::default(), &catalogue);
+    let endpoints = Endpoints {
+        api: api.clone(),
+        router: Router::new(),
+        list: Vec::new(),
+    };
+    let endpoints = resources::endpoints(endpoints, &catalogue);
     let with_slash = resources::Catalogue::index_handler(&catalogue);
     catalogue.fill(endpoints.list);
     let router = endpoints

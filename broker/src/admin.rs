@@ -25,32 +25,34 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
     let qos = u8::try_from(admin.qos).ok().and_then(QoS::from_number);
     let qos = qos.ok_or_else(|| NodeError::Refused("QoS above 2".to_owned()))?;
     let expiry_seconds = admin.properties.as_ref().and_then(|p| p.expiry_seconds);
+    let common = Publication {
+        topic: "",
+        payload: &admin.payload,
+        properties: &properties,
+        qos: qos.min(engine.settings.max_qos),
+        retain: admin.retain,
+        expiry: expiry_seconds.map(|seconds| Expiry {
+            seconds,
+            received_at_ms: crate::clock::wall_clock_ms(),
+        }),
+        origin: Origin::Admin,
+        publisher: &admin.client_id,
+        target: None,
+    };
     let mut topics = Vec::with_capacity(admin.topics.len());
     for name in &admin.topics {
         let (topic, delay_seconds) = undelayed(engine, name).map_err(NodeError::Refused)?;
-        topics.push((rewritten(engine, topic), delay_seconds));
-    }
-    let mut publications = Vec::with_capacity(topics.len());
-    for (topic, delay_seconds) in &topics {
+        let topic = rewritten(engine, topic);
         let publication = Publication {
-            topic,
-            payload: &admin.payload,
-            properties: &properties,
-            qos: qos.min(engine.settings.max_qos),
-            retain: admin.retain,
-            expiry: expiry_seconds.map(|seconds| Expiry {
-                seconds,
-                received_at_ms: crate::clock::wall_clock_ms(),
-            }),
-            origin: Origin::Admin,
-            publisher: &admin.client_id,
-            target: None,
+            topic: &topic,
+            ..common
         };
-        check(engine, &publication, *delay_seconds)?;
-        publications.push((publication, *delay_seconds));
+        check(engine, &publication, delay_seconds)?;
+        topics.push((topic, delay_seconds));
     }
     let mut outcome = Ok(());
-    for (publication, delay_seconds) in &publications {
+    for (topic, delay_seconds) in &topics {
+        let publication = &Publication { topic, ..common };
         // Messages of one publisher go through one shard, so they keep their order.
         let by = publication.publisher;
         match submit_later(engine, by, publication, *delay_seconds).await {

@@ -1,22 +1,26 @@
-//! Request bodies: bounded in size and in time, then JSON.
+//! Request bodies: bounded in size, in time and by the memory budget, then JSON.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, BodyDataStream};
+use axum::body::{BodyDataStream, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::header;
+use bytes::Bytes;
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use super::code::Code;
 use super::error::ApiError;
+use super::places::Place;
 use crate::api::Api;
 
 /// How long the server reads and discards the rest of a refused body. Most clients read the response only after sending
 /// everything, and would lose it if the connection closed earlier.
 const DISCARD_TIME: Duration = Duration::from_secs(5);
-/// Maximum bytes discarded. A client that sends more is disconnected.
-const DISCARD_BYTES_MAX: usize = 256 << 20;
+/// The memory of a parsed element of a list, beside its text. A comma separates such elements, also within `topics`.
+const ELEMENT_BYTES: usize = 64;
 
 /// A JSON body. The content type is not checked, because `curl -d` sends a wrong one.
 #[derive(Debug)]
@@ -26,63 +30,91 @@ impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        let limit = api.config().max_body_bytes;
-        Self::up_to(limit, request, api).await
+        let mut body = Arriving::open(request, api.config().max_body_bytes as u64, api)?;
+        let mut bytes = Vec::new();
+        while let Some(part) = body.next_part(bytes.capacity()).await? {
+            bytes.extend_from_slice(&part);
+        }
+        body.parse(&bytes).await.map(JsonBody)
     }
 }
 
-impl<T: DeserializeOwned> JsonBody<T> {
-    /// Reads a body of at most `limit` bytes.
-    pub(crate) async fn up_to(limit: usize, request: Request, api: &Api) -> Result<Self, ApiError> {
-        let bytes = tokio::time::timeout(api.config().request_timeout, read(request, limit));
-        let bytes = bytes.await.map_err(|_| too_slow())??;
-        let value = serde_json::from_slice(&bytes);
-        value
-            .map(JsonBody)
-            .map_err(|e| ApiError::new(Code::InvalidJson, e.to_string()))
-    }
+/// A body on its way from the client. If it is dropped early, its rest is discarded while the answer is sent.
+pub(crate) struct Arriving {
+    /// `None` after the end, and if the client waits for permission to send.
+    stream: Option<BodyDataStream>,
+    place: Arc<Place>,
+    announced: u64,
+    received: u64,
+    limit: u64,
+    deadline: Instant,
 }
 
-async fn read(request: Request, limit: usize) -> Result<Vec<u8>, ApiError> {
-    let announced = axum::body::HttpBody::size_hint(request.body()).lower();
-    if announced > limit as u64 {
+impl Arriving {
+    /// Refuses a body that announces more than `limit` bytes, before it is read.
+    pub(crate) fn open(request: Request, limit: u64, api: &Api) -> Result<Arriving, ApiError> {
+        let place = request.extensions().get::<Arc<Place>>().cloned();
+        let place = place.ok_or_else(|| ApiError::internal("the request has no connection"))?;
+        let announced = request.body().size_hint().lower();
         // A client that sent `Expect` (RFC 9110 §10.1.1) has not sent the body, and will not.
-        if !request.headers().contains_key(header::EXPECT) {
-            discard(request.into_body().into_data_stream()).await;
+        let is_withheld = announced > limit && request.headers().contains_key(header::EXPECT);
+        let body = Arriving {
+            stream: (!is_withheld).then(|| request.into_body().into_data_stream()),
+            place,
+            announced,
+            received: 0,
+            limit,
+            deadline: Instant::now() + api.config().request_timeout,
+        };
+        match announced > limit {
+            true => Err(too_large(limit)),
+            false => Ok(body),
         }
-        return Err(too_large(limit));
     }
-    collect(request.into_body(), limit).await
-}
 
-async fn discard(mut stream: BodyDataStream) {
-    let mut bytes = 0;
-    let reading = async {
-        while let Some(Ok(part)) = stream.next().await
-            && bytes < DISCARD_BYTES_MAX
-        {
-            bytes += part.len();
-        }
-    };
-    let _ = tokio::time::timeout(DISCARD_TIME, reading).await;
-}
-
-async fn collect(body: Body, limit: usize) -> Result<Vec<u8>, ApiError> {
-    let mut stream = body.into_data_stream();
-    let mut bytes = Vec::new();
-    while let Some(part) = stream.next().await {
-        let cut = |e| ApiError::new(Code::IncompleteBody, format!("The body broke off: {e}"));
-        let part = part.map_err(cut)?;
-        if bytes.len() + part.len() > limit {
-            discard(stream).await;
-            return Err(too_large(limit));
-        }
-        bytes.extend_from_slice(&part);
+    /// The `Content-Length`, or 0.
+    pub(crate) fn announced_bytes(&self) -> u64 {
+        self.announced
     }
-    Ok(bytes)
+
+    /// The next part; `None` at the end. The caller holds `held_bytes` meanwhile.
+    pub(crate) async fn next_part(&mut self, held_bytes: usize) -> Result<Option<Bytes>, ApiError> {
+        let Some(stream) = &mut self.stream else {
+            return Ok(None);
+        };
+        self.place.wait_with(held_bytes);
+        let part = tokio::time::timeout_at(self.deadline, stream.next()).await;
+        let Ok(Some(Ok(part))) = part else {
+            self.stream = None;
+            let cut = |e| ApiError::new(Code::IncompleteBody, format!("The body broke off: {e}"));
+            return part.map_err(|_| too_slow())?.transpose().map_err(cut);
+        };
+        self.received += part.len() as u64;
+        match self.received > self.limit {
+            true => Err(too_large(self.limit)),
+            false => Ok(Some(part)),
+        }
+    }
+
+    /// Waits until there is memory for the text, its value and a copy that the handler makes. Then parses the text.
+    pub(crate) async fn parse<T: DeserializeOwned>(self, text: &[u8]) -> Result<T, ApiError> {
+        let commas = text.iter().filter(|byte| **byte == b',').count();
+        let bytes = 3 * text.len() + ELEMENT_BYTES * commas;
+        self.place.work_with(bytes as u64).await;
+        serde_json::from_slice(text).map_err(|e| ApiError::new(Code::InvalidJson, e.to_string()))
+    }
 }
 
-fn too_large(limit: usize) -> ApiError {
+impl Drop for Arriving {
+    fn drop(&mut self) {
+        if let Some(mut stream) = self.stream.take() {
+            let reading = async move { while let Some(Ok(_)) = stream.next().await {} };
+            tokio::spawn(tokio::time::timeout(DISCARD_TIME, reading));
+        }
+    }
+}
+
+pub(crate) fn too_large(limit: u64) -> ApiError {
     let message = format!("The body has more than {limit} bytes.");
     ApiError::new(Code::BodyTooLarge, message)
 }

@@ -3,11 +3,13 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use futures::TryFutureExt;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -15,6 +17,8 @@ use tokio::sync::watch;
 
 use super::client_address::client_address;
 use super::head;
+use super::metered::{self, Metered};
+use super::places::Place;
 use super::stall::Stall;
 use crate::api::{Api, ApiConfig};
 
@@ -50,6 +54,7 @@ impl ClientAddress {
 pub(crate) async fn run<S>(
     stream: S,
     from: SocketAddr,
+    place: Arc<Place>,
     router: Router,
     config: &ApiConfig,
     mut stopped: watch::Receiver<bool>,
@@ -57,12 +62,18 @@ pub(crate) async fn run<S>(
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let address = ClientAddress(from.ip());
+    let stream = Metered {
+        stream: Stall::new(stream, config.write_timeout),
+        place: place.clone(),
+    };
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
-        let mut request = request.map(Body::new);
+        let (mut request, place) = (request.map(Body::new), place.clone());
+        place.begin_request();
         request.extensions_mut().insert(address);
-        Box::pin(tower::ServiceExt::oneshot(router.clone(), request))
+        request.extensions_mut().insert(place.clone());
+        let response = tower::ServiceExt::oneshot(router.clone(), request);
+        Box::pin(response.map_ok(|response| metered::answer(response, place)))
     });
-    let stream = Stall::new(stream, config.write_timeout);
     let mut connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(config.header_timeout)
@@ -80,7 +91,8 @@ pub(crate) async fn run<S>(
     };
     let parts = connection.into_parts();
     let begun = !parts.read_buf.is_empty();
-    let closed = close(parts.io.into_inner(), ended.as_ref().err(), begun).await;
+    drop(parts.read_buf);
+    let closed = close(parts.io.into_inner().stream, ended.as_ref().err(), begun).await;
     let error = ended.err().map(|error| error.to_string());
     if let Some(error) = error.or(closed.err().map(|error| error.to_string())) {
         tracing::debug!(error, "HTTP: connection ended");

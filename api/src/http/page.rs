@@ -12,10 +12,6 @@ use super::error::ApiError;
 use super::parameters::Parameters;
 use crate::node::{Direction, Order, OrderField};
 
-/// Approximate memory limit for the rows of one page, regardless of the row limit. A page that reaches it ends early,
-/// and its cursor continues from there.
-const PAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
 /// The value of the sort field: a number or a text. A list in table order uses the default value.
 pub(crate) type Value = (u64, String);
 
@@ -27,6 +23,8 @@ pub(crate) struct Page<K, R> {
     sorting: Sorting,
     after: Option<(Value, K)>,
     limit: usize,
+    /// A page that reaches this memory ends early, and its cursor continues from there.
+    bytes_max: usize,
     count_all: bool,
     rows: BinaryHeap<Row<K, R>>,
     bytes: usize,
@@ -43,12 +41,12 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
         Ok(Self {
             after: parameters.place(order)?,
             count_all: parameters.total()?,
-            ..Self::first(order, parameters.limit()? as usize)
+            ..Self::first(order, parameters.limit()? as usize, parameters.page_bytes)
         })
     }
 
     /// An empty page for the first rows of the list.
-    pub(crate) fn first<F: OrderField>(order: Order<F>, limit: usize) -> Self {
+    pub(crate) fn first<F: OrderField>(order: Order<F>, limit: usize, bytes_max: usize) -> Self {
         Self {
             sort: Some(order.name()).filter(|_| !order.is_of_table()),
             sorting: match order.field == F::default() {
@@ -57,6 +55,7 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
             },
             after: None,
             limit,
+            bytes_max,
             count_all: false,
             rows: BinaryHeap::new(),
             bytes: 0,
@@ -101,7 +100,7 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
             sorting,
         });
         while self.rows.len() > self.limit.max(1)
-            || (self.rows.len() > 1 && self.bytes > PAGE_BYTES_MAX)
+            || (self.rows.len() > 1 && self.bytes > self.bytes_max)
         {
             self.more = true;
             self.bytes -= self.rows.pop().map_or(0, |last| last.bytes);
@@ -285,8 +284,8 @@ mod tests {
 
     #[test]
     fn a_page_stops_at_its_memory_bound_but_holds_at_least_one_row() {
-        let mut page = page("");
-        page.offer(Value::default(), "a".into(), "a", PAGE_BYTES_MAX * 2);
+        let mut page = Page::<String, _>::first(Order::<Field>::default(), 10, 100);
+        page.offer(Value::default(), "a".into(), "a", 200);
         page.offer(Value::default(), "b".into(), "b", 1);
         assert_eq!(page.finish().rows, ["a"]);
     }

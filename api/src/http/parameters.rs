@@ -17,7 +17,7 @@ use super::code::Code;
 use super::error::ApiError;
 use super::page::{Consistency, Value, decode_cursor};
 use super::reply;
-use crate::api::Api;
+use crate::api::{Api, ApiConfig};
 use crate::node::{Order, OrderField};
 use crate::time;
 
@@ -64,6 +64,8 @@ const IGNORED_NAMED_MAX: usize = 16;
 pub(crate) struct Parameters {
     values: BTreeMap<String, String>,
     max_row_limit: u32,
+    /// The approximate memory limit for the rows of a page.
+    pub(crate) page_bytes: usize,
     declared: Option<Declared>,
 }
 
@@ -74,6 +76,7 @@ impl FromRequestParts<Api> for Parameters {
         let query = parts.uri.query().unwrap_or_default();
         let parameters = Self::parse(query, api.config().max_row_limit)?;
         Ok(Self {
+            page_bytes: ApiConfig::row_page_bytes(&api.config().budget),
             declared: parts.extensions.get().cloned(),
             ..parameters
         })
@@ -95,6 +98,7 @@ impl Parameters {
         Ok(Self {
             values,
             max_row_limit,
+            page_bytes: usize::MAX,
             declared: None,
         })
     }
@@ -112,6 +116,12 @@ impl Parameters {
     /// A string, not validated.
     pub(crate) fn text(&self, name: &str) -> Option<String> {
         self.value(name).cloned()
+    }
+
+    /// A string that must be given.
+    pub(crate) fn required(&self, name: &str) -> Result<String, ApiError> {
+        let missing = || format!("The parameter '{name}' is missing.");
+        (self.text(name)).ok_or_else(|| ApiError::new(Code::InvalidParameter, missing()))
     }
 
     /// A whole number of the range of `T`.

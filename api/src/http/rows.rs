@@ -9,6 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
 
+use super::metered::StreamedBytes;
 use super::reply;
 
 /// A part is closed as soon as it has this many bytes. An answer of one part is sent with its length.
@@ -19,6 +20,7 @@ pub(crate) type WriteRow<R> = fn(&R, &mut Vec<u8>) -> serde_json::Result<()>;
 
 /// The rows as an array, status 200; 500 when not even the first part can be written.
 pub(crate) fn rows<R: Send + 'static>(rows: Vec<R>, write: WriteRow<R>) -> Response {
+    let count = rows.len();
     let mut parts = Parts {
         rows: rows.into_iter(),
         write,
@@ -26,7 +28,15 @@ pub(crate) fn rows<R: Send + 'static>(rows: Vec<R>, write: WriteRow<R>) -> Respo
     };
     match parts.next() {
         Some(Ok(first)) if parts.state == State::Ended => reply::json_body(first.into()),
-        Some(Ok(first)) => reply::json_body(Body::from_stream(following(first, parts))),
+        Some(Ok(first)) => {
+            // A row takes about as much memory as its text.
+            let bytes = first.len() * count / (count - parts.rows.len()).max(1);
+            let mut response = reply::json_body(Body::from_stream(following(first, parts)));
+            response
+                .extensions_mut()
+                .insert(StreamedBytes(bytes as u64));
+            response
+        }
         Some(Err(error)) => reply::unwritable(&error),
         None => reply::json_body("[]".into()),
     }

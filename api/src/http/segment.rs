@@ -6,6 +6,9 @@ use axum::http::request::Parts;
 
 use super::code::Code;
 use super::error::ApiError;
+use super::parameters::Parameters;
+use crate::api::Api;
+use crate::openapi::{Parameter, query};
 
 /// The one variable segment of a path, decoded.
 #[derive(Debug)]
@@ -23,6 +26,25 @@ impl<S: Send + Sync> FromRequestParts<S> for Segment {
         segment
             .map(Segment)
             .ok_or_else(|| ApiError::internal("this path has no segment"))
+    }
+}
+
+/// A client identifier in the query string, where no name has another meaning.
+#[derive(Debug)]
+pub(crate) struct Named(pub(crate) String);
+
+impl Named {
+    pub(crate) fn parameter() -> Parameter {
+        query::text("clientid", "Client identifier.").required()
+    }
+}
+
+impl FromRequestParts<Api> for Named {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
+        let parameters = Parameters::from_request_parts(parts, api).await?;
+        parameters.required("clientid").map(Named)
     }
 }
 

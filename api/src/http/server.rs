@@ -11,14 +11,16 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use raftmq_store::budget::Part;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_rustls::server::TlsStream;
 
 use super::code::Code;
 use super::connection;
 use super::error::ApiError;
+use super::places::{Place, Places};
 use super::tls::{Tls, follow_files};
 use crate::api::{Api, ApiConfig};
 
@@ -28,6 +30,10 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 const LAST_CONNECTIONS_MAX: usize = 8_192;
 /// TLS handshakes at a time: each costs a signature.
 const HANDSHAKES_MAX: usize = 64;
+/// The unsent bytes that a socket takes. The kernel would take megabytes of an unread answer, which the budget does not
+/// see, but a control group counts.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 16 << 10;
 
 /// Answer to a request that is not encrypted.
 const PLAIN_REFUSED: &str = concat!(
@@ -40,7 +46,7 @@ const PLAIN_REFUSED: &str = concat!(
 
 /// Serves requests on `listener` until `shutdown` resolves. Then finishes the requests in flight within
 /// [`ApiConfig::drain_timeout`](crate::ApiConfig) and closes all connections. Serves at most `max_connections`
-/// connections; more wait in the listener's accept queue.
+/// connections; a further one replaces the connection that has been idle longest.
 ///
 /// A listener received from `later` replaces the current one. The old listener's connections are served to their end,
 /// including those in its accept queue. With `tls`, the server serves only TLS. It polls the certificate files, and new
@@ -54,7 +60,7 @@ pub async fn serve(
 ) {
     let config = api.config();
     let limit = u32::try_from(config.max_connections.clamp(1, 1_000_000)).unwrap_or(u32::MAX);
-    let places = Arc::new(Semaphore::new(limit as usize));
+    let places = Places::new(limit, config.budget.of(Part::Http));
     let (stop, stopped) = watch::channel(false);
     if let Some(tls) = &tls {
         tokio::spawn(follow_files(tls.clone(), stopped.clone()));
@@ -73,34 +79,30 @@ pub async fn serve(
                 tracing::info!(address = ?next.local_addr().ok(), "the HTTP API has moved");
                 for (stream, from) in close(std::mem::replace(&mut listener, next)) {
                     let (server, stopped) = (server.clone(), stopped.clone());
-                    let place = places.clone().acquire_owned();
-                    tokio::spawn(async move {
-                        let _place = place.await;
-                        server.run(stream, from, stopped).await;
-                    });
+                    let place = places.clone().enter(from);
+                    tokio::spawn(async move { server.run(stream, from, place.await, stopped).await });
                 }
                 continue;
             }
-            accepted = accept(&listener, &places) => accepted,
+            accepted = accept(&listener) => accepted,
         };
-        let (stream, from, place) = accepted;
+        let (stream, from) = accepted;
+        let place = tokio::select! {
+            () = &mut shutdown => break,
+            place = places.clone().enter(from) => place,
+        };
         let (server, stopped) = (server.clone(), stopped.clone());
-        tokio::spawn(async move {
-            server.run(stream, from, stopped).await;
-            drop(place);
-        });
+        tokio::spawn(async move { server.run(stream, from, place, stopped).await });
     }
     drop(listener);
     let _ = stop.send(true);
-    // All permits are free once all connections have closed.
-    let _ = tokio::time::timeout(config.drain_timeout, places.acquire_many(limit)).await;
+    let _ = tokio::time::timeout(config.drain_timeout, places.emptied()).await;
 }
 
-async fn accept(listener: &TcpListener, places: &Arc<Semaphore>) -> (TcpStream, SocketAddr, Place) {
-    let place = places.clone().acquire_owned().await.ok();
+async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
-            Ok((stream, from)) => return (stream, from, place),
+            Ok(accepted) => return accepted,
             Err(error) => {
                 tracing::warn!(%error, "HTTP: accept failed");
                 tokio::time::sleep(ACCEPT_RETRY).await;
@@ -135,9 +137,6 @@ fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
     waiting
 }
 
-/// The semaphore is never closed, so this is always `Some`.
-type Place = Option<OwnedSemaphorePermit>;
-
 /// State shared by all connections.
 struct Server {
     handshakes: Semaphore,
@@ -148,17 +147,32 @@ struct Server {
 }
 
 impl Server {
-    async fn run(&self, stream: TcpStream, from: SocketAddr, stopped: watch::Receiver<bool>) {
+    async fn run(
+        &self,
+        stream: TcpStream,
+        from: SocketAddr,
+        place: Arc<Place>,
+        stopped: watch::Receiver<bool>,
+    ) {
         let _ = stream.set_nodelay(true);
-        let (router, config) = (self.router.clone(), &*self.config);
-        match &self.tls {
-            None => connection::run(stream, from, router, config, stopped).await,
-            Some(tls) => {
-                let encrypted = self.handshake(tls, stream, from, stopped.clone()).await;
-                if let Some(stream) = encrypted {
-                    connection::run(stream, from, router, config, stopped).await;
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+        let (router, config, own) = (self.router.clone(), &*self.config, place.clone());
+        let serving = async {
+            match &self.tls {
+                None => connection::run(stream, from, own, router, config, stopped).await,
+                Some(tls) => {
+                    let encrypted = self.handshake(tls, stream, from, stopped.clone()).await;
+                    if let Some(stream) = encrypted {
+                        connection::run(stream, from, own, router, config, stopped).await;
+                    }
                 }
             }
+        };
+        tokio::select! {
+            biased;
+            () = place.needed() => {}
+            () = serving => {}
         }
     }
 

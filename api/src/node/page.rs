@@ -28,6 +28,7 @@ pub struct PageBuilder {
     query: ClientQuery,
     rows: BinaryHeap<Ordered>,
     bytes: usize,
+    bytes_max: usize,
     more: bool,
     selected: u64,
 }
@@ -39,9 +40,17 @@ impl PageBuilder {
             query,
             rows: BinaryHeap::new(),
             bytes: 0,
+            bytes_max: PAGE_BYTES_MAX,
             more: false,
             selected: 0,
         }
+    }
+
+    /// Lowers the memory limit of the page to what the budget allows.
+    #[must_use]
+    pub fn within(mut self, budget: &raftmq_store::budget::Budget) -> Self {
+        self.bytes_max = crate::ApiConfig::row_page_bytes(budget);
+        self
     }
 
     /// Offers a row. The page keeps it if it matches and sorts among the first.
@@ -69,7 +78,7 @@ impl PageBuilder {
 
     fn is_too_large(&self) -> bool {
         let limit = self.query.limit.max(1) as usize;
-        self.rows.len() > limit || (self.rows.len() > 1 && self.bytes > PAGE_BYTES_MAX)
+        self.rows.len() > limit || (self.rows.len() > 1 && self.bytes > self.bytes_max)
     }
 
     /// The page.

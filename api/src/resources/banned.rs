@@ -22,7 +22,7 @@ use crate::http::reply::{self, Qualifiers};
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::TwoSegments;
 use crate::node::OrderField;
-use crate::openapi::{Header, Operation, Text};
+use crate::openapi::{Header, Operation, Text, query};
 use crate::replicated::{BanRefusal, PIECE_ROWS};
 use crate::router::Endpoints;
 use crate::time;
@@ -62,6 +62,22 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 Code::UnknownBan,
                 Code::NoLeader,
             ]),
+        )
+        .delete(
+            "/banned",
+            lift_named,
+            Operation::text("unban_named", "Lift a ban, whatever name it has", Text::Ok)
+                .query([
+                    query::one_of(
+                        "as",
+                        &["clientid", "username", "peerhost", "peerhost_net"],
+                        "What the ban names.",
+                    )
+                    .required(),
+                    query::text("who", "Client identifier, user name, address or network.")
+                        .required(),
+                ])
+                .fails([Code::InvalidBan, Code::UnknownBan, Code::NoLeader]),
         )
 }
 
@@ -308,6 +324,14 @@ async fn ban(
     };
     api.replicated().set_ban(ban).await.map_err(refused)?;
     Ok(reply::json(&row))
+}
+
+async fn lift_named(api: State<Api>, query: Parameters) -> Result<Response, ApiError> {
+    lift(
+        api,
+        TwoSegments(query.required("as")?, query.required("who")?),
+    )
+    .await
 }
 
 async fn lift(

@@ -14,7 +14,7 @@ use crate::http::page::{Value, encode_cursor};
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::rows::{WriteRow, rows};
-use crate::http::segment::Segment;
+use crate::http::segment::{Named, Segment};
 use crate::node::{
     ClientField, ClientFilter, ClientOrder, ClientPlace, ClientQuery, ClientRow, NodeError,
     shown_username,
@@ -25,6 +25,8 @@ use crate::router::Endpoints;
 
 const ONLINE_DETAIL: &str =
     "A client that is not known is not online, nor is one whose node does not answer.";
+const NAMED_DETAIL: &str = "As `/clients/{clientid}`. In a path, `offlines` means all offline sessions, and browsers \
+    and proxies rewrite `.` and `..`.";
 const KICK_RESPONSE: &str = "Identifier of the connection: \
     `{node}@{local address}/{remote address}/{clientid}/{username}`.";
 const KICK_DETAIL: &str =
@@ -74,6 +76,32 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
                 Text::Line(KICK_RESPONSE),
             )
             .detail(KICK_DETAIL)
+            .fails([Code::UnknownClient, Code::NoLeader]),
+        )
+        .get(
+            "/client",
+            |api, Named(client_id), parameters| one(api, Segment(client_id), parameters),
+            Operation::json::<ClientJson<'static>>(
+                "get_named_client",
+                "Return one client, whatever its name",
+            )
+            .detail(NAMED_DETAIL)
+            .query([Named::parameter()])
+            .consistent()
+            .asks_a_node()
+            .fails([Code::UnknownClient])
+            .header(Header::UnreachableNodes),
+        )
+        .delete(
+            "/client",
+            |api, Named(client_id)| kick(api, Segment(client_id)),
+            Operation::text(
+                "kick_named_client",
+                "Disconnect a client and end its session, whatever its name",
+                Text::Line(KICK_RESPONSE),
+            )
+            .detail(NAMED_DETAIL)
+            .query([Named::parameter()])
             .fails([Code::UnknownClient, Code::NoLeader]),
         )
 }
@@ -199,7 +227,7 @@ fn after(parameters: &Parameters, order: ClientOrder) -> Result<Option<ClientPla
     }))
 }
 
-fn session(api: &Api, client_id: &str) -> Result<KnownSession, ApiError> {
+pub(super) fn session(api: &Api, client_id: &str) -> Result<KnownSession, ApiError> {
     let session = api.replicated().session(client_id);
     session.ok_or_else(|| ApiError::unknown_client(client_id))
 }

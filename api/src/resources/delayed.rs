@@ -144,6 +144,7 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
     api.freshen(parameters.consistency()?).await?;
     let applied_index = Some(api.replicated().applied_index());
     let (mut page, mut total) = (Page::default(), 0);
+    let mut bytes_left = api.config().message_page_bytes();
     each(&api, None, |message| {
         if !topic::matches(&filter, &message.topic) {
             return ControlFlow::Continue(());
@@ -151,7 +152,8 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
         total += 1;
         if to_skip > 0 {
             to_skip -= 1;
-        } else if page.items.len() < limit {
+        } else if page.items.len() < limit && bytes_left > 0 {
+            bytes_left = bytes_left.saturating_sub(message.topic.len() + message.client_id.len());
             page.items.push(Item::new(api.own_id(), &message));
         } else {
             page.has_more = true;

@@ -220,7 +220,7 @@ impl Sessions<'_> {
 }
 
 async fn page_from_table(api: &Api, query: &ClientQuery, sessions: &Sessions<'_>) -> ClientPage {
-    let mut page = PageBuilder::new(query.clone());
+    let mut page = PageBuilder::new(query.clone()).within(&api.config().budget);
     if let Some(client_id) = &query.filter.client_id {
         let session = api.replicated().session(client_id);
         let row = session.and_then(|session| sessions.take(session.row, query));

@@ -1,6 +1,6 @@
 //! `/clients/offlines`: lists and ends sessions whose client is not connected.
 //!
-//! A client whose identifier is `offlines` is at `/clients/%6Ffflines`.
+//! A client whose identifier is `offlines` is at `/client?clientid=offlines`.
 
 use std::time::Instant;
 

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::topics::{plain_filter, topic_name};
-use crate::api::Api;
+use crate::api::{Api, ApiConfig};
 use crate::http;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
@@ -44,9 +44,6 @@ impl OrderField for RetainedField {
         ("payload_len", RetainedField::PayloadLength),
     ];
 }
-
-/// A page takes no further message once its payloads reach this size.
-const PAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints
@@ -215,7 +212,9 @@ struct PageBuilder {
     to_skip: u64,
     limit: usize,
     bytes: usize,
-    /// See [`ApiConfig`](crate::ApiConfig).
+    /// The page takes no further message once it has this size.
+    bytes_max: usize,
+    /// See [`ApiConfig`].
     rmqtt_answers: bool,
     /// Whether messages after the page are counted, too.
     count_all: bool,
@@ -225,11 +224,12 @@ struct PageBuilder {
 }
 
 impl PageBuilder {
-    fn new(to_skip: u64, limit: u32) -> Self {
+    fn new(to_skip: u64, limit: u32, bytes_max: usize) -> Self {
         Self {
             to_skip,
             limit: limit as usize,
             bytes: 0,
+            bytes_max,
             rmqtt_answers: false,
             count_all: false,
             total: 0,
@@ -251,7 +251,7 @@ impl PageBuilder {
             self.to_skip -= 1;
             return ControlFlow::Continue(());
         }
-        let is_full = self.page.items.len() >= self.limit || self.bytes >= PAGE_BYTES_MAX;
+        let is_full = self.page.items.len() >= self.limit || self.bytes >= self.bytes_max;
         if self.page.has_more || is_full {
             self.page.has_more = true;
             return match self.count_all {
@@ -259,7 +259,7 @@ impl PageBuilder {
                 false => ControlFlow::Break(()),
             };
         }
-        self.bytes += message.payload.len();
+        self.bytes += message.bytes();
         self.page
             .items
             .push(Item::new(message, seconds_left, self.rmqtt_answers));
@@ -282,7 +282,7 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
     let builder = PageBuilder {
         rmqtt_answers: api.config().rmqtt_answers,
         count_all,
-        ..PageBuilder::new(offset, limit)
+        ..PageBuilder::new(offset, limit, api.config().message_page_bytes())
     };
     let builder = match order.is_of_table() {
         true => read(&api, &filter, builder).await,
@@ -330,7 +330,8 @@ async fn sorted(
     let offset = offset.ok_or_else(|| sorted_end(SORTED_MAX))?;
     let end = offset.saturating_add(builder.limit).min(SORTED_MAX);
     let now_ms = time::now_ms();
-    let mut first = http::page::Page::<String, String>::first(order, end);
+    let bytes_max = ApiConfig::row_page_bytes(&api.config().budget);
+    let mut first = http::page::Page::<String, String>::first(order, end, bytes_max);
     let mut total = 0;
     each(api, filter, |message| {
         if message.seconds_left(now_ms) != Some(0) {
@@ -416,9 +417,9 @@ mod tests {
 
     #[test]
     fn a_page_ends_when_its_payloads_reach_the_byte_limit() {
-        let mut builder = PageBuilder::new(0, 10);
+        let mut builder = PageBuilder::new(0, 10, 1_000);
         for topic in ["a", "b"] {
-            let offered = builder.offer(message(topic, PAGE_BYTES_MAX / 2), 0);
+            let offered = builder.offer(message(topic, 500), 0);
             assert!(offered.is_continue());
         }
         assert!(builder.offer(message("c", 1), 0).is_break());

@@ -323,7 +323,7 @@ impl ReplicatedView for View {
 
     fn import(
         &self,
-        _: Vec<u8>,
+        _: raftmq_api::BackupFile,
         _: raftmq_api::SessionExpiry,
     ) -> BoxFuture<'_, Result<raftmq_api::ImportReport, raftmq_api::ImportError>> {
         Box::pin(async { Ok(raftmq_api::ImportReport::default()) })

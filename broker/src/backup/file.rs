@@ -62,6 +62,8 @@ impl Writer {
 pub struct Reader<R> {
     input: R,
     crc: crc32fast::Hasher,
+    /// A larger item is refused before it is read.
+    pub item_bytes_max: usize,
 }
 
 fn damaged() -> io::Error {
@@ -72,6 +74,7 @@ impl<R: Read> Reader<R> {
     pub fn open(input: R) -> io::Result<Self> {
         let mut reader = Self {
             input,
+            item_bytes_max: ITEM_BYTES_MAX,
             crc: crc32fast::Hasher::new(),
         };
         if reader.up_to(MAGIC.len())? != MAGIC {
@@ -93,6 +96,11 @@ impl<R: Read> Reader<R> {
         if length > ITEM_BYTES_MAX {
             return Err(damaged());
         }
+        if length > self.item_bytes_max {
+            let why =
+                format!("an item of {length} bytes does not fit into the memory of this node");
+            return Err(io::Error::other(why));
+        }
         let bytes = self.up_to(length)?;
         self.crc.update(&bytes);
         if self.number()? != self.crc.clone().finalize() {
@@ -101,7 +109,7 @@ impl<R: Read> Reader<R> {
         if length == 0 && self.up_to(1)?.is_empty() {
             return Ok(None);
         }
-        let item = BackupItem::decode(&bytes[..]).map_err(|_| damaged())?;
+        let item = BackupItem::decode(bytes::Bytes::from(bytes)).map_err(|_| damaged())?;
         item.kind.filter(is_valid).map(Some).ok_or_else(damaged)
     }
 

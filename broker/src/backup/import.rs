@@ -5,7 +5,7 @@
 
 use super::file;
 use crate::{clock::wall_clock_ms, engine::Engine, upgrade};
-use raftmq_api::{ImportError, ImportReport, SessionExpiry};
+use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
     versions::WITH_RESTORE,
@@ -15,7 +15,12 @@ use raftmq_store::{
     queues::{Claim, Owner, Records},
     table::{Outcome, Refusal, Restored},
 };
+use std::io::{self, BufReader};
 
+/// A step of the import takes no further item once it has this size.
+const BYTES_AT_ONCE: usize = 1 << 20;
+/// An item may take this fraction of the memory, as much as all queues by default. It is read whole.
+const ITEM_SHARE: u64 = 4;
 /// At most the smallest `cluster.proposal_queue`.
 const ITEMS_AT_ONCE: usize = 64;
 
@@ -25,29 +30,44 @@ fn refused(why: impl std::fmt::Display) -> ImportError {
 
 pub async fn import(
     engine: &Engine,
-    bytes: Vec<u8>,
+    upload: BackupFile,
     expiry: SessionExpiry,
 ) -> Result<ImportReport, ImportError> {
-    file::read(&bytes[..], drop).map_err(|error| ImportError::Invalid(error.to_string()))?;
+    let item_bytes_max = engine.budget.total_bytes() / ITEM_SHARE;
+    let checking = tokio::task::spawn_blocking(move || checked(upload, item_bytes_max));
+    let upload = checking.await.map_err(refused)?;
+    let upload = upload.map_err(|error| ImportError::Invalid(error.to_string()))?;
     engine
         .store
         .use_protocol(WITH_RESTORE)
         .await
         .map_err(refused)?;
-    let mut reader = file::Reader::open(&bytes[..]).map_err(refused)?;
+    let mut reader = file::Reader::open(BufReader::new(upload)).map_err(refused)?;
     let (mut report, mut items) = (ImportReport::default(), Vec::new());
-    let mut has_more = true;
+    let (mut has_more, mut bytes) = (true, 0);
     while has_more {
         let item = reader.item().map_err(refused)?;
         has_more = item.is_some();
         items.extend(item);
-        if items.len() == ITEMS_AT_ONCE || !has_more {
+        bytes += items.last().map_or(0, Kind::encoded_len);
+        if items.len() == ITEMS_AT_ONCE || bytes >= BYTES_AT_ONCE || !has_more {
             add_to_table(engine, &items, expiry, &mut report).await?;
             add_to_queues(engine, &items).await?;
             items.clear();
+            bytes = 0;
         }
     }
     Ok(report)
+}
+
+/// Checks the whole file, and rewinds it.
+fn checked(mut upload: BackupFile, item_bytes_max: u64) -> io::Result<BackupFile> {
+    upload.rewind()?;
+    let mut reader = file::Reader::open(BufReader::new(&mut upload))?;
+    reader.item_bytes_max = usize::try_from(item_bytes_max).unwrap_or(usize::MAX);
+    while reader.item()?.is_some() {}
+    upload.rewind()?;
+    Ok(upload)
 }
 
 async fn add_to_table(

@@ -3,9 +3,9 @@
 use super::{
     Ban, Banned, Consent, Extent, Failure, Parameters,
     confirmation::{self, Forecast},
-    encoding::segment,
+    encoding::{query, segment},
     output::{count, generic::cell, name, shown_rfc3339, table::Table},
-    request::{Server, Verb, json},
+    request::{Server, json},
 };
 use serde_json::{Value, json as object};
 use std::time::{Duration, SystemTime};
@@ -69,8 +69,12 @@ pub async fn ban(server: &Server, ban: &Ban, consent: Consent) -> Result<(), Fai
 }
 
 pub async fn unban(server: &Server, banned: &Banned) -> Result<(), Failure> {
-    let path = format!("/banned/{}/{}", banned.named_as, segment(&banned.who));
-    let reply = server.ask(Verb::Delete, &path).await?;
+    let path = format!(
+        "/banned{}",
+        query([("as", banned.named_as), ("who", &*banned.who)])
+    );
+    let older_path = format!("/banned/{}/{}", banned.named_as, segment(&banned.who));
+    let reply = server.delete_either(&path, &older_path).await?;
     server.show_text(&reply, "ok")
 }
 

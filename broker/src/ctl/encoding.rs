@@ -13,7 +13,7 @@ pub fn pairs(parameters: &Parameters) -> impl Iterator<Item = (&str, &str)> {
 pub fn query<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let pairs: Vec<_> = parameters
         .into_iter()
-        .map(|(name, value)| format!("{name}={}", segment(value)))
+        .map(|(name, value)| format!("{name}={}", escaped(value)))
         .collect();
     match pairs.is_empty() {
         true => String::new(),
@@ -21,9 +21,17 @@ pub fn query<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)>) -> St
     }
 }
 
-/// A text as one segment of a path, or as one value of a query: all bytes with a meaning in URLs are
-/// percent-encoded (RFC 3986 §2.1).
+/// A text as one segment of a path. Its first byte is always encoded, so that it never equals a fixed segment such as
+/// `offlines` or `explain`.
 pub fn segment(text: &str) -> String {
+    match text.as_bytes().first() {
+        Some(first) if first.is_ascii() => format!("%{first:02X}{}", escaped(&text[1..])),
+        _ => escaped(text),
+    }
+}
+
+/// Percent-encodes all bytes with a meaning in URLs (RFC 3986 §2.1).
+fn escaped(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {
@@ -42,9 +50,9 @@ mod tests {
 
     #[test]
     fn any_text_is_encoded_as_one_segment() {
-        assert_eq!(segment("foo/1"), "foo%2F1");
+        assert_eq!(segment("foo/1"), "%66oo%2F1");
         assert_eq!(segment("ä b?&#%+"), "%C3%A4%20b%3F%26%23%25%2B");
-        assert_eq!(segment("A-z_0.9~"), "A-z_0.9~");
+        assert_eq!(segment("A-z_0.9~"), "%41-z_0.9~");
     }
 
     #[test]

@@ -4,9 +4,9 @@ use super::{
     Consent, Extent, Failure,
     clients::{State, is_queue_known, time},
     confirmation::{self, Forecast},
-    encoding::segment,
+    encoding::{query, segment},
     output::{count, generic::cell, name},
-    request::{Server, Verb},
+    request::Server,
 };
 use serde_json::Value;
 
@@ -19,8 +19,9 @@ pub async fn kick(server: &Server, client_id: &str, consent: Consent) -> Result<
             confirmation::ask(&forecast(row))?;
         }
     }
-    let path = format!("/clients/{}", segment(client_id));
-    let reply = server.ask(Verb::Delete, &path).await?;
+    let path = format!("/client{}", query([("clientid", client_id)]));
+    let older_path = format!("/clients/{}", segment(client_id));
+    let reply = server.delete_either(&path, &older_path).await?;
     let connection = String::from_utf8_lossy(&reply.body);
     server.show_text(&reply, &told(client_id, &connection))
 }

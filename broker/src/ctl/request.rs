@@ -59,6 +59,21 @@ impl Server {
         self.send(method, path, None).await
     }
 
+    /// DELETE of `path`, or of `older_path` if the node is of a version without that endpoint.
+    pub async fn delete_either(&self, path: &str, older_path: &str) -> Result<Reply, Failure> {
+        let method = "DELETE".parse().map_err(|_| unreadable("the method"))?;
+        let reply = self
+            .client
+            .send(method, &format!("{BASE}{path}"), None)
+            .await?;
+        let lacks_path = || json(&reply).is_ok_and(|error| error["code"] == "unknown_path");
+        match reply.status {
+            200..=299 => Ok(reply),
+            status if status == 405 || lacks_path() => self.ask(Verb::Delete, older_path).await,
+            _ => Err(self.refusal(&reply)),
+        }
+    }
+
     /// POST of JSON.
     pub async fn post(&self, path: &str, body: &Value) -> Result<Reply, Failure> {
         self.send("POST", path, Some(body.to_string().into_bytes()))

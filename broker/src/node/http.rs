@@ -99,7 +99,11 @@ pub(super) fn api(
             .map_err(|error| StartError::Peer(error.to_string()))
     });
     let parts = ApiParts {
-        config: api_config(config, http),
+        config: ApiConfig {
+            budget: engine.budget.clone(),
+            spool_dir: config.node.data_dir.clone(),
+            ..api_config(config, http)
+        },
         replicated: Arc::new(TableView::new(engine.clone())),
         peers: peers.collect::<Result<_, _>>()?,
         identity,

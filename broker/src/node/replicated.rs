@@ -58,7 +58,7 @@ impl ReplicatedView for TableView {
 
     fn import(
         &self,
-        file: Vec<u8>,
+        file: raftmq_api::BackupFile,
         expiry: raftmq_api::SessionExpiry,
     ) -> BoxFuture<'_, Result<raftmq_api::ImportReport, raftmq_api::ImportError>> {
         Box::pin(crate::backup::import(&self.engine, file, expiry))

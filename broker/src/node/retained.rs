@@ -9,6 +9,9 @@ use raftmq_proto::v1;
 use raftmq_store::table::Table;
 use std::sync::Arc;
 
+/// A piece ends when it has copied this much. Payloads are shared, not copied.
+const PIECE_BYTES: usize = 256 << 10;
+
 /// Scans at most `count` retained messages after `after`.
 pub(super) fn piece(
     table: &Table,
@@ -17,10 +20,17 @@ pub(super) fn piece(
     count: usize,
 ) -> RetainedPiece {
     let (found, next) = table.retained_found(filter, after, count);
-    RetainedPiece {
-        found: found.into_iter().map(known).collect(),
-        next: next.map(|topic| topic.to_string()),
+    let (mut piece, mut bytes) = (RetainedPiece::default(), 0);
+    for message in found {
+        piece.found.push(known(message));
+        bytes += message.topic.len() + message.client_id.len() + message.properties.len();
+        if bytes >= PIECE_BYTES {
+            piece.next = Some(message.topic.clone());
+            return piece;
+        }
     }
+    piece.next = next.map(|topic| topic.to_string());
+    piece
 }
 
 /// A message as the HTTP API shows it.

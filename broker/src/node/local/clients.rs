@@ -20,7 +20,7 @@ const PIECE_SESSIONS: usize = 512;
 impl LocalNode {
     /// The page that the query asks for.
     pub(super) async fn page(&self, query: ClientQuery) -> ClientPage {
-        let mut page = PageBuilder::new(query.clone());
+        let mut page = PageBuilder::new(query.clone()).within(&self.engine.budget);
         if let Some(client_id) = &query.filter.client_id {
             let row = self.one(client_id).await;
             row.into_iter().for_each(|row| page.offer(row));

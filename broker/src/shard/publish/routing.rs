@@ -23,6 +23,13 @@ use raftmq_mqtt::{
 use raftmq_store::queues::Source;
 use tokio::sync::oneshot;
 
+/// An HTTP request waits for its retained message also with QoS 0. Its further topics would otherwise pile up copies.
+fn awaits_table(publication: &Publication<'_>, reply_to: &ReplyTo) -> bool {
+    publication.retain
+        && publication.origin == Origin::Admin
+        && matches!(reply_to, ReplyTo::Admin(_))
+}
+
 impl Publishing<'_> {
     /// Sends a publication along its route. With QoS 1 and 2, answers `reply_to` once all required destinations have
     /// stored it.
@@ -58,15 +65,18 @@ impl Publishing<'_> {
         let client = reply_to.client();
         let mut reply_to = Some(reply_to);
         let open = reply_to
-            .take_if(|_| is_acknowledged && may_get_conditions)
+            .take_if(|reply_to| {
+                may_get_conditions && (is_acknowledged || awaits_table(publication, reply_to))
+            })
             .map(|reply_to| self.acknowledger().defer(reply_to));
         let ack = open.as_ref().map(OpenAck::id);
         if !route.own.is_empty() {
             self.deliverer.deliver_local(publication, &route.own, from);
         }
-        self.stage_for_lanes(publication, &route.lanes, ack);
+        let delivery_ack = ack.filter(|_| is_acknowledged);
+        self.stage_for_lanes(publication, &route.lanes, delivery_ack);
         if !route.others.groups.is_empty() {
-            self.publish_to_groups(publication, route, Source::Unchecked, ack);
+            self.publish_to_groups(publication, route, Source::Unchecked, delivery_ack);
         }
         if publication.retain {
             self.retain(publication, client, ack, pledge);

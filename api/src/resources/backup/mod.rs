@@ -1,22 +1,34 @@
 //! `/backup`: export and import of the replicated state.
 
+mod spool;
+mod upload;
+
+use std::io;
+use std::path::Path;
+
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use raftmq_store::budget::Part;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+pub use self::spool::BackupFile;
+use self::spool::{IN_MEMORY_BYTES, Spool};
+use self::upload::{Upload, not_stored};
 use crate::api::Api;
-use crate::http::{body::JsonBody, code::Code, error::ApiError, reply};
+use crate::http::body::{Arriving, too_large};
+use crate::http::{code::Code, error::ApiError, reply};
 use crate::openapi::{Operation, Text};
 use crate::router::Endpoints;
 
-/// The largest MQTT message must fit, in base64.
-const BODY_BYTES_MAX: usize = 384 << 20;
-/// The process holds one such body at a time.
+/// The file is flushed after this many bytes, because a control group counts unwritten pages as memory.
+const FLUSH_BYTES: usize = 8 << 20;
+/// The process handles one import at a time.
 static IMPORTING: Semaphore = Semaphore::const_new(1);
+/// The imports that run or wait. The body of a waiting one fills the kernel's buffer.
+static ADMITTED: Semaphore = Semaphore::const_new(16);
 
 /// The effect of an import.
 #[derive(Debug, Default, Serialize, JsonSchema)]
@@ -95,18 +107,66 @@ async fn export(State(api): State<Api>) -> Result<Response, ApiError> {
 }
 
 async fn import(State(api): State<Api>, request: Request) -> Result<Response, ApiError> {
+    let config = api.config();
+    let room = [Part::Table, Part::Queues].map(|part| config.budget.of(part).limit_bytes());
+    // Base64 adds a third. The items take less space in the file than in memory.
+    let limit = (room[0].saturating_add(room[1]) / 2).saturating_mul(3);
+    let body = Arriving::open(request, limit, &api).map_err(with_advice)?;
+    let busy = |_| ApiError::new(Code::TooManyRequests, "Too many imports are waiting.");
+    let _admitted = ADMITTED.try_acquire().map_err(busy)?;
     let _turn = IMPORTING.acquire().await;
-    let JsonBody(body) = JsonBody::<BackupBody>::up_to(BODY_BYTES_MAX, request, &api).await?;
-    let file = BASE64_STANDARD.decode(body.file);
-    let file = file.map_err(|_| ApiError::new(Code::InvalidBase64, "The file is not base64."))?;
-    let expiry = match body.restart_expiry {
-        true => SessionExpiry::Restarts,
-        false => SessionExpiry::Continues,
-    };
+    let (file, expiry) = receive(body, &api).await.map_err(with_advice)?;
     let (code, why) = match api.replicated().import(file, expiry).await {
         Ok(report) => return Ok(reply::json(&report)),
         Err(ImportError::Invalid(why)) => (Code::Refused, why),
         Err(ImportError::Refused(why)) => (Code::ChangeRefused, why),
     };
     Err(ApiError::new(code, format!("The import failed: {why}.")))
+}
+
+fn with_advice(mut error: ApiError) -> ApiError {
+    if error.code == Code::BodyTooLarge {
+        error.message += " Its content cannot fit into the node's memory. To import what the cluster lacks, as far as \
+            it fits, use raftmq ctl import.";
+    }
+    error
+}
+
+async fn receive(mut body: Arriving, api: &Api) -> Result<(BackupFile, SessionExpiry), ApiError> {
+    let config = api.config();
+    let mut upload = Upload::new(Spool::new(&config.spool_dir));
+    let (mut received, mut flushed) = (0, 0);
+    if body.announced_bytes() > FLUSH_BYTES as u64 {
+        check_space(&config.spool_dir, body.announced_bytes()).map_err(not_stored)?;
+    }
+    while let Some(part) = body
+        .next_part(received.min(IN_MEMORY_BYTES) + upload.rest.len())
+        .await?
+    {
+        upload.push(&part)?;
+        if upload.rest.len() > config.max_body_bytes {
+            return Err(too_large(config.max_body_bytes as u64));
+        }
+        received += part.len();
+        if received - flushed >= FLUSH_BYTES {
+            flushed = received;
+            upload.file.flush_to_disk().await.map_err(not_stored)?;
+            check_space(&config.spool_dir, received as u64 / 2).map_err(not_stored)?;
+        }
+    }
+    let rest: BackupBody = body.parse(&upload.rest).await?;
+    let expiry = match rest.restart_expiry {
+        true => SessionExpiry::Restarts,
+        false => SessionExpiry::Continues,
+    };
+    Ok((upload.finish(&rest.file)?.into_file(), expiry))
+}
+
+/// Requires twice `bytes`, so that the logs still have space for the content of the file.
+fn check_space(folder: &Path, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(folder)?;
+    match disk.f_bavail.saturating_mul(disk.f_frsize) / 2 >= bytes {
+        true => Ok(()),
+        false => Err(io::ErrorKind::StorageFull.into()),
+    }
 }

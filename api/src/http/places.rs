@@ -1,0 +1,401 @@
+//! The places of HTTP connections: their number, and their memory in the budget's `Part::Http`.
+//!
+//! Bytes count when they arrive, so a body that is only announced takes nothing from others. A connection whose client
+//! keeps the node waiting is closed when a new connection needs its place, or a request needs its memory. A request
+//! whose handler runs is never closed. Instead, large requests wait for their turn.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use raftmq_store::budget::{Account, Holding};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use super::head;
+
+/// A connection up to this size counts as empty, and never waits. `http.max_connections` bounds the sum.
+const SMALL_BYTES: u64 = 16 << 10;
+/// A client that has neither sent nor read for this long loses its memory as soon as the share is used up.
+const STALLED: Duration = Duration::from_secs(1);
+/// Active clients lose their memory only beyond this multiple of the share.
+const BURST_FACTOR: u64 = 2;
+/// The time that a client has for its next step before a new connection takes its place.
+const GRACE: Duration = Duration::from_millis(250);
+/// How often a new connection looks for a place while all are busy.
+const RETRY: Duration = Duration::from_millis(20);
+/// The shortest time between two log lines of one cause.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// All connections of one server.
+pub(crate) struct Places {
+    limit: u32,
+    free: Arc<Semaphore>,
+    /// Held by the connection that is next to get a place.
+    entering: tokio::sync::Mutex<()>,
+    /// Held by the large request that is next to run.
+    next_to_work: tokio::sync::Mutex<()>,
+    work_ended: Notify,
+    ledger: Mutex<Ledger>,
+}
+
+struct Ledger {
+    occupants: HashMap<u64, Occupant>,
+    last_id: u64,
+    holding: Holding,
+    /// The part of `holding` that running handlers have.
+    working_bytes: u64,
+    /// By [`Cause`]: the time of the last line, and the connections closed since.
+    logged: [(Option<Instant>, u64); 2],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// No complete header has arrived since the last answer.
+    Idle,
+    /// The request waits for its body or for its turn.
+    Waiting,
+    Working,
+    Answering,
+    /// hyper has the rest of the answer in its buffer.
+    Flushing,
+}
+
+#[derive(Clone, Copy)]
+enum Cause {
+    Connections,
+    Memory,
+}
+
+struct Occupant {
+    from: SocketAddr,
+    step: Step,
+    /// The last progress. The bytes of a header are none, because a client can stretch it.
+    since: Instant,
+    /// Bytes read for the current request.
+    received: u64,
+    /// hyper's read buffer, which grows with the largest request of the connection.
+    buffer_bytes: u64,
+    /// The body, the handler's data or the answer.
+    content_bytes: u64,
+    closing: Arc<Notify>,
+}
+
+impl Occupant {
+    fn bytes(&self) -> u64 {
+        let bytes = self.buffer_bytes + self.content_bytes;
+        if bytes > SMALL_BYTES { bytes } else { 0 }
+    }
+
+    fn working_bytes(&self) -> u64 {
+        match self.step {
+            Step::Working => self.bytes(),
+            _ => 0,
+        }
+    }
+
+    fn begin(&mut self, step: Step, content_bytes: u64) {
+        (self.step, self.content_bytes, self.since) = (step, content_bytes, Instant::now());
+    }
+}
+
+impl Ledger {
+    fn closable(&self) -> impl Iterator<Item = (u64, &Occupant)> {
+        let all = self.occupants.iter().map(|(id, occupant)| (*id, occupant));
+        all.filter(|(_, occupant)| occupant.step != Step::Working)
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Occupant> {
+        let occupant = self.occupants.remove(&id)?;
+        self.holding.set(self.holding.bytes() - occupant.bytes());
+        self.working_bytes -= occupant.working_bytes();
+        Some(occupant)
+    }
+
+    fn close(&mut self, id: u64, cause: Cause) {
+        let Some(occupant) = self.remove(id) else {
+            return;
+        };
+        occupant.closing.notify_one();
+        let (last, closed) = &mut self.logged[cause as usize];
+        *closed += 1;
+        if last.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
+            return;
+        }
+        *last = Some(Instant::now());
+        let (from, bytes, closed) = (occupant.from, occupant.bytes(), std::mem::take(closed));
+        match cause {
+            Cause::Connections => tracing::warn!(
+                %from, closed, "HTTP: http.max_connections is reached: closed the connection that was idle longest"
+            ),
+            Cause::Memory => tracing::warn!(
+                %from, bytes, closed, "HTTP: the memory for requests is used up: closed a connection that held much of it"
+            ),
+        }
+    }
+
+    /// Closes the connections with the most bytes and the longest silence until the rest fits. The last one stays, so
+    /// that a message larger than the share can still be read.
+    fn free_memory(&mut self) {
+        let limit = self.holding.account().limit_bytes();
+        while self.holding.bytes() > limit {
+            let (now, waiting_bytes) = (Instant::now(), self.holding.bytes() - self.working_bytes);
+            let is_urgent = waiting_bytes > limit.saturating_mul(BURST_FACTOR);
+            let candidates = self.closable().filter(|(_, occupant)| {
+                (1..waiting_bytes).contains(&occupant.bytes())
+                    && (is_urgent || now - occupant.since >= STALLED)
+            });
+            let worst = candidates.max_by_key(|(_, occupant)| {
+                u128::from(occupant.bytes()) * ((now - occupant.since).as_millis() + 1)
+            });
+            let Some((id, _)) = worst else { return };
+            self.holding.account().count_limited();
+            self.close(id, Cause::Memory);
+        }
+    }
+
+    /// Closes the connection that has been idle longest, or else the most silent one. Returns whether there was one
+    /// whose silence has lasted for `least`.
+    fn free_place(&mut self, least: Duration) -> bool {
+        let now = Instant::now();
+        let silent = self.closable().filter(|(_, it)| now - it.since >= least);
+        let worst = silent.min_by_key(|(_, it)| (it.step != Step::Idle, it.since));
+        let worst = worst.map(|(id, _)| id);
+        worst.map(|id| self.close(id, Cause::Connections)).is_some()
+    }
+}
+
+impl Places {
+    pub(crate) fn new(limit: u32, account: &Arc<Account>) -> Arc<Places> {
+        Arc::new(Places {
+            limit,
+            free: Arc::new(Semaphore::new(limit as usize)),
+            entering: tokio::sync::Mutex::default(),
+            next_to_work: tokio::sync::Mutex::default(),
+            work_ended: Notify::new(),
+            ledger: Mutex::new(Ledger {
+                occupants: HashMap::new(),
+                last_id: 0,
+                holding: account.holding(),
+                working_bytes: 0,
+                logged: Default::default(),
+            }),
+        })
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A place for a new connection. Waits longer than [`GRACE`] only while every connection runs a handler.
+    pub(crate) async fn enter(self: Arc<Self>, from: SocketAddr) -> Arc<Place> {
+        let permit = self.permit().await;
+        let closing = Arc::new(Notify::new());
+        let occupant = Occupant {
+            from,
+            step: Step::Idle,
+            since: Instant::now(),
+            received: 0,
+            buffer_bytes: 0,
+            content_bytes: 0,
+            closing: closing.clone(),
+        };
+        let mut ledger = self.ledger();
+        ledger.last_id += 1;
+        let id = ledger.last_id;
+        ledger.occupants.insert(id, occupant);
+        Arc::new(Place {
+            places: self.clone(),
+            id,
+            closing,
+            _permit: permit,
+        })
+    }
+
+    /// The semaphore is never closed, so this is always `Some`.
+    async fn permit(&self) -> Option<OwnedSemaphorePermit> {
+        let _turn = self.entering.lock().await;
+        let began = Instant::now();
+        loop {
+            let least = match began.elapsed() < GRACE {
+                true => GRACE,
+                false => Duration::ZERO,
+            };
+            let comes_free = {
+                let mut ledger = self.ledger();
+                ledger.occupants.len() < self.limit as usize || ledger.free_place(least)
+            };
+            let permit = self.free.clone().acquire_owned();
+            if comes_free {
+                return permit.await.ok();
+            }
+            if let Ok(permit) = tokio::time::timeout(RETRY, permit).await {
+                return permit.ok();
+            }
+        }
+    }
+
+    /// Resolves when all connections have closed.
+    pub(crate) async fn emptied(&self) {
+        let _ = self.free.acquire_many(self.limit).await;
+    }
+}
+
+/// The place of one connection. Its requests carry it as an extension.
+pub(crate) struct Place {
+    places: Arc<Places>,
+    id: u64,
+    closing: Arc<Notify>,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Place {
+    fn change(&self, change: impl FnOnce(&mut Occupant)) {
+        let ledger = &mut *self.places.ledger();
+        let Some(occupant) = ledger.occupants.get_mut(&self.id) else {
+            return;
+        };
+        let (bytes, working_bytes) = (occupant.bytes(), occupant.working_bytes());
+        change(occupant);
+        let (new_bytes, new_working_bytes) = (occupant.bytes(), occupant.working_bytes());
+        (ledger.holding).set(ledger.holding.bytes() - bytes + new_bytes);
+        ledger.working_bytes = ledger.working_bytes - working_bytes + new_working_bytes;
+        if new_working_bytes < working_bytes {
+            self.places.work_ended.notify_one();
+        }
+        if new_bytes > bytes || new_working_bytes < working_bytes {
+            ledger.free_memory();
+        }
+    }
+
+    /// Resolves when the connection has to close, to make room for others.
+    pub(super) async fn needed(&self) {
+        self.closing.notified().await;
+    }
+
+    pub(super) fn received(&self, bytes: usize) {
+        self.change(|occupant| {
+            occupant.received += bytes as u64;
+            let buffer_bytes = (2 * occupant.received).min(head::BUFFER_BYTES_MAX as u64);
+            occupant.buffer_bytes = occupant.buffer_bytes.max(buffer_bytes);
+        });
+    }
+
+    /// The header of a request is complete.
+    pub(super) fn begin_request(&self) {
+        self.change(|occupant| occupant.begin(Step::Working, 0));
+    }
+
+    /// The handler holds `bytes`, and waits for more of the body.
+    pub(crate) fn wait_with(&self, bytes: usize) {
+        self.change(|occupant| occupant.begin(Step::Waiting, bytes as u64));
+    }
+
+    /// Waits until the handler may allocate `bytes`. The handlers together exceed the share by one request at most.
+    pub(crate) async fn work_with(&self, bytes: u64) {
+        let begin = || self.change(|occupant| occupant.begin(Step::Working, bytes));
+        if bytes <= SMALL_BYTES {
+            return begin();
+        }
+        self.change(|occupant| occupant.begin(Step::Waiting, occupant.content_bytes));
+        let _turn = self.places.next_to_work.lock().await;
+        loop {
+            {
+                let ledger = self.places.ledger();
+                if ledger.working_bytes <= ledger.holding.account().limit_bytes() {
+                    break;
+                }
+                ledger.holding.account().count_limited();
+            }
+            self.places.work_ended.notified().await;
+        }
+        begin();
+    }
+
+    /// The handler has returned an answer that takes `bytes` until the client has read it.
+    pub(super) fn begin_answer(&self, bytes: u64) {
+        self.change(|occupant| occupant.begin(Step::Answering, bytes));
+    }
+
+    pub(super) fn sent(&self) {
+        self.change(|occupant| occupant.since = Instant::now());
+    }
+
+    /// hyper has taken the whole answer.
+    pub(super) fn end_answer(&self) {
+        self.change(|occupant| occupant.step = Step::Flushing);
+    }
+
+    /// hyper's write buffer is empty.
+    pub(super) fn flushed(&self) {
+        self.change(|occupant| {
+            if occupant.step == Step::Flushing {
+                occupant.begin(Step::Idle, 0);
+                occupant.received = 0;
+            }
+        });
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.places.ledger().remove(self.id);
+        self.places.work_ended.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    const SHARE: usize = 1 << 20;
+
+    async fn three() -> (Arc<Account>, Arc<Places>, [Arc<Place>; 3]) {
+        let account = Arc::new(Account::new(SHARE as u64));
+        let places = Places::new(3, &account);
+        let enter = || places.clone().enter(([127, 0, 0, 1], 1).into());
+        let three = [enter().await, enter().await, enter().await];
+        (account, places, three)
+    }
+
+    fn is_closed(place: &Place) -> bool {
+        place.needed().now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn the_largest_waiting_connection_is_closed_and_never_a_running_handler() {
+        let (account, _, [working, large, small]) = three().await;
+        working.work_with(9 * SHARE as u64).await;
+        large.begin_answer(3 * SHARE as u64);
+        assert!(!is_closed(&large), "a single answer may exceed the share");
+        small.wait_with(SHARE / 10);
+        assert!(is_closed(&large) && !is_closed(&small) && !is_closed(&working));
+        drop((working, large, small));
+        assert_eq!((account.used_bytes(), account.limited()), (0, 1));
+    }
+
+    #[tokio::test]
+    async fn a_large_request_waits_for_its_turn_and_a_small_one_does_not() {
+        let (_, _, [first, second, small]) = three().await;
+        first.work_with(2 * SHARE as u64).await;
+        let mut turn = Box::pin(second.work_with(SHARE as u64));
+        assert!((&mut turn).now_or_never().is_none());
+        assert!(small.work_with(SMALL_BYTES).now_or_never().is_some());
+        first.begin_answer(0);
+        turn.await;
+    }
+
+    #[tokio::test]
+    async fn an_idle_connection_loses_its_place_before_one_that_reads_an_answer() {
+        let (_, places, [working, reading, idle]) = three().await;
+        working.begin_request();
+        reading.begin_answer(0);
+        idle.end_answer();
+        idle.flushed();
+        assert!(places.ledger().free_place(Duration::ZERO) && is_closed(&idle));
+        assert!(places.ledger().free_place(Duration::ZERO) && is_closed(&reading));
+        assert!(!places.ledger().free_place(Duration::ZERO));
+    }
+}
