@@ -6,6 +6,7 @@ import { ask, query } from "./api.js";
 import { askToBan } from "./bans.js";
 import { confirm, dialog } from "./dialog.js";
 import { count, plural } from "./format.js";
+import { showQueue } from "./queue.js";
 import { span, time } from "./time.js";
 
 /** @typedef {import("./dom.js").Child} Child */
@@ -42,6 +43,7 @@ export async function showClient(id, done) {
     const { body, unreachable } = await ask(`/client${query({ clientid: id })}`);
     const close = (/** @type {() => void} */ next) => () => { box.close(); next(); };
     show(change,
+      adminButton("Queue…", close(() => showQueue(id, done)), { "data-action": "queue" }),
       adminButton("Ban…", close(() => askToBan({ as: "clientid", who: id }, done)), { class: "danger" }),
       adminButton(body.connected ? "Disconnect…" : "End session…", close(() => askToEnd(body, done)), { class: "danger", "data-action": "kick" }));
     show(content, missing(unreachable, "The state of this client is unknown."), facts(factsOf(body)));

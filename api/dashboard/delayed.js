@@ -7,6 +7,7 @@ import { dialog } from "./dialog.js";
 import { bytes, decode } from "./format.js";
 import { byOffset, List } from "./list.js";
 import { showPayload } from "./payload.js";
+import { purgeButton } from "./purge.js";
 import { field, input, nothingMatches, searchForm } from "./search.js";
 import { table } from "./table.js";
 import { span, time } from "./time.js";
@@ -24,10 +25,11 @@ export function open(view, parameters) {
   const list = new List({
     label: "Delayed messages",
     read: byOffset("/delayed_publishs"),
-    draw: ({ rows }) => delayedTable(rows),
+    draw: ({ rows }, remark) => delayedTable(rows, remark),
     empty: (isFiltered) => (isFiltered ? nothingMatches("No delayed message matches this filter.", () => form) : nothingWaits()),
   });
-  show(view, heading("Delayed", "Messages that the cluster publishes later, the next one first."), form, list.element);
+  const purge = purgeButton("/delayed_publishs", "delayed message", form, (said) => list.say(0, said));
+  show(view, heading("Delayed", "Messages that the cluster publishes later, the next one first.", purge), form, list.element);
   list.search({ topic_filter: parameters.get("topic_filter") ?? "" });
   return list.follow();
 }
@@ -37,8 +39,11 @@ function nothingWaits() {
     h("p", {}, "Clients delay a message by its topic: ", h("code", {}, "$delayed/60/house/light"), " is published to ", h("code", {}, "house/light"), " after 60 s.")];
 }
 
-/** @param {any[]} rows */
-function delayedTable(rows) {
+/**
+ * @param {any[]} rows
+ * @param {import("./table.js").Remark | null} remark
+ */
+function delayedTable(rows, remark) {
   /** @type {import("./table.js").Column<any>[]} */
   const columns = [
     { title: "Topic", phone: "lead", cell: (row) => button(row.topic, () => look(row), { class: "link" }) },
@@ -49,7 +54,7 @@ function delayedTable(rows) {
     { title: "QoS", kind: "number", phone: "hidden", cell: (row) => String(row.qos) },
     { title: "Retain", kind: "fixed", phone: "hidden", cell: (row) => (row.retain ? "yes" : "no") },
   ];
-  return table({ label: "Delayed messages", columns, rows, attributes: (row) => ({ "data-topic": row.topic }) });
+  return table({ label: "Delayed messages", columns, rows, remark, attributes: (row) => ({ "data-topic": row.topic }) });
 }
 
 /** @param {any} row */

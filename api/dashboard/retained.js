@@ -7,6 +7,7 @@ import { confirm } from "./dialog.js";
 import { bytes, decode } from "./format.js";
 import { byOffset, List } from "./list.js";
 import { preview, showPayload } from "./payload.js";
+import { purgeButton } from "./purge.js";
 import { field, input, nothingMatches, searchForm } from "./search.js";
 import { table } from "./table.js";
 import { span, time } from "./time.js";
@@ -27,7 +28,8 @@ export function open(view, parameters) {
     draw: ({ rows }, remark) => retainedTable(rows, remark, list),
     empty: (isFiltered) => (isFiltered ? nothingMatches("No retained message matches this filter.", () => form) : h("p", {}, "No message is retained.")),
   });
-  show(view, heading("Retained", "The last message of each topic that is kept for new subscribers."), form, list.element);
+  const purge = purgeButton("/retains", "retained message", form, (said) => list.say(0, said));
+  show(view, heading("Retained", "The last message of each topic that is kept for new subscribers.", purge), form, list.element);
   list.search({ topic_filter: parameters.get("topic_filter") ?? "" });
   return list.follow();
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// Subscribes a connected client to a topic filter, or ends one of its subscriptions.
+// Subscribes a client to a topic filter, or ends one of its subscriptions.
 
 import { h } from "./dom.js";
 import { ask } from "./api.js";
@@ -18,14 +18,14 @@ export function askToSubscribe(client, done) {
     field("QoS", select("qos", "1", [["0", "0"], ["1", "1"], ["2", "2"]])));
   const act = async () => {
     const { clientid, topic, qos } = valuesOf(form);
-    const { body } = await ask("/mqtt/subscribe", { method: "POST", body: { clientid, topic, qos: Number(qos) } });
+    const { body } = await ask("/mqtt/subscribe", { method: "POST", body: { clientid, topic, qos: Number(qos), offline: true } });
     // The answer has one entry: whether the client is subscribed now.
     if (!Object.values(body)[0]) throw new Error(`An access rule or a limit forbids ${clientid} to subscribe to ${topic}.`);
     return `${clientid} subscribes to ${topic}.`;
   };
   confirm({
     title: "Subscribe a client",
-    content: [h("p", {}, "The client gets the messages as if it had subscribed itself. It has to be connected."), form],
+    content: [h("p", {}, "The client gets the messages as if it had subscribed itself. If it is offline, they are queued, and it gets no retained ones."), form],
     verb: "Subscribe",
     form,
     act,
@@ -44,7 +44,7 @@ export function askToUnsubscribe({ clientid, topic, share }, done) {
     title: "Unsubscribe this client?",
     content: `${clientid} gets no more messages by ${filter}. The client is not told, and can subscribe again.`,
     verb: "Unsubscribe",
-    act: () => ask("/mqtt/unsubscribe", { method: "POST", body: { clientid, topic: filter } }),
+    act: () => ask("/mqtt/unsubscribe", { method: "POST", body: { clientid, topic: filter, offline: true } }),
     // `false`: the subscription was already gone.
     done: ({ body }) => done(body ? `${clientid} no longer subscribes to ${filter}.` : `${clientid} had no subscription to ${filter} any more.`),
   });

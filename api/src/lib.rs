@@ -8,6 +8,7 @@
 //! This crate knows nothing of how a session works: it has no MQTT packet and no socket of a client.
 
 mod api;
+mod cleanup;
 pub mod client;
 mod cluster;
 pub mod counters;
@@ -23,6 +24,7 @@ mod router;
 mod time;
 
 pub use api::{Api, ApiConfig, ApiParts, Phase};
+pub use cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
 pub use cluster::evidence::{NOT_ASKED, NOT_JOINED};
 pub use http::server::serve;
 pub use http::tls::version_1::ClientVerifier;

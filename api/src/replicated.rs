@@ -14,6 +14,7 @@ use raftmq_store::{
     table::{Ban, BanOf},
 };
 
+use crate::cleanup::{CleanupError, OfflineChange, QueuePiece};
 use crate::node::{ClientRow, PublishProperties};
 
 /// Sessions read per piece.
@@ -80,6 +81,24 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn delete_retained(&self, topic: &str) -> BoxFuture<'_, Result<(), ReplicationError>>;
     /// At most `count` delayed messages following `after`, in order of (time, id).
     fn delayed_after(&self, after: Option<(u64, u64)>, count: usize) -> Vec<KnownDelayed>;
+    /// Deletes delayed messages, and returns for each whether it was still waiting.
+    fn delete_delayed(&self, ids: Vec<u64>) -> BoxFuture<'_, Result<Vec<bool>, CleanupError>>;
+    /// At most `count` queued messages with numbers above `after`. The piece ends once it has `bytes_max`.
+    fn queue_after(
+        &self,
+        client_id: &str,
+        after: u64,
+        count: usize,
+        bytes_max: usize,
+    ) -> Result<QueuePiece, CleanupError>;
+    /// Deletes the queued messages of a persistent session, and returns their number.
+    fn purge_queue<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>>;
+    /// Changes an offline session. Returns for each filter whether it is subscribed now, or whether it was removed.
+    fn change_offline<'a>(
+        &'a self,
+        client_id: &'a str,
+        change: OfflineChange,
+    ) -> BoxFuture<'a, Result<Vec<bool>, CleanupError>>;
     /// Starts draining a node; with `None`, the node admits clients again. Completes when every node that is up has
     /// applied the change.
     fn set_drain(
@@ -277,7 +296,7 @@ impl KnownRetained {
     }
 }
 
-/// Which subscriptions are listed. All but the first are looked up, not searched for.
+/// Which subscriptions are listed. A client, a filter or a topic is looked up, not searched for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SubscriptionScope {
     /// All subscriptions.
@@ -288,6 +307,8 @@ pub enum SubscriptionScope {
     Filter(String),
     /// Subscriptions whose filter matches this topic name.
     Matching(String),
+    /// All subscriptions, but in ascending order of (filter, client identifier, share group).
+    AllByFilter,
 }
 
 /// A read position in a list of subscriptions.

@@ -87,6 +87,7 @@ pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
         Some(v1::op::Kind::Restore(_)) => FIRST_WITH_RESTORE,
+        Some(v1::op::Kind::DeleteDelayed(_)) => WITH_BUDGETS,
         _ => 0,
     }
 }

@@ -83,6 +83,8 @@ const FILES: [File; 42] = files![
     "payload.js": JAVASCRIPT,
     "plugins.js": JAVASCRIPT,
     "publish.js": JAVASCRIPT,
+    "purge.js": JAVASCRIPT,
+    "queue.js": JAVASCRIPT,
     "rates.js": JAVASCRIPT,
     "retained.js": JAVASCRIPT,
     "routes.js": JAVASCRIPT,

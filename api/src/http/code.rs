@@ -117,7 +117,9 @@ codes! {
         LastNode = "last_node",
         /// The voters that are up would be no majority.
         NoQuorum = "no_quorum",
-        /// The change of the membership is refused; the message says why.
+        /// The session is not persistent, so it has no replicated queue.
+        NoQueue = "no_queue",
+        /// The change is refused; the message says why.
         ChangeRefused = "change_refused",
         /// The limit of 100,000 bans is reached, or the memory for them is used up.
         TooManyBans = "too_many_bans",

@@ -78,8 +78,7 @@ impl From<NodeError> for ApiError {
                 "The node has no plugin with this name. GET /api/v1/plugins lists them.".to_owned()
             }
             NodeError::ClientOffline => {
-                "The client is offline. Only a connected client can subscribe or unsubscribe."
-                    .to_owned()
+                r#"The client is offline. To change its session anyway, add "offline": true to the request."#.to_owned()
             }
             other => other.to_string(),
         };

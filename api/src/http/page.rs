@@ -26,6 +26,8 @@ pub(crate) struct Page<K, R> {
     /// A page that reaches this memory ends early, and its cursor continues from there.
     bytes_max: usize,
     count_all: bool,
+    /// Whether the rows are offered in the order of the page.
+    is_in_order: bool,
     rows: BinaryHeap<Row<K, R>>,
     bytes: usize,
     more: bool,
@@ -57,11 +59,26 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
             limit,
             bytes_max,
             count_all: false,
+            is_in_order: order.is_of_table(),
             rows: BinaryHeap::new(),
             bytes: 0,
             more: false,
             selected: 0,
         }
+    }
+
+    /// Promises that the rows are offered in the order of the page, although that is not the order of the table.
+    pub(crate) fn in_order(self) -> Self {
+        Self {
+            is_in_order: true,
+            ..self
+        }
+    }
+
+    /// The sort value of the cursor, if the page may end early.
+    pub(crate) fn value_before(&self) -> Option<Value> {
+        let after = self.after.as_ref().filter(|_| !self.count_all);
+        after.map(|(value, _)| value.clone())
     }
 
     /// The key after which to read the table; `None`: from the beginning.
@@ -71,7 +88,7 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
     }
 
     fn ends_early(&self) -> bool {
-        self.sort.is_none() && !self.count_all
+        self.is_in_order && !self.count_all
     }
 
     /// Whether further rows make no difference, if they are offered in the order of the table.

@@ -7,6 +7,7 @@ mod client_json;
 mod clients;
 mod cluster;
 mod delayed;
+mod deletion;
 mod drain;
 mod explain;
 mod exposition;
@@ -27,6 +28,7 @@ mod offlines;
 mod plugins;
 mod prometheus;
 mod publication;
+mod queue;
 mod retains;
 mod rmqtt_series;
 mod routes;
@@ -57,6 +59,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = metrics::endpoints(stats::endpoints(endpoints));
     let endpoints = offlines::endpoints(retains::endpoints(endpoints));
     let endpoints = flapping::endpoints(delayed::endpoints(endpoints));
+    let endpoints = deletion::endpoints(queue::endpoints(endpoints));
     let endpoints = features::endpoints(health_check::endpoints(endpoints));
     let endpoints = prometheus::endpoints(history::endpoints(endpoints));
     tail::endpoints(log::endpoints(plugins::endpoints(endpoints)))

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::publication::{PublishBody, one_topic};
 use super::topics::{topic_filter, united};
 use crate::api::{Api, Member};
+use crate::cleanup::OfflineChange;
 use crate::http::body::JsonBody;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
@@ -57,23 +58,31 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         .post(
             "/mqtt/subscribe",
             subscribe,
-            Operation::json::<BTreeMap<String, bool>>(
-                "subscribe",
-                "Subscribe a connected client to topics",
-            )
-            .detail(SUBSCRIBE_DETAIL)
-            .body::<SubscribeBody>()
-            .fails([Code::MissingTopic, Code::InvalidTopic, Code::InvalidQos])
-            .fails([Code::UnknownClient, Code::ClientOffline])
-            .asks_a_node(),
+            Operation::json::<BTreeMap<String, bool>>("subscribe", "Subscribe a client to topics")
+                .detail(SUBSCRIBE_DETAIL)
+                .body::<SubscribeBody>()
+                .fails([Code::MissingTopic, Code::InvalidTopic, Code::InvalidQos])
+                .fails([
+                    Code::UnknownClient,
+                    Code::ClientOffline,
+                    Code::ChangeRefused,
+                    Code::NoLeader,
+                ])
+                .asks_a_node(),
         )
         .post(
             "/mqtt/unsubscribe",
             unsubscribe,
-            Operation::json::<bool>("unsubscribe", "Unsubscribe a connected client from a topic")
+            Operation::json::<bool>("unsubscribe", "Unsubscribe a client from a topic")
                 .detail(UNSUBSCRIBE_DETAIL)
                 .body::<UnsubscribeBody>()
-                .fails([Code::InvalidTopic, Code::UnknownClient, Code::ClientOffline])
+                .fails([
+                    Code::InvalidTopic,
+                    Code::UnknownClient,
+                    Code::ClientOffline,
+                    Code::ChangeRefused,
+                    Code::NoLeader,
+                ])
                 .asks_a_node(),
         )
 }
@@ -102,6 +111,8 @@ struct SubscribeBody {
     #[schemars(range(max = 2))]
     #[serde(default, deserialize_with = "integer::optional")]
     qos: Option<u64>,
+    /// true: the session is also changed if its client is offline. It then gets no retained messages.
+    offline: Option<bool>,
 }
 
 async fn subscribe(
@@ -114,13 +125,20 @@ async fn subscribe(
         .map(|filter| topic_filter(filter).map(|parts| parts.filter.to_owned()))
         .collect::<Result<_, _>>()?;
     let qos = qos(body.qos)?;
-    let owner = owner(&api, &body.clientid)?;
     let client = body.clientid;
-    let granted = api
-        .ask(&owner, |node| {
-            Box::pin(async move { node.subscribe(client, filters, qos).await })
-        })
-        .await?;
+    let granted = match owner(&api, &client, body.offline)? {
+        Some(owner) => {
+            api.ask(&owner, |node| {
+                Box::pin(async move { node.subscribe(client, filters, qos).await })
+            })
+            .await?
+        }
+        None => {
+            api.replicated()
+                .change_offline(&client, OfflineChange::Subscribe(filters, qos))
+                .await?
+        }
+    };
     if granted.len() != keys.len() {
         return Err(ApiError::internal(
             "the node answered for another number of filters",
@@ -141,6 +159,8 @@ struct UnsubscribeBody {
     topic: String,
     /// Client identifier.
     clientid: String,
+    /// true: the session is also changed if its client is offline.
+    offline: Option<bool>,
 }
 
 async fn unsubscribe(
@@ -149,12 +169,13 @@ async fn unsubscribe(
 ) -> Result<Response, ApiError> {
     let filter = body.topic.trim().to_owned();
     let is_shared = topic_filter(&filter)?.share.is_some();
-    let owner = owner(&api, &body.clientid)?;
-    let mut existed = end_subscription(&api, &owner, &body.clientid, filter.clone()).await?;
+    let owner = owner(&api, &body.clientid, body.offline)?;
+    let mut existed =
+        end_subscription(&api, owner.as_ref(), &body.clientid, filter.clone()).await?;
     if !existed && !is_shared {
         for share in shares(&api, &body.clientid, &filter) {
             let shared = format!("$share/{share}/{filter}");
-            existed |= end_subscription(&api, &owner, &body.clientid, shared).await?;
+            existed |= end_subscription(&api, owner.as_ref(), &body.clientid, shared).await?;
         }
     }
     Ok(reply::json(&existed))
@@ -162,10 +183,14 @@ async fn unsubscribe(
 
 async fn end_subscription(
     api: &Api,
-    owner: &Member,
+    owner: Option<&Member>,
     client_id: &str,
     filter: String,
 ) -> Result<bool, ApiError> {
+    let Some(owner) = owner else {
+        let change = OfflineChange::Unsubscribe(filter);
+        return Ok(api.replicated().change_offline(client_id, change).await? == [true]);
+    };
     let client_id = client_id.to_owned();
     let existed = api.ask(owner, |node| {
         Box::pin(async move { node.unsubscribe(client_id, filter).await })
@@ -190,14 +215,18 @@ fn shares(api: &Api, client_id: &str, filter: &str) -> Vec<Arc<str>> {
     }
 }
 
-/// The node that a client is connected to; 404 without a session, 503 while it is offline.
-fn owner(api: &Api, client_id: &str) -> Result<Member, ApiError> {
+/// The node that a client is connected to; 404 without a session. An offline client has no node if the request allows
+/// that, else it is 503.
+fn owner(api: &Api, client_id: &str, offline: Option<bool>) -> Result<Option<Member>, ApiError> {
     let session = api.replicated().session(client_id);
     let row = session
         .ok_or_else(|| ApiError::unknown_client(client_id))?
         .row;
     if !row.connected {
-        return Err(NodeError::ClientOffline.into());
+        return match offline {
+            Some(true) => Ok(None),
+            _ => Err(NodeError::ClientOffline.into()),
+        };
     }
     let member = api
         .members()
@@ -209,7 +238,9 @@ fn owner(api: &Api, client_id: &str) -> Result<Member, ApiError> {
             row.node_id
         )
     };
-    member.ok_or_else(|| ApiError::new(Code::NodeUnreachable, unknown()))
+    member
+        .map(Some)
+        .ok_or_else(|| ApiError::new(Code::NodeUnreachable, unknown()))
 }
 
 /// 0 (the default), 1 or 2, else 400.

@@ -381,7 +381,10 @@ async fn delete(State(api): State<Api>, parameters: Parameters) -> Result<Respon
         )
     };
     let topic = parameters.text("topic").ok_or_else(missing)?;
-    topic_name(&topic)?;
+    topic_name(&topic).map_err(|mut error| {
+        error.message += ". DELETE /api/v1/retains/matching takes a 'topic_filter'.";
+        error
+    })?;
     let message = api.replicated().retained(&topic);
     let now_ms = time::now_ms();
     if message.is_none_or(|message| message.seconds_left(now_ms) == Some(0)) {

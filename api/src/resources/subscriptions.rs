@@ -17,7 +17,7 @@ use crate::http::parameters::Parameters;
 use crate::http::reply::Qualifiers;
 use crate::http::rows::{WriteRow, rows};
 use crate::http::segment::Segment;
-use crate::node::OrderField;
+use crate::node::{Direction, Order, OrderField};
 use crate::openapi::{Header, Operation, Parameter, TOPIC_NAME, query};
 use crate::replicated::{KnownSubscription, PIECE_ROWS, SubscriptionPlace, SubscriptionScope};
 use crate::router::Endpoints;
@@ -279,8 +279,7 @@ impl Filter {
 /// The validated request.
 struct Question {
     filter: Filter,
-    field: SubscriptionField,
-    page: Page<Key, KnownSubscription>,
+    order: Order<SubscriptionField>,
     consistency: Consistency,
 }
 
@@ -289,16 +288,15 @@ impl Question {
         let order = query.sort::<SubscriptionField>()?;
         Ok(Self {
             filter: Filter::new(query)?,
-            field: order.field,
-            page: Page::new(query, order)?,
+            order,
             consistency: query.consistency()?,
         })
     }
 
     /// Responds with one page and the next cursor.
-    async fn answer(self, api: &Api) -> Response {
+    async fn answer(self, api: &Api, query: &Parameters) -> Result<Response, ApiError> {
         let applied_index = Some(api.replicated().applied_index());
-        let page = self.read(api).await;
+        let page = self.page(api, query).await?;
         let qualifiers = Qualifiers {
             applied_index,
             next_cursor: page.next_cursor,
@@ -307,20 +305,57 @@ impl Question {
         };
         let write: WriteRow<KnownSubscription> =
             |row, out| serde_json::to_writer(out, &SubscriptionRow::from(row));
-        qualifiers.attach(rows(page.rows, write))
+        Ok(qualifiers.attach(rows(page.rows, write)))
     }
 
-    async fn read(self, api: &Api) -> Finished<KnownSubscription> {
-        let (filter, mut page) = (self.filter, self.page);
-        let scope = filter.scope();
+    /// Reads from the cursor on where the order allows it. Otherwise each page would scan the whole list.
+    async fn page(
+        &self,
+        api: &Api,
+        query: &Parameters,
+    ) -> Result<Finished<KnownSubscription>, ApiError> {
+        let (scope, mut page) = (self.filter.scope(), Page::new(query, self.order)?);
+        match (self.order.field, self.order.direction, &scope) {
+            (SubscriptionField::Topic, Direction::Ascending, SubscriptionScope::All) => {
+                return Ok(self
+                    .read(api, &SubscriptionScope::AllByFilter, page.in_order(), None)
+                    .await);
+            }
+            (SubscriptionField::Topic, Direction::Ascending, SubscriptionScope::Client(_))
+            | (SubscriptionField::Topic, _, SubscriptionScope::Filter(_)) => page = page.in_order(),
+            // Rows with one value are in the order of the table. Only a page that reaches the next value needs a scan.
+            (SubscriptionField::Qos | SubscriptionField::NodeId, ..) => {
+                if let Some(value) = page.value_before() {
+                    let equal = self.read(api, &scope, page.in_order(), Some(value)).await;
+                    if equal.next_cursor.is_some() {
+                        return Ok(equal);
+                    }
+                    page = Page::new(query, self.order)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(self.read(api, &scope, page, None).await)
+    }
+
+    /// Fills the page. With `only`, it takes just the rows with that sort value.
+    async fn read(
+        &self,
+        api: &Api,
+        scope: &SubscriptionScope,
+        mut page: Page<Key, KnownSubscription>,
+        only: Option<Value>,
+    ) -> Finished<KnownSubscription> {
         let mut after = page.read_after().map(Key::place);
         loop {
             let piece = api
                 .replicated()
-                .subscriptions_after(&scope, after.as_ref(), PIECE_ROWS);
-            for row in piece.rows.into_iter().filter(|row| filter.keeps(row)) {
-                let bytes = weight(&row);
-                page.offer(self.field.value(&row), Key::of(&row), row, bytes);
+                .subscriptions_after(scope, after.as_ref(), PIECE_ROWS);
+            for row in piece.rows.into_iter().filter(|row| self.filter.keeps(row)) {
+                let (value, bytes) = (self.order.field.value(&row), weight(&row));
+                if only.as_ref().is_none_or(|only| *only == value) {
+                    page.offer(value, Key::of(&row), row, bytes);
+                }
             }
             if piece.next.is_none() || page.is_complete() {
                 return page.finish();
@@ -335,7 +370,7 @@ async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, Api
     let mut question = Question::new(&query)?;
     question.filter.client_id = query.text("clientid");
     api.freshen(question.consistency).await?;
-    Ok(question.answer(&api).await)
+    question.answer(&api, &query).await
 }
 
 async fn of_client(
@@ -349,5 +384,5 @@ async fn of_client(
         return Err(ApiError::unknown_client(&client_id));
     }
     question.filter.client_id = Some(client_id);
-    Ok(question.answer(&api).await)
+    question.answer(&api, &query).await
 }

@@ -167,28 +167,20 @@ async fn an_oversized_body_with_expect_100_continue_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn a_connection_above_the_limit_waits_until_another_closes() {
+async fn a_connection_above_the_limit_replaces_the_one_that_was_idle_longest() {
     let world = world(ApiConfig {
-        max_connections: 1,
+        max_connections: 2,
         ..ApiConfig::default()
     })
     .await;
+    let last = b"GET /live HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
     let mut first = TcpStream::connect(world.address).await.unwrap();
-    first
-        .write_all(b"GET /live HTTP/1.1\r\nHost: h\r\n\r\n")
-        .await
-        .unwrap();
-    let mut byte = [0];
-    first.read_exact(&mut byte).await.unwrap();
     let mut second = TcpStream::connect(world.address).await.unwrap();
-    second
-        .write_all(b"GET /live HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
-        .await
-        .unwrap();
-    let waited =
-        tokio::time::timeout(Duration::from_millis(200), second.read_exact(&mut byte)).await;
-    assert!(waited.is_err());
-    drop(first);
+    let mut third = TcpStream::connect(world.address).await.unwrap();
+    third.write_all(last).await.unwrap();
+    assert!(until_closed(&mut third).await.ends_with("ok"));
+    assert_eq!(until_closed(&mut first).await, "");
+    second.write_all(last).await.unwrap();
     assert!(until_closed(&mut second).await.ends_with("ok"));
 }
 

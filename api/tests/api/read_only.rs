@@ -7,7 +7,7 @@ use crate::contract::{Contract, all};
 use crate::world::{Reply, Setup, World};
 
 /// The GET endpoints that refuse the read-only token.
-const CONFIDENTIAL: [&str; 2] = ["export_backup", "node_plugin_config"];
+const CONFIDENTIAL: [&str; 3] = ["export_backup", "get_client_queue", "node_plugin_config"];
 
 fn setup() -> Setup {
     let config = ApiConfig {

@@ -10,10 +10,11 @@ use raftmq_api::counters::{Metric, Metrics, Sample, Stat, Stats};
 use raftmq_api::event::{EventFeed, EventFilter, Told};
 use raftmq_api::node::*;
 use raftmq_api::{
-    Api, ApiConfig, ApiParts, BanRefusal, DrainOrder, DrainRefusal, Identity, KnownDelayed,
-    KnownDrain, KnownNode, KnownRetained, KnownSession, KnownSubscription, Node, NodeError,
-    PeerNode, Phase, ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, Subscribing,
-    SubscriptionPiece, SubscriptionPlace, SubscriptionScope, query_server, serve,
+    Api, ApiConfig, ApiParts, BanRefusal, CleanupError, DrainOrder, DrainRefusal, Identity,
+    KnownDelayed, KnownDrain, KnownNode, KnownQueued, KnownRetained, KnownSession,
+    KnownSubscription, Node, NodeError, OfflineChange, PeerNode, Phase, QueuePiece, ReplicatedView,
+    ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
+    SubscriptionPlace, SubscriptionScope, query_server, serve,
 };
 use raftmq_store::table::{Ban, BanOf};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
@@ -137,20 +138,29 @@ impl ReplicatedView for View {
         count: usize,
     ) -> SubscriptionPiece {
         let is_in_scope = |s: &KnownSubscription| match scope {
-            SubscriptionScope::All => true,
+            SubscriptionScope::All | SubscriptionScope::AllByFilter => true,
             SubscriptionScope::Client(id) => **id == *s.client.client_id,
             SubscriptionScope::Filter(filter) => **filter == *s.filter,
             SubscriptionScope::Matching(topic) => raftmq_mqtt::topic::matches(&s.filter, topic),
         };
+        let by_filter = *scope == SubscriptionScope::AllByFilter;
+        let key = |client_id: &Arc<str>, within: Option<(Arc<str>, Arc<str>)>| {
+            let first = within
+                .clone()
+                .filter(|_| by_filter)
+                .map(|(filter, _)| filter);
+            (first, client_id.clone(), within)
+        };
+        let key_of = |s: &KnownSubscription| {
+            let share = s.share.clone().unwrap_or_else(|| "".into());
+            key(&s.client.client_id, Some((s.filter.clone(), share)))
+        };
         let is_behind = |s: &KnownSubscription| {
-            after.is_none_or(|after| {
-                let share = s.share.clone().unwrap_or_else(|| "".into());
-                let place = (s.client.client_id.clone(), Some((s.filter.clone(), share)));
-                place > (after.client_id.clone(), after.within.clone())
-            })
+            after.is_none_or(|after| key_of(s) > key(&after.client_id, after.within.clone()))
         };
         let all = self.all_subscriptions().into_iter();
         let mut rows: Vec<_> = all.filter(|s| is_in_scope(s) && is_behind(s)).collect();
+        rows.sort_by_key(key_of);
         let more = rows.len() > count;
         rows.truncate(count);
         let place = |s: &KnownSubscription| SubscriptionPlace {
@@ -302,6 +312,36 @@ impl ReplicatedView for View {
             self.retained.lock().unwrap().remove(topic);
         });
         Box::pin(async move { deleted })
+    }
+    fn delete_delayed(&self, ids: Vec<u64>) -> BoxFuture<'_, Result<Vec<bool>, CleanupError>> {
+        Box::pin(async move { Ok(self.replicated().map(|()| vec![true; ids.len()])?) })
+    }
+    fn queue_after(&self, _: &str, _: u64, _: usize, _: usize) -> Result<QueuePiece, CleanupError> {
+        let message = KnownQueued {
+            number: 7,
+            topic: "jobs/1".into(),
+            payload: "job".into(),
+            qos: 1,
+            client_id: "planner".into(),
+            queued_at_ms: CONNECTED_AT_MS,
+            in_flight: false,
+        };
+        Ok(QueuePiece {
+            count: 1,
+            bytes: 128,
+            found: vec![message],
+            has_more: false,
+        })
+    }
+    fn purge_queue<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>> {
+        Box::pin(async { Ok(self.replicated().map(|()| 1)?) })
+    }
+    fn change_offline<'a>(
+        &'a self,
+        _: &'a str,
+        _: OfflineChange,
+    ) -> BoxFuture<'a, Result<Vec<bool>, CleanupError>> {
+        Box::pin(async { Ok(self.replicated().map(|()| vec![true])?) })
     }
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ReplicationError>> {
         let done = self.replicated();

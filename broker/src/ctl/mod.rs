@@ -9,6 +9,7 @@
 
 mod backup;
 mod bans;
+mod cleanup;
 mod clients;
 mod cluster;
 mod confirmation;
@@ -35,7 +36,7 @@ mod top;
 pub use failure::Failure;
 pub use plan::{
     Ban, Banned, Command, Consent, Detail, DrainWish, Extent, Format, Frames, LogAction,
-    MemberWish, Parameters, Plan, PluginAction, PluginOrder, Publication, Watch,
+    MemberWish, Parameters, Plan, PluginAction, PluginOrder, Publication, Stored, Watch,
 };
 
 use request::Server;
@@ -79,6 +80,13 @@ async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Log(node, action) => log::log(server, node, &action).await,
         Command::Clients(parameters, extent) => clients::list(server, &parameters, extent).await,
         Command::Kick { client_id, consent } => kick::kick(server, &client_id, consent).await,
+        Command::Queue(parameters) => cleanup::queue(server, &parameters).await,
+        Command::Purge(stored, wish) => cleanup::purge(server, &stored, wish).await,
+        Command::Subscription {
+            client_id,
+            filter,
+            qos,
+        } => cleanup::subscription(server, &client_id, &filter, qos).await,
         Command::Bans(parameters, extent) => bans::list(server, &parameters, extent).await,
         Command::Ban(ban, consent) => bans::ban(server, &ban, consent).await,
         Command::Unban(banned) => bans::unban(server, &banned).await,

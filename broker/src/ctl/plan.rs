@@ -88,6 +88,19 @@ pub enum Command {
         /// Whether the user is asked first.
         consent: Consent,
     },
+    /// Prints queued messages of one client.
+    Queue(Parameters),
+    /// Counts stored messages, and deletes them.
+    Purge(Stored, MemberWish),
+    /// Adds or removes a subscription of a connected or offline client.
+    Subscription {
+        /// Client identifier.
+        client_id: String,
+        /// Topic filter.
+        filter: String,
+        /// `None` removes the subscription.
+        qos: Option<u8>,
+    },
     /// Lists the bans.
     Bans(Parameters, Extent),
     /// Bans a client, a user, an address or a network.
@@ -149,6 +162,17 @@ pub enum Command {
     Top(Watch),
 }
 
+/// The messages that `purge` deletes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stored {
+    /// The queue of the client with this identifier.
+    Queue(String),
+    /// The retained messages that match this topic filter.
+    Retained(String),
+    /// The delayed messages that match this topic filter.
+    Delayed(String),
+}
+
 /// The target of a ban.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Banned {
@@ -206,7 +230,7 @@ pub enum DrainWish {
     Progress,
 }
 
-/// The mode of the `join` and `remove` commands.
+/// The mode of the `join`, `remove` and `purge` commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberWish {
     /// The forecast, then the change.

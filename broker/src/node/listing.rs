@@ -9,6 +9,7 @@ use std::sync::Arc;
 pub(super) fn scope(scope: &SubscriptionScope) -> Scope<'_> {
     match scope {
         SubscriptionScope::All => Scope::All,
+        SubscriptionScope::AllByFilter => Scope::AllByFilter,
         SubscriptionScope::Client(client_id) => Scope::Client(client_id),
         SubscriptionScope::Filter(filter) => Scope::Filter(filter),
         SubscriptionScope::Matching(topic) => Scope::Matching(topic),

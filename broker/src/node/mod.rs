@@ -4,6 +4,7 @@
 mod backlog;
 mod bans;
 mod budget_watch;
+mod cleanup;
 mod client_row;
 mod clock_source;
 mod cluster_threads;
@@ -20,6 +21,7 @@ mod local;
 mod longest_queues;
 mod member_status;
 mod memory;
+mod offline_subscriptions;
 mod preparation;
 mod query_threads;
 mod queue_view;

@@ -1,12 +1,14 @@
 //! The replicated table, as the HTTP API reads it.
 
-use super::{bans, client_row, drain, listing, queue_view, retained, vitals};
+use super::{
+    bans, cleanup, client_row, drain, listing, offline_subscriptions, queue_view, retained, vitals,
+};
 use crate::engine::Engine;
 use futures::future::BoxFuture;
 use raftmq_api::{
-    BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode, KnownRetained,
-    KnownSession, ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, SubscriptionPiece,
-    SubscriptionPlace, SubscriptionScope,
+    BanRefusal, CleanupError, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
+    KnownRetained, KnownSession, OfflineChange, QueuePiece, ReplicatedView, ReplicationError,
+    RetainedPiece, SessionPiece, SubscriptionPiece, SubscriptionPlace, SubscriptionScope,
 };
 use raftmq_proto::v1;
 use raftmq_store::{
@@ -266,6 +268,36 @@ impl ReplicatedView for TableView {
                 Err(error) => Err(ReplicationError(error.to_string())),
             }
         })
+    }
+
+    fn delete_delayed(&self, ids: Vec<u64>) -> BoxFuture<'_, Result<Vec<bool>, CleanupError>> {
+        Box::pin(cleanup::delete_delayed(&self.engine, ids))
+    }
+
+    fn queue_after(
+        &self,
+        client_id: &str,
+        after: u64,
+        count: usize,
+        bytes_max: usize,
+    ) -> Result<QueuePiece, CleanupError> {
+        cleanup::queue_after(&self.engine, client_id, after, count, bytes_max)
+    }
+
+    fn purge_queue<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<u64, CleanupError>> {
+        Box::pin(cleanup::purge_queue(&self.engine, client_id))
+    }
+
+    fn change_offline<'a>(
+        &'a self,
+        client_id: &'a str,
+        change: OfflineChange,
+    ) -> BoxFuture<'a, Result<Vec<bool>, CleanupError>> {
+        Box::pin(offline_subscriptions::change(
+            &self.engine,
+            client_id,
+            change,
+        ))
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ReplicationError>> {

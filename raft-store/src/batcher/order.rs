@@ -24,6 +24,7 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::SetBan(_)
         | Kind::LiftBan(_)
         | Kind::EndDelayed(_)
+        | Kind::DeleteDelayed(_)
         | Kind::Part(_)
         | Kind::LastPart(_)
         | Kind::DropParts(_)

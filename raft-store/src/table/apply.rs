@@ -131,6 +131,7 @@ impl Run<'_> {
             Some(Kind::LiftBan(op)) => self.lift_ban(op),
             Some(Kind::DelayPublish(op)) => self.delay_publish(epoch, op),
             Some(Kind::EndDelayed(op)) => self.end_delayed(proposer, op),
+            Some(Kind::DeleteDelayed(op)) => self.delete_delayed(op),
             Some(Kind::FormQueues(op)) => self.form_queues(epoch, op),
             Some(Kind::ForgetOutgoing(op)) => self.forget_outgoing(op),
             Some(Kind::UseProtocol(op)) => {

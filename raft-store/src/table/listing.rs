@@ -21,6 +21,8 @@ pub enum Scope<'a> {
     Filter(&'a str),
     /// Subscriptions whose filter matches this topic name.
     Matching(&'a str),
+    /// All subscriptions, but ordered by (filter, client identifier, share group).
+    AllByFilter,
 }
 
 /// A cursor into a list that is ordered by (client identifier, filter, share group).
@@ -71,6 +73,7 @@ impl Table {
     ) -> Piece<'a> {
         match scope {
             Scope::All => self.listed_of_all(after, count),
+            Scope::AllByFilter => self.listed_by_filter(after, count),
             Scope::Client(client_id) => self.listed_of_client(client_id, after, count),
             Scope::Filter(filter) => {
                 let mut first = First::new(count, after);
@@ -85,6 +88,23 @@ impl Table {
                 first.piece(self)
             }
         }
+    }
+
+    fn listed_by_filter<'a>(&'a self, after: Option<&Place>, count: usize) -> Piece<'a> {
+        let within = after.and_then(|after| after.within.as_ref());
+        let from = within.map_or("", |(filter, _)| filter);
+        let mut piece = Piece::default();
+        for entry in self.subscribers.entries_from(from) {
+            let after = after.filter(|_| **entry.filter == *from);
+            let mut first = First::new(count - piece.rows.len(), after);
+            first.offer_all(entry);
+            piece.rows.extend(first.piece(self).rows);
+            if piece.rows.len() >= count {
+                piece.next = piece.rows.last().map(Listed::place);
+                break;
+            }
+        }
+        piece
     }
 
     fn listed_of_client<'a>(

@@ -76,6 +76,11 @@ pub enum Outcome {
         /// In the order of the command.
         was_its_own: Vec<bool>,
     },
+    /// Per delayed message, whether it existed and was not due yet.
+    DelayedDeleted {
+        /// In the order of the command.
+        was_waiting: Vec<bool>,
+    },
     /// The part of a large command is kept. The outcome of its last part is that of the command.
     PartKept,
     /// The proposer's stored parts were dropped.

@@ -85,6 +85,28 @@ pub const CASES: &[Case] = &[
     ask("get_client.unknown_client", "GET /api/v1/clients/nobody"),
     ask("get_client_online", "GET /api/v1/clients/sensor-1/online"),
     ask("kick_client", "DELETE /api/v1/clients/sensor-1"),
+    ask("get_named_client", "GET /api/v1/client?clientid=sensor-1"),
+    ask(
+        "kick_named_client",
+        "DELETE /api/v1/client?clientid=sensor-1",
+    ),
+    ask(
+        "get_client_queue",
+        "GET /api/v1/client/queue?clientid=sensor-2",
+    ),
+    ask(
+        "purge_client_queue",
+        "DELETE /api/v1/client/queue?clientid=sensor-2",
+    ),
+    ask("unban_named", "DELETE /api/v1/banned?as=clientid&who=evil"),
+    ask(
+        "delete_matching_retains",
+        "DELETE /api/v1/retains/matching?topic_filter=sensors/%23",
+    ),
+    ask(
+        "delete_matching_delayed",
+        "DELETE /api/v1/delayed_publishs/matching?topic_filter=%23&dry_run=true",
+    ),
     ask("get_offlines", "GET /api/v1/clients/offlines"),
     ask("kick_offlines", "DELETE /api/v1/clients/offlines"),
     ask("get_subscriptions", "GET /api/v1/subscriptions"),

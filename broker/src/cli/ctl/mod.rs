@@ -1,6 +1,7 @@
 //! The command line of `raftmq ctl`, as a [`Plan`].
 
 mod bans;
+mod cleanup;
 mod lists;
 mod log;
 mod messages;
@@ -87,6 +88,21 @@ enum CtlCommand {
         #[command(flatten)]
         consent: ConsentArgs,
     },
+    /// Print the queued messages of a persistent session, the oldest first
+    Queue(cleanup::QueueArgs),
+    /// Count and delete the messages of a queue, or retained or delayed messages
+    #[command(subcommand)]
+    Purge(cleanup::PurgeCommand),
+    /// Subscribe a client to a topic filter, also while it is offline
+    Subscribe {
+        #[command(flatten)]
+        subscription: cleanup::SubscriptionArgs,
+        /// Maximum QoS of the messages: 0, 1 or 2
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=2))]
+        qos: u8,
+    },
+    /// Remove a subscription of a client, also while it is offline
+    Unsubscribe(cleanup::SubscriptionArgs),
     /// List the bans
     Bans(lists::ListArgs),
     /// Refuse a client, a user, an IP address or a network on all nodes
@@ -212,6 +228,10 @@ impl CtlCommand {
                 client_id,
                 consent: consent.consent(),
             },
+            Self::Queue(args) => args.command(),
+            Self::Purge(command) => command.command(),
+            Self::Subscribe { subscription, qos } => subscription.command(Some(qos)),
+            Self::Unsubscribe(subscription) => subscription.command(None),
             Self::Bans(list) => list.bans(),
             Self::Ban(args) => args.command(),
             Self::Unban(args) => args.command(),

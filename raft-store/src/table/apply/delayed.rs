@@ -66,6 +66,13 @@ impl Run<'_> {
         }
     }
 
+    pub(super) fn delete_delayed(&mut self, op: &v1::DeleteDelayed) -> Outcome {
+        let remove = |id: &u64| self.table.delayed.remove_if(*id, Due::Later);
+        Outcome::DelayedDeleted {
+            was_waiting: op.ids.iter().map(remove).collect(),
+        }
+    }
+
     /// Assigns a node to each message that has become due.
     pub(super) fn delayed_come_due(&mut self, now_ms: u64) {
         let due = self.table.delayed.waiting_until(now_ms);

@@ -1,0 +1,69 @@
+// @ts-check
+// The queued messages of one persistent session, and the dialog that deletes them.
+
+import { adminButton, button, failure, h, notice } from "./dom.js";
+import { ask, query } from "./api.js";
+import { confirm, dialog } from "./dialog.js";
+import { bytes, decode, plural } from "./format.js";
+import { List } from "./list.js";
+import { preview, showPayload } from "./payload.js";
+import { table } from "./table.js";
+import { time } from "./time.js";
+
+const PAGE_ROWS = 50;
+
+/** @typedef {{ number: number, topic: string, qos: number, client_id: string, queued_at_ms: number, in_flight: boolean, payload: string, payload_len: number }} Queued */
+
+/**
+ * Shows the queue of a client.
+ * @param {string} id
+ * @param {(text: string) => void} done Receives the result of an action.
+ */
+export function showQueue(id, done) {
+  const list = new List({
+    label: "Queued messages",
+    read: async (_, after) => {
+      const { body } = await ask(`/client/queue${query({ clientid: id, after, limit: PAGE_ROWS })}`);
+      return { rows: body.items, next: body.has_more ? body.items.at(-1).number : null, total: body.count, unreachable: [] };
+    },
+    draw: ({ rows }) => queueTable(rows),
+    empty: () => h("p", {}, "No messages are queued."),
+  });
+  const purge = adminButton("Empty the queue…", () => { box.close(); askToEmpty(id, done); }, { class: "danger", "data-action": "purge" });
+  const box = dialog(`Queue of ${id}`, list.element, { actions: [purge] });
+  box.classList.add("wide");
+  list.search({});
+}
+
+/** @param {Queued[]} rows */
+function queueTable(rows) {
+  /** @type {import("./table.js").Column<Queued>[]} */
+  const columns = [
+    { title: "Topic", phone: "lead", cell: (row) => button(row.topic, () => showPayload(row.topic, decode(row.payload)), { class: "link" }) },
+    { title: "Payload", cell: (row) => preview(decode(row.payload)) },
+    { title: "Size", kind: "number", phone: "side", cell: (row) => bytes(row.payload_len) },
+    { title: "QoS", kind: "number", phone: "hidden", cell: (row) => String(row.qos) },
+    { title: "Queued", kind: "fixed", phone: "hidden", cell: (row) => `${time(row.queued_at_ms)}${row.in_flight ? ", in flight" : ""}` },
+  ];
+  return table({ label: "Queued messages", columns, rows, attributes: (row) => ({ "data-number": String(row.number) }) });
+}
+
+/**
+ * @param {string} id
+ * @param {(text: string) => void} done
+ */
+async function askToEmpty(id, done) {
+  const title = "Empty this queue?";
+  try {
+    const { body } = await ask(`/client/queue${query({ clientid: id, limit: 1 })}`);
+    confirm({
+      title,
+      content: [notice("warn", `${id} loses ${plural(body.count, "queued message")} (${bytes(body.bytes)}).`), h("p", {}, "Its session and subscriptions stay.")],
+      verb: `Delete ${plural(body.count, "message")}`,
+      act: () => ask(`/client/queue${query({ clientid: id })}`, { method: "DELETE" }),
+      done: (answer) => done(`Deleted ${plural(answer.body.count, "queued message")} of ${id}.`),
+    });
+  } catch (error) {
+    dialog(title, failure(error));
+  }
+}

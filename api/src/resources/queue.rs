@@ -1,0 +1,164 @@
+//! `/client/queue`: reads and empties the queue of a persistent session. Every node has a copy of it.
+
+use axum::extract::State;
+use axum::response::Response;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::clients::session;
+use crate::api::Api;
+use crate::cleanup::{CleanupError, KnownQueued};
+use crate::event::administrator;
+use crate::http::code::Code;
+use crate::http::error::ApiError;
+use crate::http::parameters::Parameters;
+use crate::http::reply;
+use crate::http::segment::Named;
+use crate::openapi::{Operation, query};
+use crate::router::Endpoints;
+
+const READ_DETAIL: &str = "The oldest message comes first, and none is removed. A page of large messages ends \
+    before its limit.";
+const PURGE_DETAIL: &str =
+    "The session and its subscriptions stay. So do QoS 2 messages that the client may have seen.";
+
+pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
+    let reading = Operation::json::<Page>(
+        "get_client_queue",
+        "Return the queued messages of a persistent session",
+    )
+    .detail(READ_DETAIL)
+    .query([
+        Named::parameter(),
+        query::number(
+            "after",
+            u64::MAX,
+            "The `number` of the last message of the page before.",
+        )
+        .default(0),
+        query::limit("limit"),
+    ])
+    .consistent()
+    .needs_full_token()
+    .fails([Code::UnknownClient, Code::NoQueue]);
+    let purging = Operation::json::<Purged>(
+        "purge_client_queue",
+        "Delete the queued messages of a persistent session",
+    )
+    .detail(PURGE_DETAIL)
+    .query([Named::parameter()])
+    .refuses(["dry_run"])
+    .fails([
+        Code::UnknownClient,
+        Code::NoQueue,
+        Code::ChangeRefused,
+        Code::NoLeader,
+    ]);
+    endpoints
+        .get("/client/queue", read, reading)
+        .delete("/client/queue", purge, purging)
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "QueuePage")]
+struct Page {
+    /// All messages of the queue, also those in flight.
+    count: u64,
+    /// Their memory.
+    bytes: u64,
+    items: Vec<Item>,
+    has_more: bool,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "QueuedMessage")]
+struct Item {
+    /// Ascends within the queue.
+    number: u64,
+    topic: String,
+    /// The QoS of this delivery.
+    qos: u8,
+    /// Client identifier of the publisher.
+    client_id: String,
+    /// When it entered the queue, Unix milliseconds.
+    queued_at_ms: u64,
+    /// Whether the client may have been sent it.
+    in_flight: bool,
+    /// Base64.
+    payload: String,
+    /// Bytes.
+    payload_len: usize,
+}
+
+impl From<KnownQueued> for Item {
+    fn from(message: KnownQueued) -> Item {
+        Item {
+            number: message.number,
+            topic: message.topic,
+            qos: message.qos,
+            client_id: message.client_id,
+            queued_at_ms: message.queued_at_ms,
+            in_flight: message.in_flight,
+            payload: BASE64_STANDARD.encode(&message.payload),
+            payload_len: message.payload.len(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "PurgedMessages")]
+struct Purged {
+    /// The messages that were deleted.
+    count: u64,
+}
+
+async fn read(
+    State(api): State<Api>,
+    Named(client_id): Named,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let after = parameters.number("after")?.unwrap_or(0);
+    let limit = parameters.bounded("limit")? as usize;
+    api.freshen(parameters.consistency()?).await?;
+    session(&api, &client_id)?;
+    let bytes_max = api.config().message_page_bytes();
+    let piece = api
+        .replicated()
+        .queue_after(&client_id, after, limit, bytes_max)?;
+    Ok(reply::json(&Page {
+        count: piece.count,
+        bytes: piece.bytes,
+        items: piece.found.into_iter().map(Item::from).collect(),
+        has_more: piece.has_more,
+    }))
+}
+
+async fn purge(
+    State(api): State<Api>,
+    Named(client_id): Named,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    // Ignoring it would delete the messages.
+    if parameters.text("dry_run").is_some() {
+        let message = "This request has no dry run. GET of the same path counts the messages.";
+        return Err(ApiError::new(Code::InvalidParameter, message));
+    }
+    session(&api, &client_id)?;
+    let count = api.replicated().purge_queue(&client_id).await?;
+    let by = administrator().map(tracing::field::display);
+    tracing::info!(client_id, count, by, "an administrator emptied a queue");
+    Ok(reply::json(&Purged { count }))
+}
+
+impl From<CleanupError> for ApiError {
+    fn from(error: CleanupError) -> ApiError {
+        let code = match error {
+            CleanupError::NoQueue => Code::NoQueue,
+            CleanupError::Refused(_) => Code::ChangeRefused,
+            CleanupError::NotReplicated(_) => Code::NoLeader,
+            CleanupError::Damaged => Code::InternalError,
+        };
+        ApiError::new(code, error.to_string())
+    }
+}

@@ -1,0 +1,183 @@
+//! Changes the subscriptions of an offline session for the HTTP API. No shard takes part, so the session's node need
+//! not be up. The settings and the node's rules apply as they did to the client's last connection.
+
+use super::cleanup::not_replicated;
+use crate::{
+    engine::Engine,
+    engine_settings::EngineSettings,
+    plugin::{AccessRequest, Extensions, Judgement, Principal, RulesOf},
+};
+use raftmq_api::{CleanupError, OfflineChange};
+use raftmq_mqtt::{
+    codec::QoS,
+    topic::{self, SharedFilter},
+};
+use raftmq_proto::v1::{self, op::Kind};
+use raftmq_store::table::{Outcome, Refusal, Subscribed};
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// The client as it was last connected.
+struct Absent<'a> {
+    client_id: &'a str,
+    epoch: u64,
+    attributes: v1::ClientAttributes,
+    settings: &'a EngineSettings,
+    extensions: &'a Extensions,
+}
+
+fn has_returned() -> CleanupError {
+    CleanupError::Refused("the client has connected or its session has ended meanwhile".to_owned())
+}
+
+/// Returns for each filter whether it is subscribed now, or whether it was removed.
+pub(super) async fn change(
+    engine: &Engine,
+    client_id: &str,
+    change: OfflineChange,
+) -> Result<Vec<bool>, CleanupError> {
+    let (kind, mut answers) = command(engine, client_id, &change)?;
+    let op = v1::Op { kind: Some(kind) };
+    let decided = match engine.propose(op).await.map_err(not_replicated)? {
+        Outcome::Subscribed { each } => {
+            let is_made =
+                |made: &Subscribed| matches!(made, Subscribed::Added | Subscribed::Replaced);
+            each.iter().map(is_made).collect()
+        }
+        Outcome::Unsubscribed { existed } => existed,
+        Outcome::Refused(Refusal::StaleEpoch | Refusal::NoSession) => return Err(has_returned()),
+        Outcome::Refused(Refusal::NodeNotUp) => return Err(not_replicated("this node is not up")),
+        other => {
+            return Err(CleanupError::Refused(format!(
+                "the table answered {other:?}"
+            )));
+        }
+    };
+    for (answer, decided) in answers.iter_mut().filter(|answer| **answer).zip(decided) {
+        *answer = decided;
+    }
+    let by = raftmq_api::event::administrator().map(tracing::field::display);
+    tracing::info!(
+        client_id,
+        by,
+        "an administrator changed the subscriptions of an offline session"
+    );
+    Ok(answers)
+}
+
+/// The command, and for each filter whether it is part of the command.
+fn command(
+    engine: &Engine,
+    client_id: &str,
+    change: &OfflineChange,
+) -> Result<(Kind, Vec<bool>), CleanupError> {
+    let (epoch, attributes) = {
+        let table = engine.store.table().read();
+        let session = table
+            .session(client_id)
+            .filter(|session| !session.connected);
+        let session = session.ok_or_else(has_returned)?;
+        (session.epoch.into(), session.attributes())
+    };
+    let listener = engine
+        .listeners
+        .iter()
+        .find(|listener| *listener.name == *attributes.listener);
+    let extensions = engine.extensions.current();
+    let absent = Absent {
+        client_id,
+        epoch,
+        settings: listener.map_or(&engine.settings, |listener| &listener.settings),
+        attributes,
+        extensions: &extensions,
+    };
+    match change {
+        OfflineChange::Subscribe(..) if engine.is_disk_full() => Err(CleanupError::Refused(
+            "the disk of this node is nearly full".to_owned(),
+        )),
+        OfflineChange::Subscribe(filters, qos) => Ok(absent.subscribe(filters, *qos)),
+        OfflineChange::Unsubscribe(filter) => Ok(absent.unsubscribe(filter)),
+    }
+}
+
+impl Absent<'_> {
+    fn subscribe(&self, filters: &[String], qos: u8) -> (Kind, Vec<bool>) {
+        let qos = QoS::from_number(qos)
+            .unwrap_or(QoS::AtMostOnce)
+            .min(self.settings.max_qos);
+        let granted: Vec<_> = filters
+            .iter()
+            .map(|filter| self.granted(filter, qos))
+            .collect();
+        let is_proposed = granted.iter().map(Option::is_some).collect();
+        let subscribe = v1::Subscribe {
+            client_id: self.client_id.to_owned(),
+            epoch: self.epoch,
+            subscriptions: granted.into_iter().flatten().collect(),
+            now_ms: crate::clock::wall_clock_ms(),
+            subscriptions_max: u32::try_from(self.settings.max_subscriptions).unwrap_or(u32::MAX),
+        };
+        (Kind::Subscribe(subscribe), is_proposed)
+    }
+
+    fn unsubscribe(&self, filter: &str) -> (Kind, Vec<bool>) {
+        let stored = SharedFilter::parse(filter)
+            .ok()
+            .map(|parsed| self.stored(&parsed));
+        let is_proposed = vec![stored.is_some()];
+        let unsubscribe = v1::Unsubscribe {
+            client_id: self.client_id.to_owned(),
+            epoch: self.epoch,
+            subscriptions: stored.into_iter().collect(),
+        };
+        (Kind::Unsubscribe(unsubscribe), is_proposed)
+    }
+
+    fn granted(&self, filter: &str, qos: QoS) -> Option<v1::Subscription> {
+        let (settings, parsed) = (self.settings, SharedFilter::parse(filter).ok()?);
+        let stored = self.stored(&parsed);
+        let is_granted = (parsed.limit == 0 || settings.limited_subscriptions)
+            && settings.allows_levels(parsed.filter)
+            && settings.not_offered(&parsed).is_none()
+            && topic::validate_filter(&stored.filter).is_ok()
+            && self.may_subscribe(&stored.filter, qos);
+        is_granted.then_some(v1::Subscription {
+            options: qos.number().into(),
+            limit: parsed.limit,
+            ..stored
+        })
+    }
+
+    /// The filter with the listener's mount point, and rewritten.
+    fn stored(&self, parsed: &SharedFilter<'_>) -> v1::Subscription {
+        let mounted = [&self.settings.mount_point, parsed.filter].concat();
+        let rules = self.extensions.rewrite.as_ref();
+        let rewritten =
+            rules.and_then(|rules| rules.filter(&mounted, self.client_id, self.user_name()));
+        v1::Subscription {
+            filter: rewritten.unwrap_or(mounted),
+            share: parsed.share.unwrap_or_default().to_owned(),
+            ..Default::default()
+        }
+    }
+
+    /// Rules from a login are unknown here. They remove a denied subscription when the client returns.
+    fn may_subscribe(&self, filter: &str, qos: QoS) -> bool {
+        let attributes = &self.attributes;
+        let peer = attributes.peer_address.parse::<SocketAddr>();
+        let who = Principal {
+            client_id: self.client_id,
+            user_name: self.user_name(),
+            password: None,
+            ip: peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip()),
+            listener: &attributes.listener,
+            protocol_version: u8::try_from(attributes.protocol_version).ok(),
+        };
+        let lists = [(RulesOf::Node, self.extensions.access.as_ref())];
+        attributes.superuser
+            || !Judgement::new(&lists, &who, AccessRequest::subscribe(filter, qos)).denies()
+    }
+
+    fn user_name(&self) -> Option<&str> {
+        Some(self.attributes.username.as_str()).filter(|name| !name.is_empty())
+    }
+}
