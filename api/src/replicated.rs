@@ -72,8 +72,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
         client_id: &str,
         epoch: u64,
     ) -> BoxFuture<'_, Result<bool, ReplicationError>>;
-    /// Scans up to `count` retained messages following `after`, in ascending order of topic, and returns the ones that match
-    /// `filter`, even if they have expired.
+    /// Scans up to `count` retained messages following `after`, in ascending order of topic, and returns the ones that
+    /// match `filter`, even if they have expired.
     fn retained_after(&self, filter: &str, after: Option<&str>, count: usize) -> RetainedPiece;
     /// The retained message of a topic, also when it has expired.
     fn retained(&self, topic: &str) -> Option<KnownRetained>;

@@ -51,7 +51,7 @@ macro_rules! files {
 }
 
 /// All files; the first is the page itself.
-const FILES: [File; 42] = files![
+const FILES: [File; 44] = files![
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "content.css": "text/css; charset=utf-8",

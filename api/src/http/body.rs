@@ -9,6 +9,7 @@ use axum::http::header;
 use bytes::Bytes;
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::code::Code;
@@ -107,9 +108,9 @@ impl Arriving {
 
 impl Drop for Arriving {
     fn drop(&mut self) {
-        if let Some(mut stream) = self.stream.take() {
+        if let (Some(mut stream), Ok(runtime)) = (self.stream.take(), Handle::try_current()) {
             let reading = async move { while let Some(Ok(_)) = stream.next().await {} };
-            tokio::spawn(tokio::time::timeout(DISCARD_TIME, reading));
+            runtime.spawn(tokio::time::timeout(DISCARD_TIME, reading));
         }
     }
 }

@@ -129,7 +129,7 @@ impl Ledger {
                 %from, closed, "HTTP: http.max_connections is reached: closed the connection that was idle longest"
             ),
             Cause::Memory => tracing::warn!(
-                %from, bytes, closed, "HTTP: the memory for requests is used up: closed a connection that held much of it"
+                %from, bytes, closed, "HTTP: the memory for requests is used up: closed one of its largest holders"
             ),
         }
     }

@@ -25,6 +25,7 @@ mod membership;
 mod mqtt;
 mod offlines;
 mod openapi;
+mod paging;
 mod peers;
 mod plugins;
 mod prometheus;

@@ -59,6 +59,8 @@ pub struct View {
     pub membership: Result<MembershipChange, MembershipError>,
     /// Changes of the membership that were asked for.
     pub asked: Mutex<Vec<String>>,
+    /// Subscriptions that were handed out in pieces.
+    pub subscriptions_read: Mutex<usize>,
 }
 
 impl Default for View {
@@ -80,6 +82,7 @@ impl Default for View {
             members: BTreeMap::new(),
             membership: Ok(MembershipChange::default()),
             asked: Mutex::default(),
+            subscriptions_read: Mutex::default(),
         }
     }
 }
@@ -163,6 +166,7 @@ impl ReplicatedView for View {
         rows.sort_by_key(key_of);
         let more = rows.len() > count;
         rows.truncate(count);
+        *self.subscriptions_read.lock().unwrap() += rows.len();
         let place = |s: &KnownSubscription| SubscriptionPlace {
             client_id: s.client.client_id.clone(),
             within: Some((

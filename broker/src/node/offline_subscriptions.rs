@@ -13,7 +13,10 @@ use raftmq_mqtt::{
     topic::{self, SharedFilter},
 };
 use raftmq_proto::v1::{self, op::Kind};
-use raftmq_store::table::{Outcome, Refusal, Subscribed};
+use raftmq_store::{
+    ProposeError,
+    table::{Outcome, Refusal, Subscribed},
+};
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// The client as it was last connected.
@@ -37,7 +40,13 @@ pub(super) async fn change(
 ) -> Result<Vec<bool>, CleanupError> {
     let (kind, mut answers) = command(engine, client_id, &change)?;
     let op = v1::Op { kind: Some(kind) };
-    let decided = match engine.propose(op).await.map_err(not_replicated)? {
+    let outcome = engine.propose(op).await.map_err(|error| match error {
+        ProposeError::TableFull | ProposeError::TooLarge { .. } => {
+            CleanupError::Refused(error.to_string())
+        }
+        other => not_replicated(other),
+    });
+    let decided = match outcome? {
         Outcome::Subscribed { each } => {
             let is_made =
                 |made: &Subscribed| matches!(made, Subscribed::Added | Subscribed::Replaced);

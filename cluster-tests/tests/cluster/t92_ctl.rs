@@ -2,6 +2,7 @@
 
 mod backup;
 mod changes;
+mod cleanup;
 mod log_filter;
 mod outage;
 mod recovery;

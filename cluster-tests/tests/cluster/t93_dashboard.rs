@@ -3,6 +3,7 @@
 //! With `RAFTMQ_PICTURES=<folder>` the phone test also writes a screenshot of every view to that folder.
 
 mod actions;
+mod cleanup;
 mod outage;
 
 use std::path::PathBuf;

@@ -14,7 +14,9 @@ const ASKED_AT_ONCE: usize = 6;
 const ABSENT: u64 = 3;
 
 /// Endpoints that need only the local table or local state, so their responses stay complete.
-const COMPLETE: [&str; 12] = [
+const COMPLETE: [&str; 14] = [
+    "/client",
+    "/client/queue",
     "/openapi.json",
     "/clients/{clientid}/online",
     "/subscriptions",
@@ -70,7 +72,7 @@ async fn complaint(cluster: &Cluster, asked: u64, endpoint: &str) -> Option<Stri
     let answer = cluster.node(asked).http().try_get(&path).await;
     let took = began.elapsed();
     let is_right = match &answer {
-        // One of these endpoints is called without its required parameters.
+        // Some of these endpoints are called without their required parameters.
         Ok(answer) if COMPLETE.contains(&endpoint) => matches!(answer.status, 200 | 400),
         Ok(answer) => tells_who_is_missing(answer),
         Err(_) => false,
