@@ -212,7 +212,7 @@ fn a_newer_format_is_refused() {
     newer[5..7].copy_from_slice(&(QUEUES_FORMAT + 1).to_le_bytes());
     let error = Queues::read_from(&mut &newer[..]).unwrap_err();
     assert!(error.to_string().contains("newer version"), "{error}");
-    assert_eq!(Queues::default().apply(&[10], &mut ()), Err(Malformed));
+    assert_eq!(Queues::default().apply(&[15], &mut ()), Err(Malformed));
 }
 
 /// Every prefix and suffix, every byte with other values, every number at its extremes, and random changes.
