@@ -69,6 +69,8 @@ pub struct Engine {
     pub gauges: Gauges,
     /// Limits the number of connections.
     pub admission: ConnectionLimit,
+    /// Limits the memory of connections.
+    pub connection_memory: crate::connection_memory::ConnectionMemory,
     /// The MQTT listeners, the one at `mqtt.addr` first.
     pub listeners: Vec<Arc<Listener>>,
     /// Whether an operator is draining this node.

@@ -12,6 +12,7 @@ mod cluster_port;
 pub mod config;
 mod connect_request;
 mod connection_limit;
+mod connection_memory;
 pub mod convert;
 pub mod ctl;
 mod delayed;

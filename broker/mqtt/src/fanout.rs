@@ -9,17 +9,24 @@
 
 use crate::{
     codec::{OutgoingPublish, PacketId, QoS, Version},
-    publication::{Publication, Stored},
+    publication::{Publication, Stored, StoredMeter},
     session::{Delivery, Wire},
     topic_alias::{ALIAS_BYTES_MAX, OutboundAliases},
 };
+use std::sync::Arc;
 
 /// Buffers that are reused for every publication; no allocation once they have grown.
 #[derive(Debug, Default)]
 pub struct Scratch {
     templates: [Template; 4],
-    /// Buffer in which a publication is serialized before it is stored.
-    frame: Vec<u8>,
+    stored: Arc<StoredMeter>,
+}
+
+impl Scratch {
+    /// Counts the results of [`Fanout::stored`].
+    pub fn stored(&self) -> &StoredMeter {
+        &self.stored
+    }
 }
 
 #[derive(Debug, Default)]
@@ -100,10 +107,10 @@ impl<'p, 's> Fanout<'p, 's> {
 
     /// The stored copy of the publication, which all callers share.
     pub fn stored(&mut self) -> Stored {
-        let (publication, frame) = (&self.publication, &mut self.scratch.frame);
+        let (publication, meter) = (&self.publication, Some(&self.scratch.stored));
         let stored = self
             .stored
-            .get_or_insert_with(|| Stored::laid_out_in(frame, publication, self.now_ms));
+            .get_or_insert_with(|| Stored::counted_by(meter, publication, self.now_ms));
         stored.clone()
     }
 

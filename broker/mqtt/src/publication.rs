@@ -23,7 +23,7 @@ mod stored;
 mod target;
 
 use crate::codec::QoS;
-pub use stored::Stored;
+pub use stored::{Stored, StoredMeter};
 pub use target::Target;
 
 /// Version of the layout above. A node announces it to a peer before the first frame.
@@ -356,14 +356,12 @@ mod tests {
 
     #[test]
     fn stored_messages_of_any_size_keep_their_content_and_their_time() {
-        let mut buffer = Vec::new();
         for (bytes, now_ms) in [(10, 1), (5_000, 2), (10, 3), (100_000, 4)] {
             let payload = vec![now_ms as u8; bytes];
             let publication = sample("a/b", &payload, None);
-            let stored = Stored::laid_out_in(&mut buffer, &publication, now_ms);
+            let stored = Stored::new(&publication, now_ms);
             assert_eq!(stored.publication(), publication);
             assert_eq!(stored.kept_at_ms(), now_ms);
-            assert!(buffer.capacity() < 5_000, "a large frame stays behind");
         }
     }
 

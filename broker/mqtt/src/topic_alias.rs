@@ -19,6 +19,7 @@ use std::{
 pub struct InboundAliases {
     /// Indexed by alias - 1.
     topics: Vec<Option<Arc<str>>>,
+    topic_bytes: usize,
 }
 
 impl InboundAliases {
@@ -53,12 +54,19 @@ impl InboundAliases {
         self.topics.get(index)?.as_deref()
     }
 
+    /// The heap memory of the aliases.
+    pub fn heap_bytes(&self) -> usize {
+        self.topic_bytes + self.topics.capacity() * ENTRY_BYTES
+    }
+
     fn set(&mut self, index: usize, topic: &str) -> Arc<str> {
         let topic: Arc<str> = topic.into();
         if self.topics.len() <= index {
             self.topics.resize(index + 1, None);
         }
-        self.topics[index] = Some(topic.clone());
+        let previous = self.topics[index].replace(topic.clone());
+        self.topic_bytes += topic.len();
+        self.topic_bytes -= previous.map_or(0, |previous| previous.len());
         topic
     }
 }
@@ -69,6 +77,12 @@ pub(crate) const ALIAS_BYTES_MAX: usize = 3 + 1 + 1;
 
 /// Topic names up to this length, in bytes, are not shorter as an alias.
 const TOPIC_BYTES_MIN: usize = 3;
+
+/// A longer topic name gets no alias from the broker. Otherwise a publisher could fill the memory of each subscriber.
+const TOPIC_BYTES_MAX: usize = 1024;
+
+/// The bytes of one alias besides its name: a pointer, and the counters of the `Arc`.
+const ENTRY_BYTES: usize = 32;
 
 /// The number of topics remembered after their first occurrence. A larger number would give aliases to rare topics, a
 /// smaller one would forget topics that alternate.
@@ -84,6 +98,7 @@ pub struct OutboundAliases {
     by_topic: FxHashMap<Arc<str>, NonZeroU16>,
     /// Indexed by alias - 1.
     given: Vec<Given>,
+    topic_bytes: usize,
     /// The index at which the next eviction search starts.
     hand: usize,
     /// Fingerprints of topics that have been seen once, by a part of their hash.
@@ -105,9 +120,15 @@ impl OutboundAliases {
             maximum: NonZeroU16::new(maximum)?,
             by_topic: FxHashMap::default(),
             given: Vec::new(),
+            topic_bytes: 0,
             hand: 0,
             seen: [0; SEEN],
         })
+    }
+
+    /// The heap memory of the aliases. Each is in the list and in the map.
+    pub fn heap_bytes(&self) -> usize {
+        self.topic_bytes + self.given.capacity() * 2 * ENTRY_BYTES
     }
 
     /// Whether an alias can make a packet with this topic shorter.
@@ -127,7 +148,7 @@ impl OutboundAliases {
     pub(crate) fn assign(&mut self, topic: &str) -> Option<NonZeroU16> {
         // While aliases are free, each topic gets one at once. After that, a topic must occur a second time.
         let is_free = self.given.len() < usize::from(self.maximum.get());
-        if !is_free && !self.has_been_seen(topic) {
+        if topic.len() > TOPIC_BYTES_MAX || (!is_free && !self.has_been_seen(topic)) {
             return None;
         }
         let index = self.room()?;
@@ -137,9 +158,11 @@ impl OutboundAliases {
             topic: topic.clone(),
             used: false,
         };
+        self.topic_bytes += topic.len();
         if index < self.given.len() {
             let previous = std::mem::replace(&mut self.given[index], given);
             self.by_topic.remove(&previous.topic);
+            self.topic_bytes -= previous.topic.len();
         } else {
             self.given.push(given);
         }

@@ -20,6 +20,7 @@ use crate::{
     },
     connect_request::ConnectRequest,
     connection_limit::{ConnectionLimit, Ticket},
+    connection_memory::{ConnectionMemory, Reservation},
     engine_settings::EngineSettings,
     transport::tls::TlsSource,
 };
@@ -155,8 +156,8 @@ impl Listener {
         }
     }
 
-    /// Reserves one of this listener's connections. `None` if its limit is reached.
-    pub fn enter(&self, node: Ticket) -> Option<Tickets> {
+    /// Reserves one of this listener's connections. `None` if its limit is reached, or the memory is used up.
+    pub fn enter(&self, node: Ticket, memory: &ConnectionMemory) -> Option<Tickets> {
         let listener = match &self.admission {
             Some(admission) => Some(admission.enter()?),
             None => None,
@@ -164,6 +165,7 @@ impl Listener {
         Some(Tickets {
             _node: node,
             _listener: listener,
+            _memory: memory.admit(self.transport)?,
         })
     }
 
@@ -203,6 +205,7 @@ impl Listener {
 pub struct Tickets {
     _node: Ticket,
     _listener: Option<Ticket>,
+    _memory: Reservation,
 }
 
 /// All listeners of a configuration, the one at `mqtt.addr` first.

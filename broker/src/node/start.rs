@@ -14,6 +14,7 @@ use super::{
 use crate::{
     config::{Config, Loaded},
     connection_limit::ConnectionLimit,
+    connection_memory::ConnectionMemory,
     delayed,
     disk_watch::DiskWatch,
     drain::{self, Draining},
@@ -135,6 +136,7 @@ impl Node {
             node_id: config.node.id,
             settings: EngineSettings::new(config),
             commands: Arc::new(Account::new(budget.stage_bytes(COMMANDS_BYTES_MAX))),
+            connection_memory: ConnectionMemory::new(&budget, &listeners),
             budget,
             cluster_port,
             pending: PendingSubscriptions::default(),

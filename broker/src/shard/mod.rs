@@ -32,7 +32,7 @@
 //! | [`report`] | events for `/tail`, plugins and metrics |
 //! | [`output`] | buffers that are written once per turn |
 //! | [`records`] | the records of a turn for the replicated queues |
-//! | [`sessions`] | the sessions by client identifier, and their ownership |
+//! | [`sessions`] | the sessions by client identifier, their ownership and their memory |
 //! | [`handle`] | the way back into the shard for tasks |
 //!
 //! No shard expires sessions. The table does, in `raft-store/src/table/apply`, and the shard gets an event.
@@ -105,6 +105,7 @@ pub struct Shard {
     records: records::RecordBuffer,
     record_sender: records::RecordSender,
     sessions: Sessions,
+    memory: sessions::memory::Memory,
 
     // The surroundings that all parts share.
     id: ShardId,
@@ -164,6 +165,7 @@ impl Shard {
             records: records::RecordBuffer::default(),
             record_sender: records::RecordSender::new(&engine),
             sessions: Sessions::default(),
+            memory: sessions::memory::Memory::new(&engine),
             id,
             me,
             counters: engine.counters.shard(id),

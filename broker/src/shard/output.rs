@@ -286,6 +286,11 @@ impl Output {
         is_over.then(|| self.large_buffers.pop_front())?
     }
 
+    /// Ends the oldest permission to keep a large out-buffer.
+    pub fn take_large_buffer(&mut self) -> Option<SessionKey> {
+        self.large_buffers.pop_front()
+    }
+
     /// Notes that the table has all connected clients of the shard on this node at this log index.
     pub fn owns_clients_at(&mut self, index: u64) {
         self.owned_at = self.owned_at.max(index);

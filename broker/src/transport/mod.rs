@@ -248,6 +248,20 @@ impl Transport {
         }
     }
 
+    /// Lets the kernel take only `bytes` that it cannot send yet. Bytes in flight are not limited, so throughput stays.
+    pub fn limit_unsent(&self, bytes: u32) {
+        let socket = match self {
+            Transport::Tcp(socket) => socket,
+            Transport::Unix(_) => return,
+            Transport::Layered(layered) => layered.socket(),
+        };
+        // A socket that has failed also fails its next read.
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes);
+        #[cfg(not(target_os = "linux"))]
+        let _ = (socket, bytes);
+    }
+
     /// Deregisters the socket from this thread's runtime.
     ///
     /// # Errors

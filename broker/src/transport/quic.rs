@@ -148,7 +148,8 @@ async fn accept(engine: Arc<Engine>, endpoint: Endpoint, listener: Arc<Listener>
             tokio::time::sleep(wait).await;
         }
         let node = engine.admission.enter();
-        let Some(tickets) = node.and_then(|node| listener.enter(node)) else {
+        let Some(tickets) = node.and_then(|node| listener.enter(node, &engine.connection_memory))
+        else {
             counters.add(Metric::ListenerConnectionsRefused, 1);
             incoming.refuse();
             continue;

@@ -75,6 +75,11 @@ impl Inbound {
         }
     }
 
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.acks.capacity() * size_of::<PendingAck>()
+            + self.received.capacity() * size_of::<Received>()
+    }
+
     /// Checks whether a QoS 1 or 2 publish is new or a retransmission.
     pub fn accept(&mut self, qos: QoS, packet_id: u16, wire: &mut Wire<'_>) -> Acceptance {
         if qos != QoS::ExactlyOnce {

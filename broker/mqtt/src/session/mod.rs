@@ -10,6 +10,7 @@
 
 mod inbound;
 mod inflight;
+mod memory;
 mod outbound;
 mod pending_delivery;
 mod queue;

@@ -300,7 +300,7 @@ impl Outbound {
     }
 
     /// Resumes the session on a new connection. Retransmits the deliveries in flight in order [MQTT-4.4.0-1]. The
-    /// new connection may have a smaller window; deliveries that exceed it wait [MQTT-3.3.4-9].
+    /// new connection may have a smaller window; deliveries that exceed it or the out-buffer wait [MQTT-3.3.4-9].
     pub fn resume(
         &mut self,
         wire: &mut Wire<'_>,
@@ -318,7 +318,7 @@ impl Outbound {
                 wire.pubrel(delivery.packet_id, ReasonCode::Success);
                 return true;
             }
-            delivery.awaits_repeat = room == 0;
+            delivery.awaits_repeat = room == 0 || wire.is_congested();
             if delivery.awaits_repeat {
                 self.unrepeated += 1;
                 return true;

@@ -7,7 +7,7 @@ use super::{
     outbound::{DropReason, Offer},
     pending_delivery::Waiting,
 };
-use crate::codec::QoS;
+use crate::codec::{QoS, SubscriptionIdentifier};
 use std::collections::VecDeque;
 
 /// The drop policy of a queue that is full of QoS 1 and 2 messages.
@@ -50,6 +50,10 @@ pub(super) struct Queue {
     messages: VecDeque<Waiting>,
     /// The number of queued QoS 0 messages.
     qos_0: usize,
+    /// The length of the queued frames.
+    frame_bytes: usize,
+    /// The number of subscription identifiers in the queue.
+    subscription_ids: usize,
 }
 
 impl Queue {
@@ -58,6 +62,8 @@ impl Queue {
             limits,
             messages: VecDeque::new(),
             qos_0: 0,
+            frame_bytes: 0,
+            subscription_ids: 0,
         }
     }
 
@@ -72,6 +78,43 @@ impl Queue {
 
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
+    }
+
+    pub fn frame_bytes(&self) -> usize {
+        self.frame_bytes
+    }
+
+    /// The heap memory without the frames, which sessions share.
+    pub fn heap_bytes(&self) -> usize {
+        self.messages.capacity() * size_of::<Waiting>()
+            + self.subscription_ids * size_of::<SubscriptionIdentifier>()
+    }
+
+    /// Drops half of the messages, rounded up. As in a full queue, QoS 0 goes first.
+    pub fn halve(&mut self, mut lost: impl FnMut(&Waiting)) {
+        let kept = self.len() / 2;
+        let of_qos_0 = self.qos_0.min(self.len() - kept);
+        let of_others = self.len() - kept - of_qos_0;
+        // For each of the two kinds, the positions of the messages to drop.
+        let kinds = [(self.qos_0, of_qos_0), (self.len() - self.qos_0, of_others)];
+        let dropped = kinds.map(|(all, count)| match self.limits.queue_drop {
+            QueueDrop::Newest => all - count..all,
+            QueueDrop::Oldest => 0..count,
+        });
+        let mut seen = [0, 0];
+        let mut messages = std::mem::take(&mut self.messages);
+        messages.retain(|message| {
+            let kind = usize::from(message.qos != QoS::AtMostOnce);
+            let is_lost = dropped[kind].contains(&seen[kind]);
+            seen[kind] += 1;
+            if is_lost {
+                self.uncount(message);
+                lost(message);
+            }
+            !is_lost
+        });
+        messages.shrink_to_fit();
+        self.messages = messages;
     }
 
     pub fn has_qos_0(&self) -> bool {
@@ -117,7 +160,9 @@ impl Queue {
 
     /// Queues a message. A full queue drops either this message or another one.
     pub fn push(&mut self, message: Waiting) -> Offer {
-        if self.messages.len() < self.limits.queue_messages_max as usize {
+        if self.messages.len() < self.limits.queue_messages_max as usize
+            || (self.limits.grows && message.message.has_plenty_of_room())
+        {
             self.append(message);
             return Offer::Queued;
         }
@@ -155,9 +200,13 @@ impl Queue {
 
     fn count(&mut self, message: &Waiting) {
         self.qos_0 += usize::from(message.qos == QoS::AtMostOnce);
+        self.frame_bytes += message.message.frame().len();
+        self.subscription_ids += message.subscription_ids().len();
     }
 
     fn uncount(&mut self, message: &Waiting) {
         self.qos_0 -= usize::from(message.qos == QoS::AtMostOnce);
+        self.frame_bytes -= message.message.frame().len();
+        self.subscription_ids -= message.subscription_ids().len();
     }
 }

@@ -95,7 +95,7 @@ fn listen_socket(
     let settings = settings.for_bridge(entry.queue_messages_max);
     let listener = Arc::new(Listener::internal(LISTENER, settings));
     let tickets = engine.admission.enter();
-    let tickets = tickets.and_then(|ticket| listener.enter(ticket));
+    let tickets = tickets.and_then(|ticket| listener.enter(ticket, &engine.connection_memory));
     let tickets =
         tickets.ok_or_else(|| std::io::Error::other("mqtt.max_connections is reached"))?;
     let arrive = move || {

@@ -60,17 +60,19 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
                     }
                 }
                 let node = engine.admission.enter();
-                let Some(tickets) = node.and_then(|node| listener.enter(node)) else {
+                let Some(tickets) =
+                    node.and_then(|node| listener.enter(node, &engine.connection_memory))
+                else {
                     count(&shard, Metric::ListenerConnectionsRefused);
                     if let Some(left_out) = FULL.admit(Instant::now()) {
                         let left_out = Some(left_out).filter(|count| *count > 0);
-                        tracing::warn!(address = %peer, listener = &*listener.name, left_out, "a connection was refused: the node or the listener has as many as max_connections allows");
+                        tracing::warn!(address = %peer, listener = &*listener.name, left_out, "a connection was refused: the node or the listener has as many as max_connections or the memory allows");
                     }
                     let refused = RefusedClient {
                         client_id: "",
                         username: None,
                         address: peer,
-                        reason: "the node or the listener has as many connections as max_connections allows",
+                        reason: "the node or the listener has as many connections as max_connections or the memory allows",
                         code: None,
                     };
                     engine.events.tell_refused(engine.node_id, refused);

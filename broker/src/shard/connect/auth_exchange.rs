@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     connect_request::ConnectRequest,
+    connection_memory::ConnectionMemory,
     listener::Listener,
     plugin::{AuthenticationMethod, Exchange, Proven, Step},
     shard::{Shard, ShardRef, connection::reauthenticate::answer, report::reasons},
@@ -47,7 +48,8 @@ pub(super) async fn authenticate(
         let why = "the authentication method is not offered [MQTT-4.12.0-1]";
         return Err(Refusal::new(ReasonCode::BadAuthenticationMethod, why));
     };
-    let exchange = exchange(request, &*method, connect_stream);
+    let engine = shard.lock().engine.clone();
+    let exchange = exchange(request, &*method, connect_stream, &engine.connection_memory);
     match timeout(deadline, exchange).await {
         Ok(proven) => Ok(Outcome {
             method: method.name(),
@@ -66,6 +68,7 @@ async fn exchange(
     request: &ConnectRequest,
     method: &dyn AuthenticationMethod,
     connect_stream: ConnectStream<'_>,
+    memory: &ConnectionMemory,
 ) -> Result<Proven, Refusal> {
     let max_packet_size = connect_stream.listener.settings.max_packet_size;
     let mut exchange = method.begin();
@@ -88,7 +91,13 @@ async fn exchange(
         if sent.is_none() {
             return Err(Refusal::hung_up());
         }
+        let mut reserved = None;
         let len = loop {
+            if let Ok(Some(total)) = codec::packet_len(connect_stream.rest, max_packet_size)
+                && reserved.is_none()
+            {
+                reserved = memory.reserve(total).await.map_err(Refusal::try_again)?;
+            }
             match codec::frame(connect_stream.rest, max_packet_size) {
                 Ok(Some(frame)) => break frame.total_len,
                 Ok(None) => {
@@ -103,7 +112,8 @@ async fn exchange(
                 }
             }
         };
-        let packet: Vec<u8> = connect_stream.rest.drain(..len).collect();
+        let later = connect_stream.rest.split_off(len);
+        let packet = std::mem::replace(connect_stream.rest, later);
         step = next_step(&packet, max_packet_size, method.name(), &mut *exchange)?;
     }
 }

@@ -66,6 +66,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         peer,
         tickets,
         handshaking,
+        reserved: _reserved,
     } = connecting;
     let engine = shard.lock().engine.clone();
     debug_assert_eq!(

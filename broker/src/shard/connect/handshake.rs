@@ -5,10 +5,12 @@
 
 use super::{
     establish,
+    identity::{Unwelcome, certified, identified},
     prelude::{self, Closed, Opened},
 };
 use crate::{
     connect_request::ConnectRequest,
+    connection_memory::Reservation,
     engine::Engine,
     events::RefusedClient,
     ids::shard_of,
@@ -46,7 +48,11 @@ pub(crate) struct Connecting<T> {
     pub tickets: Tickets,
     /// Counts the handshake in the gauge until CONNACK.
     pub handshaking: Counted,
+    pub reserved: Reserved,
 }
+
+/// The memory of a large CONNECT until CONNACK: for its bytes, and for its decoded user properties.
+type Reserved = [Option<Reservation>; 2];
 
 /// A connection on its way to its shard.
 pub(crate) type HandedOver = Connecting<Detached>;
@@ -65,6 +71,7 @@ impl<T> Connecting<T> {
             peer: self.peer,
             tickets: self.tickets,
             handshaking: self.handshaking,
+            reserved: self.reserved,
         })
     }
 }
@@ -99,9 +106,12 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
             return;
         }
     };
-    let Some((transport, request, rest, peer)) = received else {
+    let Some((transport, request, rest, peer, reserved)) = received else {
         return;
     };
+    if let Some(bytes) = engine.connection_memory.kernel_unsent_bytes() {
+        transport.limit_unsent(bytes);
+    }
     // TCP keepalive is not needed earlier, because `mqtt.connect_timeout` applies up to here.
     if let Some(silence) = listener.tcp_keepalive(&request)
         && let Err(error) = transport.ask_after(silence)
@@ -119,6 +129,7 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
         peer,
         tickets,
         handshaking,
+        reserved,
     };
     if is_mine {
         establish::admit(shard, connecting).await;
@@ -130,7 +141,7 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
     }
 }
 
-type Received = (Transport, ConnectRequest, Vec<u8>, SocketAddr);
+type Received = (Transport, ConnectRequest, Vec<u8>, SocketAddr, Reserved);
 
 /// The node and the listener that accepted a connection.
 struct Ingress<'a> {
@@ -146,7 +157,8 @@ impl Ingress<'_> {
         known: &mut SocketAddr,
         named: Named,
     ) -> Option<Received> {
-        let opened = match prelude::open(transport, known, self.listener).await {
+        let memory = &self.engine.connection_memory;
+        let opened = match prelude::open(transport, known, self.listener, memory).await {
             Ok(opened) => opened,
             Err(closed) => {
                 self.counters.add(Metric::ListenerHandshakeError, 1);
@@ -164,24 +176,28 @@ impl Ingress<'_> {
             Named::Nobody => named,
             by_tls => by_tls,
         };
-        self.await_connect(&transport, &mut bytes, peer).await?;
+        let of_packet = self.await_connect(&transport, &mut bytes, peer).await?;
         let frame = codec::frame(&bytes, self.listener.settings.max_packet_size).ok()??;
         self.counters.add(Metric::ClientConnect, 1);
-        let request = match read_connect(&frame) {
-            Ok(request) => request,
+        let connect = match read_connect(&frame) {
+            Ok(connect) => connect,
             Err(error) => {
                 self.refuse(&transport, &frame, error, peer).await;
                 return None;
             }
         };
-        let request = certified(request, &named, self.listener);
+        let decoded_bytes = connect.properties.user_properties.iter().count() * PROPERTY_BYTES;
+        let of_properties = self
+            .reserve(decoded_bytes, &transport, &bytes, peer)
+            .await?;
+        let request = certified(ConnectRequest::new(&connect), &named, self.listener);
         match request.and_then(|request| identified(request, self.listener)) {
             Ok(request) => {
                 let rest = bytes[frame.total_len..].to_vec();
-                Some((transport, request, rest, peer))
+                Some((transport, request, rest, peer, [of_packet, of_properties]))
             }
             Err(refused) => {
-                self.refuse_identity(&transport, peer, &refused).await;
+                self.refuse_client(&transport, peer, &refused).await;
                 None
             }
         }
@@ -194,7 +210,8 @@ impl Ingress<'_> {
         transport: &Transport,
         bytes: &mut Vec<u8>,
         peer: SocketAddr,
-    ) -> Option<()> {
+    ) -> Option<Option<Reservation>> {
+        let (size_max, mut reserved) = (self.listener.settings.max_packet_size, None);
         loop {
             // The first byte gives the packet type, so any other packet is refused without waiting for the rest.
             if bytes
@@ -205,8 +222,14 @@ impl Ingress<'_> {
                 self.tell_refused(peer, why, None);
                 return None;
             }
-            match codec::frame(bytes, self.listener.settings.max_packet_size) {
-                Ok(Some(_)) => return Some(()),
+            if let Ok(Some(total)) = codec::packet_len(bytes, size_max)
+                && reserved.is_none()
+                && bytes.len() >= total.min(VERSION_PREFIX_BYTES)
+            {
+                reserved = self.reserve(total, transport, bytes, peer).await?;
+            }
+            match codec::frame(bytes, size_max) {
+                Ok(Some(_)) => return Some(reserved),
                 Ok(None) => receive(transport, bytes).await?,
                 Err(error @ DecodeError::PacketTooLarge { .. }) => {
                     let named = async {
@@ -228,6 +251,28 @@ impl Ingress<'_> {
                 }
             }
         }
+    }
+
+    /// Reserves memory for the CONNECT that `begun` begins, or refuses the client with 0x89 (Server busy).
+    async fn reserve(
+        &self,
+        packet_bytes: usize,
+        stream: &Transport,
+        begun: &[u8],
+        peer: SocketAddr,
+    ) -> Option<Option<Reservation>> {
+        let why = match self.engine.connection_memory.reserve(packet_bytes).await {
+            Ok(reserved) => return Some(reserved),
+            Err(why) => why,
+        };
+        let refused = Unwelcome {
+            version: codec::Connect::version_of(&codec::begun(begun)?).ok()?,
+            client_id: String::new(),
+            reason: ReasonCode::ServerBusy,
+            why,
+        };
+        Box::pin(self.refuse_client(stream, peer, &refused)).await;
+        None
     }
 
     /// Refuses an invalid CONNECT with a CONNACK in the client's protocol version.
@@ -263,7 +308,7 @@ impl Ingress<'_> {
         crate::shard::disconnect::end::linger(stream).await;
     }
 
-    async fn refuse_identity(&self, stream: &Transport, peer: SocketAddr, refused: &WrongIdentity) {
+    async fn refuse_client(&self, stream: &Transport, peer: SocketAddr, refused: &Unwelcome) {
         let refused_client = RefusedClient {
             client_id: &refused.client_id,
             username: None,
@@ -314,97 +359,39 @@ fn unnamed(address: SocketAddr, reason: &str, code: Option<ReasonCode>) -> Refus
     }
 }
 
+/// A decoded user property takes 64 bytes or more, and a reservation is for three times its argument.
+const PROPERTY_BYTES: usize = 22;
+
 /// The first byte of a client that speaks TLS (RFC 8446 §5.1); a CONNECT has other flags.
 const TLS_HANDSHAKE: u8 = 22;
 
 /// The most bytes that a CONNECT needs for its fixed header, protocol name and version.
 const VERSION_PREFIX_BYTES: usize = 5 + 2 + 6 + 1;
 
-/// A client whose certificate lacks the required name, or whose client identifier the listener does not accept.
-struct WrongIdentity {
-    version: Version,
-    client_id: String,
-    reason: ReasonCode,
-    why: &'static str,
-}
-
-/// Applies the name from the client's certificate to the CONNECT, as client identifier, user name or both.
-fn certified(
-    mut request: ConnectRequest,
-    named: &Named,
-    listener: &Listener,
-) -> Result<ConnectRequest, Box<WrongIdentity>> {
-    let impostor = |request: ConnectRequest, reason, why| {
-        Box::new(WrongIdentity {
-            version: request.version,
-            client_id: request.client_id,
-            reason,
-            why,
-        })
-    };
-    let name = match named {
-        Named::Nobody => return Ok(request),
-        Named::Unfit => {
-            let why = "its certificate has no name that certificate_name asks for";
-            return Err(impostor(request, ReasonCode::NotAuthorized, why));
-        }
-        Named::Name(name) => name,
-    };
-    if listener.certificate_use.names_client() {
-        // Refuse a different identifier, because the client would not learn that it was replaced.
-        if !request.is_assigned && request.client_id != *name {
-            let why = "its client identifier is not the name in its certificate";
-            let reason = ReasonCode::ClientIdentifierNotValid;
-            return Err(impostor(request, reason, why));
-        }
-        request.set_client_id(name);
-    }
-    if listener.certificate_use.names_user() {
-        request.user_name = Some(name.clone());
-    }
-    // A certificate that supplies only the client identifier does not prove the user name of CONNECT.
-    let names_user = listener.certificate_use.names_user();
-    request.is_certified = names_user || request.user_name.as_deref().is_none_or(str::is_empty);
-    Ok(request)
-}
-
-/// Applies the listener's rules for client identifiers.
-fn identified(
-    mut request: ConnectRequest,
-    listener: &Listener,
-) -> Result<ConnectRequest, Box<WrongIdentity>> {
-    match listener.client_ids.apply(&mut request) {
-        Ok(()) => Ok(request),
-        Err((reason, why)) => Err(Box::new(WrongIdentity {
-            version: request.version,
-            client_id: request.client_id,
-            reason,
-            why,
-        })),
-    }
-}
-
-fn read_connect(frame: &Frame<'_>) -> Result<ConnectRequest, DecodeError> {
+fn read_connect<'a>(frame: &Frame<'a>) -> Result<codec::Connect<'a>, DecodeError> {
     // CONNECT carries its own version, so the decoder ignores this argument.
     match codec::decode(Version::V4, frame)? {
-        Packet::Connect(connect) => Ok(ConnectRequest::new(&connect)),
+        Packet::Connect(connect) => Ok(connect),
         _ => Err(DecodeError::ReservedPacketType(frame.first_byte >> 4)),
     }
 }
+
+/// Reads grow with the packet up to this size.
+const READ_BYTES_MAX: usize = 16 << 10;
 
 /// Waits for bytes from the stream and appends them. Returns `None` if the stream is closed or has failed.
 pub(in crate::shard) async fn receive(stream: &Transport, bytes: &mut Vec<u8>) -> Option<()> {
     loop {
         stream.readable().await.ok()?;
-        let at = bytes.len();
-        bytes.resize(at + stream.read_room(), 0);
-        match stream.try_read(&mut bytes[at..]) {
+        // A buffer of its own, so that a connection that waits holds only the bytes that have arrived.
+        let mut read = vec![0; stream.read_room().max(bytes.len().min(READ_BYTES_MAX))];
+        match stream.try_read(&mut read) {
             Ok(0) => return None,
             Ok(n) => {
-                bytes.truncate(at + n);
+                bytes.extend_from_slice(&read[..n]);
                 return Some(());
             }
-            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => bytes.truncate(at),
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
             Err(_) => return None,
         }
     }

@@ -176,6 +176,8 @@ impl Installer<'_> {
             dirty: false,
             has_waiting_answers: false,
             blocked: false,
+            stalled_ticks: 0,
+            awaits_room: false,
             has_yielded: false,
             paused: false,
             is_at_read_barrier: false,

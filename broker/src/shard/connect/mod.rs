@@ -6,6 +6,7 @@
 //! | `accept` | checks the limits on connections |
 //! | `prelude` | PROXY header, TLS and WebSocket handshakes |
 //! | `handshake` | reads CONNECT, and passes the socket to the shard that owns the client identifier |
+//! | `identity` | the names that a certificate or the listener gives the client |
 //! | `establish` | runs the remaining steps |
 //! | `wait_until_serving` | holds a CONNECT while the node has no lease or drains |
 //! | `authorize` | rules of the standard, logins, access rules |
@@ -29,6 +30,7 @@ mod connack;
 pub(super) mod establish;
 pub(super) mod handshake;
 pub(super) mod hear_out;
+mod identity;
 mod install;
 pub(super) mod old_connection;
 mod ownership;

@@ -4,6 +4,7 @@
 use super::handshake::receive;
 use crate::{
     config::{ProxyProtocol, SocketKind, TransportKind},
+    connection_memory::ConnectionMemory,
     listener::Listener,
     proxy_protocol,
     transport::{
@@ -56,6 +57,7 @@ pub(in crate::shard) async fn open(
     transport: Transport,
     known: &mut SocketAddr,
     listener: &Listener,
+    memory: &ConnectionMemory,
 ) -> Result<Opened, Closed> {
     let peer = *known;
     let mut opened = Opened {
@@ -76,10 +78,10 @@ pub(in crate::shard) async fn open(
     match listener.transport {
         // The QUIC thread has already done the TLS handshake of a QUIC connection.
         TransportKind::Tcp | TransportKind::Unix | TransportKind::Quic => Ok(opened),
-        TransportKind::Tls => Box::pin(over_tls(opened, listener)).await,
+        TransportKind::Tls => Box::pin(over_tls(opened, listener, memory)).await,
         TransportKind::WebSocket => Box::pin(over_websocket(opened, listener)).await,
         TransportKind::SecureWebSocket => {
-            opened = Box::pin(over_tls(opened, listener)).await?;
+            opened = Box::pin(over_tls(opened, listener, memory)).await?;
             Box::pin(over_websocket(opened, listener)).await
         }
     }
@@ -123,7 +125,11 @@ async fn receive_proxy_header(
     }
 }
 
-async fn over_tls(opened: Opened, listener: &Listener) -> Result<Opened, Closed> {
+async fn over_tls(
+    opened: Opened,
+    listener: &Listener,
+    memory: &ConnectionMemory,
+) -> Result<Opened, Closed> {
     let (Transport::Tcp(socket), Some(source)) = (opened.transport, &listener.tls) else {
         let why = "the listener has no certificate".to_owned();
         return Err(Closed::Refused(why));
@@ -136,7 +142,7 @@ async fn over_tls(opened: Opened, listener: &Listener) -> Result<Opened, Closed>
         // Limit concurrent TLS handshakes: they are the most expensive work before authentication.
         let _turn = listener.tls_handshakes.acquire().await;
         let config = source.current();
-        let shaken = tls::handshake(&socket, config, opened.bytes).await;
+        let shaken = tls::handshake(&socket, config, opened.bytes, memory).await;
         shaken.map_err(|error| match tls::refused_certificate(&error) {
             Some(why) => {
                 listener.log_refused_certificate(opened.peer, &why);

@@ -290,7 +290,7 @@ impl Reader<'_> {
             let is_subscribing = entry.connection.as_ref().is_some_and(|c| c.requests > 0);
             is_subscribing || entry.session.inbound.deferred() >= PENDING_ACKS_PER_CLIENT_MAX
         });
-        is_busy || is_any_mailbox_full(self.engine)
+        is_busy || self.publishing.has_parked_too_much(key) || is_any_mailbox_full(self.engine)
     }
 }
 

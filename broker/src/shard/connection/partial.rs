@@ -5,7 +5,7 @@ use raftmq_mqtt::codec;
 
 /// The buffer of an incomplete packet has at most this many times the bytes that have arrived. A length in a header
 /// alone reserves nothing.
-const GROWTH: usize = 4;
+pub(super) const GROWTH: usize = 4;
 /// A shorter rest is read together with the packets that follow it.
 const DIRECT_READ_BYTES_MIN: usize = 16 << 10;
 

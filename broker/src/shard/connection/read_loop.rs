@@ -75,8 +75,15 @@ impl Reader<'_> {
         {
             connection.waker = Some(cx.waker().clone());
         }
-        if connection.blocked && stream.poll_write_ready(cx).is_ready() {
-            self.unblock(key);
+        if connection.blocked {
+            if stream.poll_write_ready(cx).is_ready() {
+                self.unblock(key);
+            }
+            // A writable socket wakes this task again.
+            let connection = self.connection_of(key, id);
+            if connection.is_some_and(|it| it.blocked && it.has_too_many_answers()) {
+                return Poll::Pending;
+            }
         }
         if self.handle_buffered_packets(key, id).is_break() {
             return self.pending_or_gone(key, id);
@@ -137,6 +144,7 @@ impl Reader<'_> {
             .and_then(|s| s.connection.as_deref_mut())
         {
             connection.blocked = false;
+            connection.stalled_ticks = 0;
         }
         self.writer().write(key);
         self.deliverer().send_pending(key);
@@ -184,6 +192,9 @@ impl Reader<'_> {
             Ok(n) => {
                 self.count_read(key, id, n);
                 self.feed(key, id, if is_appended { &[] } else { &buffer[..n] });
+                if !self.deliverer().memory.spend(n * partial::GROWTH) {
+                    self.publishing.disconnector().keep_within_budget();
+                }
                 match is_appended && n == READ_BUFFER_BYTES {
                     true => Read::Long,
                     false => Read::Done,

@@ -14,6 +14,10 @@ use raftmq_mqtt::{
 };
 use std::{collections::VecDeque, sync::Arc, task::Waker, time::Instant};
 
+/// Enough for an acknowledgement of each packet identifier in both directions. So a client may write a whole window
+/// before it reads.
+const ANSWER_BYTES_MAX: usize = 512 << 10;
+
 /// Distinguishes a connection from earlier and later connections of the same session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionId(pub u64);
@@ -68,6 +72,10 @@ pub(crate) struct Connection {
     pub has_waiting_answers: bool,
     /// A write would block, so the connection's task waits until the socket is writable.
     pub blocked: bool,
+    /// The timer's ticks since the socket was last writable. They count only while other connections wait for room.
+    pub stalled_ticks: u8,
+    /// In the list of connections that wait for room in the out-buffers.
+    pub awaits_room: bool,
     /// The connection has stopped reading for one turn, and may have more bytes.
     pub has_yielded: bool,
     /// Reading is paused.
@@ -112,6 +120,13 @@ impl Connection {
     /// See [`Wire::is_congested`].
     pub fn is_congested(&self) -> bool {
         self.out.len() >= self.congested_bytes
+    }
+
+    /// Whether so many answers are unsent that the shard must stop reading. Deliveries alone never cause this, so a
+    /// client can still acknowledge them.
+    pub fn has_too_many_answers(&self) -> bool {
+        let of_deliveries = self.congested_bytes + self.listener.settings.max_packet_size as usize;
+        self.out.len() - self.sent > of_deliveries + ANSWER_BYTES_MAX
     }
 
     /// Whether the client has reached its rate limit.
@@ -233,7 +248,7 @@ impl Connection {
 
     /// The connection's task writes the rest, and meets any error again.
     #[cold]
-    fn write_early(&mut self, applied: u64) {
+    pub fn write_early(&mut self, applied: u64) {
         if !matches!(self.write(applied), Ok(Written::All | Written::Held)) {
             self.blocked = true;
             self.wake();

@@ -4,6 +4,7 @@ use super::{
     Deliverer,
     enqueue::{Enqueued, offer},
     retained::{note_missed, remember_live},
+    scarce::hold_back,
     subscriber::{OwnSubscriber, known_session, targeted},
 };
 use crate::{
@@ -25,6 +26,9 @@ use raftmq_mqtt::{
     publication::{Origin, Publication},
     session::{Delivery, DropReason, Session, Waiting},
 };
+
+/// An estimate of the memory that a delivery needs besides its topic, properties and payload.
+const DELIVERY_BYTES: usize = 128;
 
 /// The results of one publication's deliveries, collected so that they are counted and reported once.
 #[derive(Default)]
@@ -106,6 +110,9 @@ impl Deliverer<'_> {
         if own.is_empty() {
             return;
         }
+        let variable = publication.payload.len() + publication.topic.len();
+        let copy_bytes = variable + publication.properties.len() + DELIVERY_BYTES;
+        let has_room = self.has_room_for(copy_bytes * own.len());
         let mut counts = DeliveryCounts::default();
         let reporting = self.reporting(publication.topic);
         let is_read_later =
@@ -143,14 +150,25 @@ impl Deliverer<'_> {
             }
             let delivery = subscriber.delivery(publication);
             let before = counts.delivered;
-            let offered = offer(
-                entry,
-                &mut message,
-                delivery,
-                self.records,
-                self.engine,
-                &mut counts.delivered,
-            );
+            let offered = if !has_room
+                && let Some(held) = hold_back(
+                    (key, &mut *entry),
+                    &mut message,
+                    delivery,
+                    self.records,
+                    self.memory,
+                ) {
+                held
+            } else {
+                offer(
+                    entry,
+                    &mut message,
+                    delivery,
+                    self.records,
+                    self.engine,
+                    &mut counts.delivered,
+                )
+            };
             if publication.retain && matches!(offered, Enqueued::Dropped(_)) {
                 note_missed(entry, publication.topic);
             }
@@ -240,7 +258,11 @@ impl Deliverer<'_> {
         }
         let mut counts = DeliveryCounts::default();
         let reporting = self.reporting(publication.topic);
+        let is_read_later = self.is_read_after_sending(publication);
         let mut message = Fanout::new(*publication, now_ms, self.fanout);
+        if !is_read_later {
+            message.keep_no_sent_copies();
+        }
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };

@@ -12,6 +12,8 @@
 //! | `output_hold` | keeps PUBREL and PUBCOMP back until their record is applied |
 //! | `passed` | messages that came through the queues' log for sessions without a queue |
 //! | `retained` | retained messages for new subscriptions |
+//! | `replay_order` | the subscriptions that wait for their retained messages |
+//! | `scarce` | holds messages back and shrinks queues when memory is scarce |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
 
 mod acknowledged;
@@ -21,7 +23,9 @@ pub(super) mod fan_out;
 mod from_queue;
 mod output_hold;
 mod passed;
+mod replay_order;
 pub(super) mod retained;
+mod scarce;
 mod send_queued;
 pub(super) mod share_group_leavers;
 pub(super) mod subscriber;
@@ -32,7 +36,7 @@ use super::{
     output::Output,
     records::RecordBuffer,
     report::{Reporter, Reports},
-    sessions::{SessionKey, Sessions},
+    sessions::{SessionKey, Sessions, memory::Memory},
 };
 use crate::{
     clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
@@ -48,6 +52,7 @@ pub(crate) struct Deliverer<'s> {
     pub(super) output: &'s mut Output,
     pub(super) records: &'s mut RecordBuffer,
     pub(super) sessions: &'s mut Sessions,
+    pub(super) memory: &'s mut Memory,
     pub(super) fanout: &'s mut Scratch,
     pub(super) id: ShardId,
     pub(super) engine: &'s Engine,
@@ -78,6 +83,7 @@ impl Deliverer<'_> {
             output: self.output,
             records: self.records,
             sessions: self.sessions,
+            memory: self.memory,
             fanout: self.fanout,
             id: self.id,
             engine: self.engine,
@@ -98,6 +104,7 @@ macro_rules! borrow_deliverer {
             output: &mut $shard.output,
             records: &mut $shard.records,
             sessions: &mut $shard.sessions,
+            memory: &mut $shard.memory,
             fanout: &mut $shard.fanout,
             id: $shard.id,
             engine: &$shard.engine,

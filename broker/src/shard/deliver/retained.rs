@@ -6,7 +6,10 @@
 //! Live messages with RETAIN can reach the session before they reach the table. The replay remembers them, so that it
 //! does not send an older message after a newer one.
 
-use super::Deliverer;
+use super::{
+    Deliverer,
+    replay_order::{ActiveRequest, ReplayOrder},
+};
 use crate::{
     scheduler,
     shard::{
@@ -38,6 +41,9 @@ const NEWER_MAX: usize = 1_000;
 /// How long a live message takes precedence over the table. Its proposal has ended by then.
 const NEWER_FOR_MS: u64 = 5_000;
 
+/// The memory of an entry of a map, besides the text of its name.
+const NAME_BYTES: usize = 96;
+
 /// A position in the live messages of a session.
 #[derive(Clone, Copy, Default)]
 pub(in crate::shard) struct LiveMark {
@@ -56,12 +62,6 @@ pub(in crate::shard) struct RetainedRequest {
     pub since: Option<LiveMark>,
 }
 
-struct ActiveRequest {
-    subscription: RetainedRequest,
-    /// The subscription has already delivered the live messages after this position.
-    since: LiveMark,
-}
-
 /// A live message with RETAIN that was offered to the session.
 struct LiveMessage {
     message: Stored,
@@ -74,7 +74,7 @@ struct LiveMessage {
 /// The progress of one session's replay.
 #[derive(Default)]
 pub(crate) struct Replay {
-    subscriptions: VecDeque<ActiveRequest>,
+    subscriptions: ReplayOrder,
     /// The last topic scanned for the first subscription, or `None` before its search begins.
     after: Option<Arc<str>>,
     /// Messages found for the first subscription and not sent yet.
@@ -87,6 +87,8 @@ pub(crate) struct Replay {
     is_scheduled: bool,
     /// Filters that were unsubscribed. An earlier SUBSCRIBE may still request a replay for them.
     ended: FxHashSet<String>,
+    /// The memory of the entries of `newer` and `ended`.
+    name_bytes: usize,
     piece: Option<Piece>,
 }
 
@@ -121,7 +123,7 @@ impl Replay {
             if self.has_read_all {
                 self.begin_next();
             }
-            let Some(first) = self.subscriptions.front() else {
+            let Some(first) = self.subscriptions.first() else {
                 return Next::Nothing;
             };
             let after = self.after.as_deref();
@@ -159,32 +161,37 @@ impl Replay {
     }
 
     fn first(&self) -> Option<&RetainedRequest> {
-        self.subscriptions.front().map(|first| &first.subscription)
+        self.subscriptions.first().map(|first| &first.subscription)
     }
 
     fn begin_next(&mut self) {
-        self.subscriptions.pop_front();
+        self.subscriptions.advance();
         self.after = None;
         self.has_read_all = false;
     }
 
     /// Cancels the replay for a filter.
     fn forget(&mut self, filter: &str) {
-        let is_first = self
-            .subscriptions
-            .front()
-            .map(|first| first.subscription.filter == filter);
-        if is_first == Some(true) {
+        self.subscriptions.remove_waiting(filter);
+        if self.first().is_some_and(|first| first.filter == filter) {
             self.read.clear();
             self.begin_next();
         }
-        self.subscriptions
-            .retain(|in_force| in_force.subscription.filter != filter);
+    }
+
+    /// The heap memory without the frames of the live messages.
+    pub(in crate::shard) fn heap_bytes(&self) -> usize {
+        self.subscriptions.heap_bytes() + self.name_bytes
+    }
+
+    /// The length of those frames.
+    pub(super) fn message_bytes(&self) -> usize {
+        self.newer.values().map(|it| it.message.frame().len()).sum()
     }
 
     /// The latest live message on the topic, unless it was in the replicated queue before the first subscription.
     fn live(&self, topic: &str) -> Option<&LiveMessage> {
-        let since = self.subscriptions.front()?.since;
+        let since = self.subscriptions.first()?.since;
         let live = self.newer.get(topic);
         live.filter(|live| live.queued_as.is_none_or(|number| number > since.queued))
     }
@@ -197,18 +204,22 @@ impl Replay {
 
     /// Whether the first subscription has already delivered the topic's latest message live.
     fn was_delivered_live(&self, topic: &str) -> bool {
-        let both = self.live(topic).zip(self.subscriptions.front());
+        let both = self.live(topic).zip(self.subscriptions.first());
         both.is_some_and(|(live, first)| live.number > first.since.noted)
     }
 
     fn note(&mut self, message: Stored, queued_as: Option<u64>) {
         let now_ms = message.kept_at_ms();
         if self.newer.len() >= NEWER_MAX {
-            self.newer
-                .retain(|_, before| is_recent(&before.message, now_ms));
+            let old = self
+                .newer
+                .extract_if(|_, it| !is_recent(&it.message, now_ms));
+            self.name_bytes -= old.map(|it| it.0.len() + NAME_BYTES).sum::<usize>();
         }
         let topic = message.publication().topic;
-        if self.newer.len() < NEWER_MAX || self.newer.contains_key(topic) {
+        let is_known = self.newer.contains_key(topic);
+        if self.newer.len() < NEWER_MAX || is_known {
+            self.name_bytes += usize::from(!is_known) * (topic.len() + NAME_BYTES);
             self.noted += 1;
             let number = self.noted;
             self.newer.insert(
@@ -255,21 +266,25 @@ impl Deliverer<'_> {
             return;
         };
         let replay = entry.replay.get_or_insert_default();
-        let (table, ended) = (self.engine.store.table(), &replay.ended);
-        let is_subscribed = |filter: &str| {
-            let table = table.read();
-            let mut all = table.subscriptions_of(&entry.client_id);
-            all.any(|s| s.share().is_none() && *s.filter == *filter)
+        let mut subscribed: Option<FxHashSet<String>> = None;
+        let mut is_subscribed = |filter: &str| {
+            let read = || {
+                let table = self.engine.store.table().read();
+                let all = table.subscriptions_of(&entry.client_id);
+                let plain = all.filter(|s| s.share().is_none());
+                plain.map(|s| s.filter.to_string()).collect()
+            };
+            subscribed.get_or_insert_with(read).contains(filter)
         };
-        let subscriptions = subscriptions
-            .into_iter()
-            .filter(|new| !ended.contains(&new.filter) || is_subscribed(&new.filter));
-        let in_force = subscriptions.map(|subscription| ActiveRequest {
-            since: subscription.since.unwrap_or(now),
-            subscription,
-        });
-        replay.subscriptions.extend(in_force);
-        self.continue_replay(key);
+        for subscription in subscriptions {
+            if !replay.ended.contains(&subscription.filter) || is_subscribed(&subscription.filter) {
+                replay.subscriptions.push(ActiveRequest {
+                    since: subscription.since.unwrap_or(now),
+                    subscription,
+                });
+            }
+        }
+        self.send_pending(key);
     }
 
     /// Sends retained messages while the session's queue is empty and its out-buffer has space.
@@ -353,8 +368,7 @@ impl Deliverer<'_> {
                 if let Some(replay) = entry.and_then(|entry| entry.replay.as_mut()) {
                     replay.is_scheduled = false;
                 }
-                shard.deliverer().continue_replay(key);
-                shard.deliverer().mark_dirty(key);
+                shard.deliverer().send_pending(key);
             });
         });
     }
@@ -400,7 +414,8 @@ impl Deliverer<'_> {
         let replay = entry.replay.get_or_insert_default();
         for filter in filters {
             replay.forget(filter);
-            replay.ended.insert(filter.to_owned());
+            let is_new = replay.ended.insert(filter.to_owned());
+            replay.name_bytes += usize::from(is_new) * (filter.len() + NAME_BYTES);
         }
     }
 }
@@ -488,7 +503,7 @@ mod tests {
         };
         for (number, replaces) in [(7, false), (8, true)] {
             let mut replay = Box::<Replay>::default();
-            replay.subscriptions.push_back(ActiveRequest {
+            replay.subscriptions.push(ActiveRequest {
                 subscription: RetainedRequest {
                     filter: "t".into(),
                     qos,

@@ -58,15 +58,29 @@ impl Dequeued {
 impl Deliverer<'_> {
     /// Sends queued messages, then retained messages, as far as the in-flight window and the out-buffer allow.
     pub(in crate::shard) fn send_pending(&mut self, key: SessionKey) {
-        let Some(entry) = self.sessions.get(key).filter(|entry| entry.has_pending()) else {
+        if !self.sessions.get(key).is_some_and(|it| it.has_pending()) {
             return;
-        };
-        if entry.cursor.is_some() {
+        }
+        match self.has_room_for(0) {
+            true => self.send_all_pending(key),
+            false => self.send_little(key),
+        }
+    }
+
+    pub(super) fn send_all_pending(&mut self, key: SessionKey) {
+        if self.sessions.get(key).is_some_and(|it| it.cursor.is_some()) {
             self.send_from_queue(key);
         }
         self.send_queued(key);
         self.continue_replay(key);
-        self.output.mark_dirty(self.sessions, key);
+        let entry = self.sessions.get_mut(key);
+        let Some(connection) = entry.and_then(|entry| entry.connection.as_deref_mut()) else {
+            return;
+        };
+        self.memory.spend(connection.out.len());
+        if !connection.out.is_empty() && !std::mem::replace(&mut connection.dirty, true) {
+            self.output.add(key);
+        }
     }
 
     /// Sends from the queue in this shard's memory. That of a persistent session holds only QoS 0 messages.

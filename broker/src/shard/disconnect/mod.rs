@@ -4,12 +4,14 @@
 //! | --- | --- |
 //! | `end` | ends a connection, and releases its session in the table |
 //! | `drain` | sends clients to other nodes when an operator drains this one |
+//! | `largest` | disconnects the clients that hold the most memory, when it is used up |
 //! | `releases` | the releases that the table has not decided yet |
 //! | `flapping` | reports broken connections to `rmqtt-flapping-detect` |
 
 mod drain;
 pub(super) mod end;
 mod flapping;
+mod largest;
 pub(super) mod releases;
 
 use super::{

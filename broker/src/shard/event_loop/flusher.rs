@@ -40,6 +40,9 @@ impl Shard {
         {
             self.writer().write_answers();
         }
+        if self.memory.is_due() {
+            self.disconnector().keep_within_budget();
+        }
         self.reporter().hand_over_notices();
         // A fully written out-buffer is refilled from its session's queue. The next turn writes those bytes.
         match self.has_output() {

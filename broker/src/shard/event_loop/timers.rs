@@ -106,6 +106,7 @@ impl Shard {
             Due::Sweep => self.sweep(),
             Due::KeepAlive => self.check_keep_alive(),
         }
+        self.disconnector().watch_memory();
     }
 
     fn sweep(&mut self) {

@@ -14,6 +14,9 @@ use raftmq_store::queues::Records;
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 
+/// Beyond this many bytes on a shard, each publisher may have only one parked record.
+const PARKED_BYTES_MAX: usize = 2 << 20;
+
 /// The reason why a record is parked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Gate {
@@ -39,6 +42,8 @@ pub(in crate::shard) struct Parked(FxHashMap<SessionKey, VecDeque<ParkedRecord>>
 struct Gap {
     key: SessionKey,
     at: usize,
+    /// The length of the failed record.
+    bytes: usize,
 }
 
 impl Parked {
@@ -75,7 +80,11 @@ impl Parked {
                 all[at].gate = Gate::Open;
                 None
             }
-            Condition::Failed => all.remove(at).map(|_| Gap { key, at }),
+            Condition::Failed => all.remove(at).map(|failed| Gap {
+                key,
+                at,
+                bytes: failed.record.as_bytes().len(),
+            }),
         }
     }
 
@@ -99,6 +108,12 @@ impl Parked {
 }
 
 impl Publishing<'_> {
+    /// Whether the publisher must wait, because it has parked records and those of the shard are large.
+    #[inline]
+    pub(in crate::shard) fn has_parked_too_much(&self, key: SessionKey) -> bool {
+        self.deliverer.memory.parked_bytes > PARKED_BYTES_MAX && self.parked.has_any(key)
+    }
+
     /// Parks a record, as one more condition of the pending acknowledgement `ack`.
     pub(super) fn park(
         &mut self,
@@ -108,6 +123,7 @@ impl Publishing<'_> {
         gate: Gate,
     ) {
         self.pending_acks.add_condition(ack);
+        self.deliverer.memory.parked_bytes += record.as_bytes().len();
         self.parked.push(
             publisher.key,
             ParkedRecord {
@@ -121,6 +137,7 @@ impl Publishing<'_> {
 
     /// Fails the acknowledgements of all records, because the node's life has ended.
     pub(in crate::shard) fn records_lost(&mut self) {
+        self.deliverer.memory.parked_bytes = 0;
         for wait in self
             .deliverer
             .records
@@ -139,6 +156,7 @@ impl Publishing<'_> {
         self.resolve_condition(ack, outcome);
         let Some(key) = key else { return };
         if let Some(gap) = self.parked.decide(key, ack, outcome) {
+            self.deliverer.memory.parked_bytes -= gap.bytes;
             self.resolve_condition(ack, outcome);
             // A disconnected client repeats the failed message, and the later ones must not overtake it.
             if self
@@ -148,11 +166,13 @@ impl Publishing<'_> {
                 .is_none_or(|entry| entry.connection.is_none())
             {
                 for later in self.parked.take_behind(gap) {
+                    self.deliverer.memory.parked_bytes -= later.record.as_bytes().len();
                     self.resolve_condition(later.ack, outcome);
                 }
             }
         }
         while let Some(parked) = self.parked.pop_open(key) {
+            self.deliverer.memory.parked_bytes -= parked.record.as_bytes().len();
             self.deliverer.records.append(&parked.record);
             self.deliverer.records.wait(Wait::Ack(parked.ack));
         }

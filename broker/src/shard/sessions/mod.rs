@@ -1,5 +1,6 @@
 //! The shard's session entries, by key and by client identifier.
 
+pub(super) mod memory;
 pub(super) mod ownership;
 
 use super::{
@@ -8,6 +9,7 @@ use super::{
     report::gauges::{self, Held, Load},
 };
 use crate::{ids::publisher_key, plugin::ReadFilter};
+use memory::Weight;
 use ownership::{ClaimInFlight, Ownership};
 use raftmq_mqtt::session::{OutboundLimits, Session};
 use raftmq_store::table::SessionId;
@@ -15,7 +17,7 @@ use rustc_hash::FxHashMap;
 use std::{cell::OnceCell, sync::Arc};
 
 /// Identifies a session entry in its shard. Indexes are reused, and the generation detects a stale key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionKey {
     index: u32,
     generation: u32,
@@ -105,6 +107,12 @@ pub(crate) struct Sessions {
     marked: Vec<u32>,
     /// The sum of `counted` over all cells.
     load: Load,
+    /// Indexes of the cells whose memory may have changed since the last call of `weigh`.
+    unweighed: Vec<u32>,
+    /// The memory of each cell at that call. Apart from the cells, which each delivery reads.
+    weights: Vec<Weight>,
+    /// The sum of `weights`.
+    weight: Weight,
 }
 
 struct Cell {
@@ -112,6 +120,7 @@ struct Cell {
     /// The session's message counts at the last call of `load`.
     counted: Held,
     is_marked: bool,
+    is_unweighed: bool,
     entry: Option<Box<SessionEntry>>,
 }
 
@@ -159,6 +168,10 @@ impl Sessions {
         for index in self.marked.drain(..) {
             let cell = &mut self.cells[index as usize];
             cell.is_marked = false;
+            if !cell.is_unweighed {
+                cell.is_unweighed = true;
+                self.unweighed.push(index);
+            }
             let held = cell.entry.as_deref().map_or(Held::default(), gauges::held);
             let before = std::mem::replace(&mut cell.counted, held);
             for ((sum, before), now) in self.load.iter_mut().zip(before).zip(held) {
@@ -166,6 +179,26 @@ impl Sessions {
             }
         }
         self.load
+    }
+
+    /// The memory of all sessions together. Weighs only those that may have changed, after `trim` has seen them.
+    fn weigh(&mut self, trim: impl Fn(&mut SessionEntry)) -> Weight {
+        self.load();
+        self.weights.resize(self.cells.len(), Weight::default());
+        for index in self.unweighed.drain(..) {
+            let cell = &mut self.cells[index as usize];
+            cell.is_unweighed = false;
+            let now = cell
+                .entry
+                .as_deref_mut()
+                .map_or(Weight::default(), |entry| {
+                    trim(entry);
+                    Weight::of(entry)
+                });
+            let before = std::mem::replace(&mut self.weights[index as usize], now);
+            self.weight.replace(before, now);
+        }
+        self.weight
     }
 
     pub fn insert(&mut self, entry: SessionEntry) -> SessionKey {
@@ -177,6 +210,7 @@ impl Sessions {
                     generation: 0,
                     counted: Held::default(),
                     is_marked: false,
+                    is_unweighed: false,
                     entry: None,
                 });
                 (self.cells.len() - 1) as u32

@@ -8,6 +8,7 @@ mod client;
 mod subject;
 
 use crate::config::{ClientCertificates, ListenerConfig, TlsVersion};
+use crate::connection_memory::ConnectionMemory;
 use raftmq_api::{
     ClientVerifier, FileStamp, TlsError, TlsFiles, Validity, certificates, revocation_lists,
 };
@@ -210,12 +211,19 @@ pub(crate) async fn handshake(
     socket: &TcpStream,
     config: Arc<ServerConfig>,
     mut bytes: Vec<u8>,
+    memory: &ConnectionMemory,
 ) -> io::Result<(ServerConnection, Vec<u8>)> {
     let mut tls = ServerConnection::new(config)
         .map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
     tls.set_buffer_limit(None);
     let mut plaintext = Vec::new();
+    let (mut received_bytes, mut reserved) = (0, None);
     loop {
+        received_bytes += bytes.len();
+        if received_bytes > USUAL_HANDSHAKE_BYTES && reserved.is_none() {
+            let reserving = memory.reserve(HANDSHAKE_MESSAGE_BYTES_MAX);
+            reserved = reserving.await.map_err(io::Error::other)?;
+        }
         let fed = feed(&mut tls, &bytes, &mut plaintext);
         // Flush before checking the result, so that an alert reaches the client.
         flush(&mut tls, socket).await?;
@@ -226,6 +234,11 @@ pub(crate) async fn handshake(
         bytes = receive(socket).await?;
     }
 }
+
+/// A client that sends more than this in its handshake needs a reservation of memory.
+const USUAL_HANDSHAKE_BYTES: usize = 8 << 10;
+/// The longest handshake message that rustls collects.
+const HANDSHAKE_MESSAGE_BYTES_MAX: usize = 0xFFFF;
 
 fn feed(tls: &mut ServerConnection, mut bytes: &[u8], plaintext: &mut Vec<u8>) -> io::Result<()> {
     while !bytes.is_empty() {

@@ -1,0 +1,36 @@
+//! The memory that a session holds. A [`StoredMeter`](crate::publication::StoredMeter) counts the frames of its
+//! messages, because sessions share them.
+
+use super::{Outbound, Session, Waiting, inflight::Inflight};
+
+impl Session {
+    /// The heap memory without the frames. It assumes that each delivery in flight keeps its message.
+    pub fn heap_bytes(&self) -> usize {
+        let Outbound {
+            inflight, queue, ..
+        } = &self.outbound;
+        inflight.capacity() * size_of::<Inflight>()
+            + inflight.len() * size_of::<Waiting>()
+            + queue.heap_bytes()
+            + self.inbound.heap_bytes()
+    }
+}
+
+impl Outbound {
+    /// The length of the queued frames.
+    pub fn queued_bytes(&self) -> usize {
+        self.queue.frame_bytes()
+    }
+
+    /// The length of the frames that deliveries in flight keep. Takes time in proportion to the window.
+    pub fn kept_bytes(&self) -> usize {
+        let kept = self.unacknowledged();
+        let own = kept.filter(|waiting| waiting.message.is_copy());
+        own.map(|waiting| waiting.message.frame().len()).sum()
+    }
+
+    /// Drops half of the queued messages, rounded up, by the policy of a full queue. Calls `lost` for each.
+    pub fn halve_queue(&mut self, lost: impl FnMut(&Waiting)) {
+        self.queue.halve(lost);
+    }
+}
