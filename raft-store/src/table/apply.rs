@@ -266,7 +266,7 @@ impl Run<'_> {
             disconnected_reason: Box::default(),
             attributes,
             will,
-            subscriptions: Vec::new(),
+            subscriptions: Default::default(),
         }
     }
 

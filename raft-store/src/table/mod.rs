@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | [`apply`](self) | commands, one function each |
 //! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
+//! | `share_groups`, `sorted` | the groups of a filter; the list that holds them, their members, and subscriptions |
 //! | `parts` | large commands that are not complete |
 //! | `attributes` | compact client attributes |
 //! | `persistence` | which sessions have replicated queues, and since when |
@@ -40,9 +41,11 @@ mod retained;
 mod retained_search;
 mod room;
 mod sessions;
+mod share_groups;
 mod shared;
 mod snapshot;
 mod snapshot_format;
+mod sorted;
 mod subscribers;
 mod targets;
 mod wills;
@@ -64,12 +67,13 @@ pub use outcome::{
     Subscribed, TableEvent,
 };
 pub use persistence::QueuesFormed;
-pub use query::{ShareMember, Subscriber, Visitor};
+pub use query::{FilterId, MatchingFilter, ShareMember, Subscriber, Visitor};
 pub(crate) use recovery::Recovery;
 pub use room::TableFull;
 pub use sessions::{Session, Subscription};
 pub use shared::{Newest, NodeLife, Overflowed, SharedTable, TableGuard};
 pub use snapshot::{Frozen, RestoreError};
+pub use sorted::Sorted;
 pub use wills::{ChosenMember, DueWill};
 
 /// A node as the table knows it.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use raftmq_proto::v1::Message;
 
-use super::subscribers::{Entry, Member};
+use super::share_groups::Member;
+use super::subscribers::Entry;
 use super::{DelayedMessage, NodeEntry, NodeId, Session, Subscription, Table};
 
 /// An ordinary subscriber on the asking node.
@@ -37,6 +38,23 @@ pub struct ShareMember<'a> {
     pub subscription_id: u32,
 }
 
+/// Identifies a topic filter of one table until the next change of its subscribers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct FilterId(usize);
+
+/// A topic filter that matches a topic name.
+#[derive(Clone, Copy, Debug)]
+pub struct MatchingFilter {
+    /// The filter.
+    pub id: FilterId,
+    /// Whether it has no wildcard, so that it matches no other name.
+    pub is_exact: bool,
+    /// The number of its ordinary subscriptions, on all nodes.
+    pub ordinary: usize,
+    /// The number of its shared subscriptions, on all nodes.
+    pub shared: usize,
+}
+
 /// Receives the destinations of a topic.
 pub trait Visitor {
     /// A subscriber on the asking node. Called once per matching subscription.
@@ -52,6 +70,19 @@ impl Table {
     pub fn resolve(&self, topic: &str, me: NodeId, visitor: &mut impl Visitor) {
         self.subscribers
             .for_each_match(topic, |entry| self.resolve_entry(entry, me, visitor));
+    }
+
+    /// Visits the filters that match a topic name, without visiting their subscribers.
+    pub fn for_each_filter(&self, topic: &str, mut visit: impl FnMut(MatchingFilter)) {
+        self.subscribers.for_each_match(topic, |entry| {
+            let (ordinary, shared) = entry.counts();
+            visit(MatchingFilter {
+                id: FilterId(entry.filter.as_ptr().addr()),
+                is_exact: **entry.filter == *topic,
+                ordinary,
+                shared,
+            });
+        });
     }
 
     fn resolve_entry(&self, entry: Entry<'_>, me: NodeId, visitor: &mut impl Visitor) {
@@ -131,17 +162,23 @@ impl Table {
 
     /// How many members of a share group can be chosen: connected ones on nodes that are up.
     pub fn share_candidates(&self, filter: &str, share: &str) -> usize {
+        self.share_members(filter, share)
+            .filter(|member| member.connected)
+            .count()
+    }
+
+    /// The members of one share group, in order of client identifier.
+    pub fn share_members<'a>(
+        &'a self,
+        filter: &str,
+        share: &str,
+    ) -> impl Iterator<Item = ShareMember<'a>> + use<'a> {
         let entry = self.subscribers.entry(filter);
-        let group = entry.and_then(|entry| entry.groups().iter().find(|g| &*g.share == share));
-        let members = group.map_or(&[][..], |group| &group.members);
-        let is_connected = |client_id: &str| {
-            let session = self.sessions.get(client_id);
-            session.is_some_and(|session| session.connected)
-        };
-        let candidates = members
-            .iter()
-            .filter(|member| self.is_node_up(member.node) && is_connected(&member.client_id));
-        candidates.count()
+        let found = entry.and_then(|entry| Some((entry, entry.group(share)?)));
+        found.into_iter().flat_map(move |(entry, group)| {
+            let members = group.members.iter();
+            members.map(move |member| self.share_member(entry, member))
+        })
     }
 
     /// The subscribers of a topic name outside share groups, on these nodes, whether they are up or not.
@@ -210,15 +247,13 @@ impl Table {
         after: Option<(&str, Option<&str>)>,
     ) -> impl Iterator<Item = &Subscription> {
         let session = self.sessions.get(client_id);
-        let from = session.map_or(0, |session| match after {
-            None => 0,
-            Some((filter, share)) => session
-                .find(filter, share)
-                .map_or_else(|at| at, |at| at + 1),
-        });
+        let is_before = move |known: &Subscription| {
+            let share = known.share().map(|share| &**share);
+            after.is_some_and(|after| (&*known.filter, share) <= after)
+        };
         session
             .into_iter()
-            .flat_map(move |session| session.subscriptions.iter().skip(from))
+            .flat_map(move |session| session.subscriptions.iter_from(is_before))
     }
 
     /// The routes following `after`, ordered by (filter, node): one for each filter and node that is up and has a

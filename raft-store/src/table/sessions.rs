@@ -10,6 +10,7 @@ use raftmq_proto::v1::{self, ClientAttributes, Will};
 use rustc_hash::{FxHashMap, FxHasher};
 
 use super::attributes::{Attributes, ConnectionKinds};
+use super::sorted::{Position, Sorted};
 use super::subscribers::{Granted, Route};
 use super::{Epoch, NodeId, SessionId, bytes::of_session};
 
@@ -118,7 +119,7 @@ pub struct Session {
     pub(super) attributes: Attributes,
     pub(super) will: Option<Box<SessionWill>>,
     /// In order of (filter, share).
-    pub(super) subscriptions: Vec<Subscription>,
+    pub(super) subscriptions: Sorted<Subscription>,
 }
 
 /// The will of the current connection, or a will that waits for its delay.
@@ -136,7 +137,7 @@ impl Session {
     }
 
     /// Its subscriptions, in order of (filter, share group).
-    pub fn subscriptions(&self) -> &[Subscription] {
+    pub fn subscriptions(&self) -> &Sorted<Subscription> {
         &self.subscriptions
     }
 
@@ -170,22 +171,17 @@ impl Session {
             .min()
     }
 
-    pub(super) fn find(&self, filter: &str, share: Option<&str>) -> Result<usize, usize> {
-        self.subscriptions.binary_search_by(|known| {
+    /// Whether it has a subscription to exactly this filter, in this share group.
+    pub fn is_subscribed(&self, filter: &str, share: Option<&str>) -> bool {
+        self.find(filter, share).is_ok()
+    }
+
+    pub(super) fn find(&self, filter: &str, share: Option<&str>) -> Result<Position, Position> {
+        self.subscriptions.find(|known| {
             let known_share = || known.share().map(|share| &**share);
             let order = (*known.filter).cmp(filter);
             order.then_with(|| known_share().cmp(&share))
         })
-    }
-
-    /// Inserts a subscription at the position that [`Session::find`] returned.
-    pub(super) fn insert(&mut self, at: usize, subscription: Subscription) {
-        let subscriptions = &mut self.subscriptions;
-        // Grow by a quarter instead of doubling: there may be millions of sessions.
-        if subscriptions.len() == subscriptions.capacity() {
-            subscriptions.reserve_exact(subscriptions.len() / 4 + 1);
-        }
-        subscriptions.insert(at, subscription);
     }
 }
 

@@ -218,7 +218,7 @@ impl Table {
         };
         session
             .subscriptions
-            .reserve_exact(record.subscriptions.len());
+            .reserve(record.subscriptions.len());
         for wanted in &record.subscriptions {
             if session.subscribe(&mut self.subscribers, wanted).is_none() {
                 return Err(RestoreError::Record(format!(
@@ -460,25 +460,21 @@ fn session_of(stored: TableSession, kinds: &mut ConnectionKinds) -> Session {
         disconnected_reason: stored.disconnected_reason.into(),
         attributes: Attributes::new(&stored.attributes.unwrap_or_default(), kinds),
         will: stored.will.map(will),
-        subscriptions: Vec::new(),
+        subscriptions: Default::default(),
     }
 }
 
 pub(super) fn stored_subscriptions(session: &Session) -> impl Iterator<Item = TableSubscriptions> {
-    session
-        .subscriptions
-        .chunks(SUBSCRIPTIONS_PER_RECORD)
-        .map(|chunk| TableSubscriptions {
-            client_id: session.client_id.to_string(),
-            subscriptions: chunk
-                .iter()
-                .map(|s| v1::Subscription {
-                    filter: s.filter.to_string(),
-                    share: s.share().map(|share| share.to_string()).unwrap_or_default(),
-                    options: u32::from(s.options),
-                    id: s.id,
-                    limit: s.limit(),
-                })
-                .collect(),
-        })
+    let mut all = session.subscriptions.iter().map(|s| v1::Subscription {
+        filter: s.filter.to_string(),
+        share: s.share().map(|share| share.to_string()).unwrap_or_default(),
+        options: u32::from(s.options),
+        id: s.id,
+        limit: s.limit(),
+    });
+    let records = session.subscriptions.len().div_ceil(SUBSCRIPTIONS_PER_RECORD);
+    (0..records).map(move |_| TableSubscriptions {
+        client_id: session.client_id.to_string(),
+        subscriptions: all.by_ref().take(SUBSCRIPTIONS_PER_RECORD).collect(),
+    })
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use raftmq_mqtt::topic::FilterTree;
 use rustc_hash::FxHashMap;
 
+use super::share_groups::{Group, Groups, Member};
 use super::{NodeId, bytes, limits::Limits};
 
 /// Up to this many subscribers are kept in an unsorted list. More are kept sorted, so that listings can be paginated.
@@ -69,15 +70,19 @@ impl Clients {
         }
     }
 
-    fn is_empty(&self) -> bool {
+    fn len(&self) -> usize {
         match self {
-            Clients::Few(list) => list.is_empty(),
-            Clients::Many(map) => map.is_empty(),
+            Clients::Few(list) => list.len(),
+            Clients::Many(map) => map.len(),
         }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 }
 
-fn is_behind(client_id: &str, from: Bound<&str>) -> bool {
+pub(super) fn is_behind(client_id: &str, from: Bound<&str>) -> bool {
     match from {
         Bound::Unbounded => true,
         Bound::Included(first) => client_id >= first,
@@ -97,30 +102,6 @@ struct OnNode {
 impl OnNode {
     fn is_over(&self) -> bool {
         self.clients.is_empty() && self.shared == 0
-    }
-}
-
-#[derive(Clone)]
-pub(super) struct Member {
-    pub client_id: Arc<str>,
-    pub node: NodeId,
-    pub granted: Granted,
-}
-
-#[derive(Clone)]
-pub(super) struct Group {
-    pub share: Arc<str>,
-    /// In order of client identifier.
-    pub members: Vec<Member>,
-}
-
-impl Group {
-    /// Client identifiers of the members in their order.
-    pub fn behind<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a Arc<str>> {
-        let at = self
-            .members
-            .partition_point(|member| !is_behind(&member.client_id, from));
-        self.members[at..].iter().map(|member| &member.client_id)
     }
 }
 
@@ -144,7 +125,7 @@ enum FilterSubscribers {
 #[derive(Clone, Default)]
 struct Several {
     nodes: Vec<OnNode>,
-    groups: Vec<Group>,
+    groups: Groups,
 }
 
 impl FilterSubscribers {
@@ -239,7 +220,7 @@ impl Several {
                     node: route.node,
                     granted: route.granted,
                 };
-                join(&mut self.groups, share, member);
+                self.groups.join(share, member);
             }
         }
         is_first
@@ -251,7 +232,7 @@ impl Several {
             None => on.clients.remove(route.client_id),
             Some(share) => {
                 on.shared -= 1;
-                leave(&mut self.groups, share, route.client_id);
+                self.groups.leave(share, route.client_id);
             }
         }
         let nodes = self.nodes.len();
@@ -311,11 +292,29 @@ impl<'a> Entry<'a> {
         one.into_iter().chain(several)
     }
 
-    pub fn groups(self) -> &'a [Group] {
+    pub fn groups(self) -> impl Iterator<Item = &'a Group> {
+        self.all_groups().into_iter().flat_map(Groups::iter)
+    }
+
+    pub fn group(self, share: &str) -> Option<&'a Group> {
+        self.all_groups()?.get(share)
+    }
+
+    fn all_groups(self) -> Option<&'a Groups> {
         match self.subscribers {
-            FilterSubscribers::Several(several) => &several.groups,
-            _ => &[],
+            FilterSubscribers::Several(several) => Some(&several.groups),
+            _ => None,
         }
+    }
+
+    /// The numbers of ordinary and of shared subscriptions.
+    pub fn counts(self) -> (usize, usize) {
+        let FilterSubscribers::Several(several) = self.subscribers else {
+            return (1, 0);
+        };
+        several.nodes.iter().fold((0, 0), |(ordinary, shared), on| {
+            (ordinary + on.clients.len(), shared + on.shared as usize)
+        })
     }
 }
 
@@ -464,35 +463,5 @@ impl Subscribers {
 
     pub fn numbers(&self, node: NodeId) -> NodeNumbers {
         self.numbers.get(&node).copied().unwrap_or_default()
-    }
-}
-
-fn join(groups: &mut Vec<Group>, share: &str, member: Member) {
-    let at = groups
-        .iter()
-        .position(|group| *group.share == *share)
-        .unwrap_or_else(|| {
-            groups.push(Group {
-                share: share.into(),
-                members: Vec::new(),
-            });
-            groups.len() - 1
-        });
-    let members = &mut groups[at].members;
-    match members.binary_search_by(|known| known.client_id.cmp(&member.client_id)) {
-        Ok(at) => members[at] = member,
-        Err(at) => members.insert(at, member),
-    }
-}
-
-fn leave(groups: &mut Vec<Group>, share: &str, client_id: &str) {
-    let Some(at) = groups.iter().position(|group| &*group.share == share) else {
-        return;
-    };
-    groups[at]
-        .members
-        .retain(|member| &*member.client_id != client_id);
-    if groups[at].members.is_empty() {
-        groups.remove(at);
     }
 }

@@ -10,6 +10,7 @@ mod bans;
 mod counted;
 mod delayed;
 mod drain;
+mod growth;
 mod limited;
 mod listing;
 mod lost;

@@ -110,10 +110,7 @@ impl Session {
                 self.subscriptions[at] = subscription;
                 at
             }
-            Err(at) => {
-                self.insert(at, subscription);
-                at
-            }
+            Err(at) => self.subscriptions.insert(at, subscription),
         };
         let made = match found {
             Ok(_) => Subscribed::Replaced,

@@ -1,0 +1,73 @@
+//! The share groups of one topic filter, with their members.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::NodeId;
+use super::sorted::Sorted;
+use super::subscribers::{Granted, is_behind};
+
+#[derive(Clone)]
+pub(super) struct Member {
+    pub client_id: Arc<str>,
+    pub node: NodeId,
+    pub granted: Granted,
+}
+
+#[derive(Clone)]
+pub(super) struct Group {
+    pub share: Arc<str>,
+    /// In order of client identifier.
+    pub members: Sorted<Member>,
+}
+
+impl Group {
+    /// Client identifiers of the members in their order.
+    pub fn behind<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a Arc<str>> {
+        let is_before = move |member: &Member| !is_behind(&member.client_id, from);
+        let members = self.members.iter_from(is_before);
+        members.map(|member| &member.client_id)
+    }
+}
+
+/// In order of share name. No group is empty.
+#[derive(Clone, Default)]
+pub(super) struct Groups(Sorted<Group>);
+
+impl Groups {
+    pub fn iter(&self) -> impl Iterator<Item = &Group> {
+        self.0.iter()
+    }
+
+    pub fn get(&self, share: &str) -> Option<&Group> {
+        let at = self.0.find(|group| (*group.share).cmp(share)).ok()?;
+        Some(&self.0[at])
+    }
+
+    /// Adds or replaces a member.
+    pub fn join(&mut self, share: &str, member: Member) {
+        let found = self.0.find(|group| (*group.share).cmp(share));
+        let at = found.unwrap_or_else(|at| {
+            let (share, members) = (share.into(), Sorted::default());
+            self.0.insert(at, Group { share, members })
+        });
+        let members = &mut self.0[at].members;
+        match members.find(|known| known.client_id.cmp(&member.client_id)) {
+            Ok(at) => members[at] = member,
+            Err(at) => _ = members.insert(at, member),
+        }
+    }
+
+    pub fn leave(&mut self, share: &str, client_id: &str) {
+        let Ok(at) = self.0.find(|group| (*group.share).cmp(share)) else {
+            return;
+        };
+        let members = &mut self.0[at].members;
+        if let Ok(member) = members.find(|known| (*known.client_id).cmp(client_id)) {
+            members.remove(member);
+        }
+        if members.is_empty() {
+            self.0.remove(at);
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! A sorted list that is as small as a `Vec` while it is short, and stays cheap to change when it is long.
+
+use std::cmp::Ordering;
+use std::ops::{Index, IndexMut};
+
+/// The most items in one allocation. An insertion or removal moves at most this many.
+const CHUNK_MAX: usize = 256;
+
+/// Items in the order that the comparison of [`Sorted::find`] defines.
+#[derive(Clone, Debug)]
+pub struct Sorted<T>(Form<T>);
+
+#[derive(Clone, Debug)]
+enum Form<T> {
+    Short(Vec<T>),
+    Long(Box<Long<T>>),
+}
+
+/// At least two chunks, none of them empty.
+#[derive(Clone, Debug)]
+struct Long<T> {
+    chunks: Vec<Vec<T>>,
+    len: usize,
+}
+
+/// A position in a [`Sorted`]. An insertion or removal invalidates it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Position {
+    chunk: usize,
+    at: usize,
+}
+
+impl<T> Default for Sorted<T> {
+    fn default() -> Self {
+        Sorted(Form::Short(Vec::new()))
+    }
+}
+
+impl<T> Sorted<T> {
+    /// The number of items.
+    pub fn len(&self) -> usize {
+        match &self.0 {
+            Form::Short(items) => items.len(),
+            Form::Long(long) => long.len,
+        }
+    }
+
+    /// Whether there is no item.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The items in their order.
+    pub fn iter(&self) -> <&Self as IntoIterator>::IntoIter {
+        self.chunks().iter().flatten()
+    }
+
+    /// The items from the first one for which `is_before` is false.
+    pub(super) fn iter_from<F: Fn(&T) -> bool>(
+        &self,
+        is_before: F,
+    ) -> impl Iterator<Item = &T> + use<'_, T, F> {
+        let order = |item: &T| match is_before(item) {
+            true => Ordering::Less,
+            false => Ordering::Greater,
+        };
+        let (Ok(from) | Err(from)) = self.find(order);
+        let chunks = self.chunks();
+        let later = chunks[from.chunk + 1..].iter().flatten();
+        chunks[from.chunk][from.at..].iter().chain(later)
+    }
+
+    /// Like [`slice::binary_search_by`].
+    #[inline]
+    pub(super) fn find(&self, order: impl Fn(&T) -> Ordering) -> Result<Position, Position> {
+        let (chunk, items) = match &self.0 {
+            Form::Short(items) => (0, items),
+            Form::Long(long) => {
+                let chunk = long.chunks[1..].partition_point(|items| order(&items[0]).is_le());
+                (chunk, &long.chunks[chunk])
+            }
+        };
+        let position = |at| Position { chunk, at };
+        items.binary_search_by(order).map(position).map_err(position)
+    }
+
+    /// Inserts an item where [`Sorted::find`] has missed it, and returns its position.
+    #[inline]
+    pub(super) fn insert(&mut self, mut position: Position, item: T) -> Position {
+        if self.chunks()[position.chunk].len() >= CHUNK_MAX {
+            position = self.split(position);
+        }
+        if let Form::Long(long) = &mut self.0 {
+            long.len += 1;
+        }
+        let items = self.chunk_mut(position);
+        // Grow by a quarter instead of doubling: there may be millions of lists.
+        if items.len() == items.capacity() {
+            items.reserve_exact(items.len() / 4 + 1);
+        }
+        items.insert(position.at, item);
+        position
+    }
+
+    /// Halves the chunk of `position`, and returns the same position afterwards.
+    #[cold]
+    fn split(&mut self, position: Position) -> Position {
+        let items = self.chunk_mut(position);
+        let upper = items.split_off(CHUNK_MAX / 2);
+        items.shrink_to_fit();
+        match &mut self.0 {
+            Form::Long(long) => long.chunks.insert(position.chunk + 1, upper),
+            Form::Short(lower) => {
+                let len = lower.len() + upper.len();
+                let chunks = vec![std::mem::take(lower), upper];
+                self.0 = Form::Long(Box::new(Long { chunks, len }));
+            }
+        }
+        let chunk = position.chunk + 1;
+        let upper = position.at.checked_sub(CHUNK_MAX / 2);
+        upper.map_or(position, |at| Position { chunk, at })
+    }
+
+    /// Removes an item, and frees the memory that the list no longer needs.
+    pub(super) fn remove(&mut self, position: Position) -> T {
+        let items = self.chunk_mut(position);
+        let item = items.remove(position.at);
+        if items.len() < items.capacity() / 2 {
+            items.shrink_to_fit();
+        }
+        if let Form::Long(long) = &mut self.0 {
+            long.len -= 1;
+            if long.chunks[position.chunk].is_empty() {
+                long.chunks.remove(position.chunk);
+            }
+            if let [only] = &mut long.chunks[..] {
+                self.0 = Form::Short(std::mem::take(only));
+            }
+        }
+        item
+    }
+
+    /// Makes room for `count` more items, if they fit into a short list.
+    pub(super) fn reserve(&mut self, count: usize) {
+        if let Form::Short(items) = &mut self.0 {
+            items.reserve_exact(count.min(CHUNK_MAX - items.len()));
+        }
+    }
+
+    fn chunks(&self) -> &[Vec<T>] {
+        match &self.0 {
+            Form::Short(items) => std::slice::from_ref(items),
+            Form::Long(long) => &long.chunks,
+        }
+    }
+
+    fn chunk_mut(&mut self, position: Position) -> &mut Vec<T> {
+        match &mut self.0 {
+            Form::Short(items) => items,
+            Form::Long(long) => &mut long.chunks[position.chunk],
+        }
+    }
+}
+
+impl<T> Index<Position> for Sorted<T> {
+    type Output = T;
+
+    fn index(&self, position: Position) -> &T {
+        &self.chunks()[position.chunk][position.at]
+    }
+}
+
+impl<T> IndexMut<Position> for Sorted<T> {
+    fn index_mut(&mut self, position: Position) -> &mut T {
+        &mut self.chunk_mut(position)[position.at]
+    }
+}
+
+impl<'a, T> IntoIterator for &'a Sorted<T> {
+    type Item = &'a T;
+    type IntoIter = std::iter::Flatten<std::slice::Iter<'a, Vec<T>>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
+/// The chunks depend on the order of the changes, so only the items count.
+impl<T: PartialEq> PartialEq for Sorted<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_list_has_the_items_of_a_set_in_small_chunks_while_it_grows_and_shrinks() {
+        const COUNT: usize = 3_001;
+        let (mut list, mut set) = (Sorted::<usize>::default(), BTreeSet::new());
+        assert_eq!(size_of_val(&list), size_of::<Vec<usize>>());
+        // The count is prime, so each stride visits every number once. The first visit adds it, the next removes it.
+        for stride in [1_237, 733, 1, COUNT - 1] {
+            for number in (0..COUNT).map(|step| step * stride % COUNT) {
+                match list.find(|known| known.cmp(&number)) {
+                    Ok(at) => assert!(list.remove(at) == number && set.remove(&number)),
+                    Err(at) => {
+                        let at = list.insert(at, number);
+                        assert!(list[at] == number && set.insert(number));
+                    }
+                }
+                assert_eq!(list.len(), set.len());
+                assert!(list.chunks().iter().all(|items| items.len() <= CHUNK_MAX));
+                if number % 50 == 0 {
+                    assert!(list.iter().eq(&set));
+                    assert!(list.iter_from(|n| *n < number).eq(set.range(number..)));
+                }
+            }
+        }
+        assert!(matches!(list.0, Form::Short(items) if items.capacity() < 2));
+    }
+}
