@@ -7,7 +7,7 @@ use super::progress::{BatchGate, Progress};
 use crate::{
     engine::Engine,
     ids::{ShardId, shard_of},
-    router::{ShardSet, TopicCache},
+    router::{CacheOwner, ShardSet, TopicCache},
     shard::event_loop::{mailbox::Mail, visit::Budget},
 };
 use raftmq_mqtt::{
@@ -15,6 +15,7 @@ use raftmq_mqtt::{
     publication::{FrameError, FrameSeries, Origin, Publication},
 };
 use raftmq_proto::v1;
+use raftmq_store::budget::Part;
 use std::sync::{Arc, atomic::Ordering};
 
 /// The distribution of one stream.
@@ -28,8 +29,11 @@ pub(super) struct Distribution {
 
 impl Distribution {
     pub fn new(engine: Arc<Engine>, progress: Arc<Progress>) -> Distribution {
+        let table = engine.store.table().clone();
+        // A cluster usually grows to three nodes.
+        let owner = CacheOwner::Link(engine.store.members().len().max(3) - 1);
         Distribution {
-            topics: TopicCache::new(engine.store.table().clone()),
+            topics: TopicCache::new(table, engine.budget.of(Part::Caches), owner),
             parts: vec![Vec::new(); engine.mailboxes.len()],
             engine,
             progress,
@@ -137,8 +141,8 @@ impl Distribution {
             let wanted = match self.topics.get(topic) {
                 Some(cached) => cached,
                 None => {
-                    resolved =
-                        (self.topics).resolve(topic, |table| resolver.local_shards(table, topic));
+                    resolved = (self.topics)
+                        .resolve(topic, |table, _, _| resolver.local_shards(table, topic));
                     &resolved
                 }
             };

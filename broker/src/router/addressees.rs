@@ -2,9 +2,10 @@
 //! of its receivers, whereas a link carries a message once for all subscribers of a node.
 
 use super::{
-    GroupMember, PendingSubscription, Resolver,
+    ALLOCATION_BYTES, GroupMember, PendingSubscription, Resolver,
     destinations::local_subscriber,
     merging::{NO_LOCAL, QOS_BITS, RETAIN_AS_PUBLISHED, merge_overlapping, own_messages},
+    pending::Unconfirmed,
 };
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
@@ -93,6 +94,15 @@ impl Addressee {
         self.recipient.is_queued(self.options)
     }
 
+    /// The bytes that it keeps allocated. An outdated route can be the last owner of a client identifier.
+    pub fn held_bytes(&self) -> usize {
+        self.client_id.len()
+            + match self.packed_ids.is_empty() {
+                true => 0,
+                false => ALLOCATION_BYTES + size_of_val(&*self.packed_ids),
+            }
+    }
+
     /// Appends the subscriber to the targets of a record, unless No Local excludes it [MQTT-3.8.3-3].
     pub fn append_target(&self, publication: &Publication<'_>, targets: &mut Vec<u8>) {
         let is_own = || *self.client_id == *publication.publisher;
@@ -131,13 +141,12 @@ impl Resolver {
         &self,
         table: &Table,
         topic: &str,
-        mut pending: Vec<PendingSubscription>,
+        pending: Vec<PendingSubscription>,
     ) -> Vec<Addressee> {
         let (mut found, on_any_node) = (Vec::new(), |_| true);
+        let mut unconfirmed = Unconfirmed::among(&pending);
         table.for_each_subscriber(topic, on_any_node, |subscriber| {
-            pending.retain(|new| {
-                new.client_id != *subscriber.client_id || new.filter != *subscriber.filter
-            });
+            unconfirmed.confirm(&subscriber);
             found.push(local_subscriber(subscriber));
         });
         let is_current = |new: &&PendingSubscription| {
@@ -145,11 +154,7 @@ impl Resolver {
                 .session(&new.client_id)
                 .is_some_and(|session| u64::from(session.epoch) == new.epoch)
         };
-        for new in pending
-            .iter()
-            .filter(|new| new.share.is_none())
-            .filter(is_current)
-        {
+        for new in unconfirmed.rest().filter(is_current) {
             found.push(local_subscriber(table::Subscriber {
                 client_id: &new.client_id,
                 filter: &new.filter,

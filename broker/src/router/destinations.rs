@@ -3,10 +3,12 @@
 use super::{
     PendingSubscription, Recipient,
     merging::{merge_overlapping, own_messages},
+    pending::Unconfirmed,
 };
 use crate::ids::{ShardId, shard_of};
 use raftmq_mqtt::{codec::SubscriptionIdentifier, share::candidates};
 use raftmq_store::table::{self, NodeId, ShareMember, Table};
+use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// A set of shards of this node.
@@ -110,18 +112,23 @@ impl Resolver {
         shard: ShardId,
         pending: Vec<PendingSubscription>,
     ) -> Destinations {
-        let mut collector = Collector {
-            resolver: *self,
-            table,
-            shard: Some(shard),
-            pending,
-            found: Destinations::default(),
-        };
-        table.resolve(topic, self.node, &mut collector);
-        collector.add_pending();
-        let own_messages = own_messages(&mut collector.found.own);
-        merge_overlapping(&mut collector.found.own);
-        let mut found = collector.found;
+        Destinations {
+            groups: self.share_groups(table, topic, &pending),
+            ..self.subscribers(table, topic, shard, &pending)
+        }
+    }
+
+    /// Like [`Resolver::destinations`], without the share groups.
+    pub fn subscribers(
+        &self,
+        table: &Table,
+        topic: &str,
+        shard: ShardId,
+        pending: &[PendingSubscription],
+    ) -> Destinations {
+        let mut found = self.collect(table, topic, Some(shard), pending);
+        let own_messages = own_messages(&mut found.own);
+        merge_overlapping(&mut found.own);
         found.own.extend(own_messages);
         if found.own.is_empty()
             && found.shards.is_empty()
@@ -140,72 +147,94 @@ impl Resolver {
     /// The shards of this node that have subscribers of `topic`. Ignores share groups, because the publisher's node has
     /// already chosen their member.
     pub fn local_shards(&self, table: &Table, topic: &str) -> ShardSet {
+        self.collect(table, topic, None, &[]).shards
+    }
+
+    /// The share groups of `topic`. Pending subscriptions form the members of a group that the table does not have yet.
+    pub fn share_groups(
+        &self,
+        table: &Table,
+        topic: &str,
+        pending: &[PendingSubscription],
+    ) -> Vec<ShareGroup> {
+        let mut collector = GroupCollector {
+            table,
+            groups: Vec::new(),
+        };
+        table.resolve(topic, self.node, &mut collector);
+        let (mut groups, mut places) = (collector.groups, FxHashMap::default());
+        for new in pending.iter().filter(|new| self.is_here(table, new)) {
+            let Some(share) = &new.share else { continue };
+            if places.is_empty() {
+                places.extend(groups.iter().map(|group| group.name.clone()).zip(0..));
+            }
+            let name: Box<str> = format!("{share}/{}", new.filter).into();
+            let place = *places.entry(name.clone()).or_insert_with(|| {
+                groups.push(ShareGroup {
+                    share: share.clone(),
+                    name,
+                    members: Vec::new(),
+                    is_pending: true,
+                });
+                groups.len() - 1
+            });
+            let group = &mut groups[place];
+            if group.is_pending {
+                group.members.push(GroupMember {
+                    client_id: new.client_id.clone(),
+                    recipient: Recipient::of(table, &new.client_id),
+                    is_stranded: false,
+                    node: self.node,
+                    options: new.options,
+                    subscription_id: new.subscription_id,
+                });
+            }
+        }
+        groups
+    }
+
+    fn collect(
+        &self,
+        table: &Table,
+        topic: &str,
+        shard: Option<ShardId>,
+        pending: &[PendingSubscription],
+    ) -> Destinations {
         let mut collector = Collector {
             resolver: *self,
-            table,
-            shard: None,
-            pending: Vec::new(),
+            shard,
+            unconfirmed: Unconfirmed::among(pending),
             found: Destinations::default(),
         };
         table.resolve(topic, self.node, &mut collector);
-        collector.found.shards
+        let unconfirmed = std::mem::replace(&mut collector.unconfirmed, Unconfirmed::among(&[]));
+        for new in unconfirmed.rest().filter(|new| self.is_here(table, new)) {
+            collector.add_local(table::Subscriber {
+                client_id: &new.client_id,
+                filter: &new.filter,
+                options: new.options,
+                subscription_id: new.subscription_id,
+            });
+        }
+        collector.found
+    }
+
+    /// Whether the session of a pending subscription is still on this node.
+    fn is_here(&self, table: &Table, pending: &PendingSubscription) -> bool {
+        let session = table.session(&pending.client_id);
+        session.is_some_and(|it| it.node == self.node && u64::from(it.epoch) == pending.epoch)
     }
 }
 
-struct Collector<'t> {
+struct Collector<'p> {
     resolver: Resolver,
-    table: &'t Table,
     /// The shard whose subscribers are collected individually.
     shard: Option<ShardId>,
-    /// Subscriptions that have not been found in the table.
-    pending: Vec<PendingSubscription>,
+    unconfirmed: Unconfirmed<'p>,
     found: Destinations,
 }
 
 impl Collector<'_> {
-    /// Adds the pending subscriptions that are not in the table, if their sessions are still on this node. They form
-    /// the members of a share group that the table does not have yet.
-    fn add_pending(&mut self) {
-        for pending in std::mem::take(&mut self.pending) {
-            let session = self.table.session(&pending.client_id);
-            let is_here = session.is_some_and(|session| {
-                session.node == self.resolver.node && u64::from(session.epoch) == pending.epoch
-            });
-            if !is_here {
-                continue;
-            }
-            let Some(share) = &pending.share else {
-                self.add_local(table::Subscriber {
-                    client_id: &pending.client_id,
-                    filter: &pending.filter,
-                    options: pending.options,
-                    subscription_id: pending.subscription_id,
-                });
-                continue;
-            };
-            let name = format!("{share}/{}", pending.filter);
-            let member = GroupMember {
-                client_id: pending.client_id.clone(),
-                recipient: Recipient::of(self.table, &pending.client_id),
-                is_stranded: false,
-                node: self.resolver.node,
-                options: pending.options,
-                subscription_id: pending.subscription_id,
-            };
-            let groups = &mut self.found.groups;
-            match groups.iter_mut().find(|group| *group.name == *name) {
-                Some(group) if group.is_pending => group.members.push(member),
-                Some(_) => {}
-                None => groups.push(ShareGroup {
-                    share: share.clone(),
-                    name: name.into(),
-                    members: vec![member],
-                    is_pending: true,
-                }),
-            }
-        }
-    }
-
     fn add_local(&mut self, subscriber: table::Subscriber<'_>) {
         let shard = shard_of(subscriber.client_id, self.resolver.shards);
         if self.shard != Some(shard) {
@@ -218,11 +247,7 @@ impl Collector<'_> {
 
 impl table::Visitor for Collector<'_> {
     fn local(&mut self, subscriber: table::Subscriber<'_>) {
-        self.pending.retain(|pending| {
-            pending.share.is_some()
-                || pending.client_id != *subscriber.client_id
-                || pending.filter != *subscriber.filter
-        });
+        self.unconfirmed.confirm(&subscriber);
         self.add_local(subscriber);
     }
 
@@ -232,10 +257,20 @@ impl table::Visitor for Collector<'_> {
         }
     }
 
+    fn group(&mut self, _: &str, _: &mut dyn Iterator<Item = ShareMember<'_>>) {}
+}
+
+struct GroupCollector<'t> {
+    table: &'t Table,
+    groups: Vec<ShareGroup>,
+}
+
+impl table::Visitor for GroupCollector<'_> {
+    fn local(&mut self, _: table::Subscriber<'_>) {}
+
+    fn remote(&mut self, _: NodeId) {}
+
     fn group(&mut self, share: &str, members: &mut dyn Iterator<Item = ShareMember<'_>>) {
-        if self.shard.is_none() {
-            return;
-        }
         let candidates = candidates(members.collect(), |m: &ShareMember<'_>| m.connected);
         let name = candidates
             .first()
@@ -250,7 +285,7 @@ impl table::Visitor for Collector<'_> {
         });
         let members = members.collect();
         if let Some(name) = name {
-            self.found.groups.push(ShareGroup {
+            self.groups.push(ShareGroup {
                 share: share.into(),
                 name,
                 members,

@@ -8,17 +8,22 @@ mod cache;
 mod chooser;
 mod destinations;
 mod explain;
+mod filter_set;
 mod merging;
+mod meter;
 mod pending;
 #[cfg(test)]
 pub(crate) mod testing;
+mod wildcard_changes;
 
 pub use addressees::{Addressee, Recipient};
-pub use cache::TopicCache;
+pub use cache::{CacheOwner, SharedLists, TopicCache};
 pub(crate) use chooser::Chooser;
 pub use destinations::{
     Destinations, GroupMember, LocalSubscriber, Resolver, ShardSet, ShareGroup,
 };
 pub use explain::{DryRun, Explained, ExplainedGroup, Explanation, explain};
+pub use filter_set::FilterSet;
+pub use meter::{ALLOCATION_BYTES, Charge, Meter, bytes_of};
 pub use pending::{PendingRequest, PendingSubscription, PendingSubscriptions};
 pub use raftmq_mqtt::share::ShareStrategy;

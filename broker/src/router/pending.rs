@@ -7,7 +7,8 @@
 use parking_lot::RwLock;
 use raftmq_mqtt::topic::FilterTree;
 use raftmq_proto::v1;
-use raftmq_store::table::SharedTable;
+use raftmq_store::table::{SharedTable, Subscriber};
+use rustc_hash::FxHashSet;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -29,6 +30,39 @@ pub struct PendingSubscription {
     /// Subscription identifier; 0: none.
     pub subscription_id: u32,
     request: Arc<Mark>,
+}
+
+/// The ordinary pending subscriptions that a look-up has not found in the table.
+pub(super) struct Unconfirmed<'p> {
+    pending: &'p [PendingSubscription],
+    /// The client identifiers and filters of those that it has not found.
+    missing: FxHashSet<(Arc<str>, Arc<str>)>,
+}
+
+impl<'p> Unconfirmed<'p> {
+    pub fn among(pending: &'p [PendingSubscription]) -> Unconfirmed<'p> {
+        let ordinary = pending.iter().filter(|new| new.share.is_none());
+        let missing = ordinary.map(PendingSubscription::key).collect();
+        Unconfirmed { pending, missing }
+    }
+
+    pub fn confirm(&mut self, found: &Subscriber<'_>) {
+        if !self.missing.is_empty() {
+            let key = (found.client_id.clone(), found.filter.clone());
+            self.missing.remove(&key);
+        }
+    }
+
+    pub fn rest(self) -> impl Iterator<Item = &'p PendingSubscription> {
+        let pending = self.pending.iter();
+        pending.filter(move |new| new.share.is_none() && self.missing.contains(&new.key()))
+    }
+}
+
+impl PendingSubscription {
+    fn key(&self) -> (Arc<str>, Arc<str>) {
+        (self.client_id.clone(), self.filter.clone())
+    }
 }
 
 /// State shared by the subscriptions of one SUBSCRIBE.
@@ -70,16 +104,20 @@ impl PendingSubscriptions {
                 continue;
             };
             let filter = filter.clone();
+            // One request can name a filter for thousands of share groups.
+            let last = pending.last();
+            if !last.is_some_and(|last| Arc::ptr_eq(&last.request, &mark)) {
+                filters.push(filter.clone());
+            }
             pending.push(PendingSubscription {
                 client_id: client_id.clone(),
                 epoch,
-                filter: filter.clone(),
+                filter,
                 share: (!subscription.share.is_empty()).then(|| subscription.share.as_str().into()),
                 options: subscription.options as u8,
                 subscription_id: subscription.id,
                 request: mark.clone(),
             });
-            filters.push(filter);
         }
         drop(by_filter);
         table.announce(&filters);

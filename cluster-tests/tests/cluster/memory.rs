@@ -4,6 +4,7 @@ mod abandoned_sessions;
 mod connections;
 mod http;
 mod idle;
+mod routes;
 mod table;
 
 use raftmq_cluster_tests::{Cluster, Setup};

@@ -216,9 +216,7 @@ impl Table {
                 "a subscription without its session".into(),
             ));
         };
-        session
-            .subscriptions
-            .reserve(record.subscriptions.len());
+        session.subscriptions.reserve(record.subscriptions.len());
         for wanted in &record.subscriptions {
             if session.subscribe(&mut self.subscribers, wanted).is_none() {
                 return Err(RestoreError::Record(format!(
@@ -472,7 +470,10 @@ pub(super) fn stored_subscriptions(session: &Session) -> impl Iterator<Item = Ta
         id: s.id,
         limit: s.limit(),
     });
-    let records = session.subscriptions.len().div_ceil(SUBSCRIPTIONS_PER_RECORD);
+    let records = session
+        .subscriptions
+        .len()
+        .div_ceil(SUBSCRIPTIONS_PER_RECORD);
     (0..records).map(move |_| TableSubscriptions {
         client_id: session.client_id.to_string(),
         subscriptions: all.by_ref().take(SUBSCRIPTIONS_PER_RECORD).collect(),

@@ -81,7 +81,10 @@ impl<T> Sorted<T> {
             }
         };
         let position = |at| Position { chunk, at };
-        items.binary_search_by(order).map(position).map_err(position)
+        items
+            .binary_search_by(order)
+            .map(position)
+            .map_err(position)
     }
 
     /// Inserts an item where [`Sorted::find`] has missed it, and returns its position.

@@ -122,7 +122,7 @@ impl Reader<'_> {
             return Some(Next::Pause);
         }
         // The member of a share group is chosen later, so check the links of all members.
-        let members = route.others.groups.iter().flat_map(|group| &group.members);
+        let members = route.groups().iter().flat_map(|group| &group.members);
         let nodes: Vec<u64> = members.map(|member| member.node.into()).collect();
         let mut links = self.publishing.deliverer.output.links().iter().enumerate();
         let full = links.find(|(place, link)| {

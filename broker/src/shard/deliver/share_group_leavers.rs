@@ -216,8 +216,8 @@ fn is_in_target_group(table: &Table, client_id: &str, publication: &Publication<
     let Some((share, filter)) = group.split_once('/') else {
         return true;
     };
-    let mut held = table.subscriptions_of(client_id);
-    held.any(|held| held.share().is_some_and(|known| **known == *share) && *held.filter == *filter)
+    let session = table.session(client_id);
+    session.is_some_and(|session| session.is_subscribed(filter, Some(share)))
 }
 
 fn is_member(table: &Table, client_id: &str) -> bool {

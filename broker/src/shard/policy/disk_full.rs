@@ -46,11 +46,9 @@ impl Policy<'_> {
             return true;
         };
         let table = self.engine.store.table().read();
-        let mut subscriptions = table.subscriptions_of(&entry.client_id);
-        subscriptions.any(|had| {
-            let had_share = had.share().map_or("", |share| &**share);
-            (&*had.filter, had_share) == (filter, share)
-        })
+        let share = Some(share).filter(|share| !share.is_empty());
+        let session = table.session(&entry.client_id);
+        session.is_some_and(|session| session.is_subscribed(filter, share))
     }
 
     /// Whether the client is internal to the broker, such as a bridge.

@@ -8,6 +8,7 @@
 //! | `acknowledge` | when and how PUBACK and PUBREC are sent |
 //! | `pending_acks` | the acknowledgements that wait for links, the queues or the table |
 //! | `route` | the cached destinations of a topic |
+//! | `audience` | the lists of a route, which topics with the same filters share |
 //! | `pledged_route` | makes the pledge of a retained message before its route is looked up |
 //! | `replicate` | the records of a message for persistent sessions, or with QoS 2 from one |
 //! | `parked` | QoS 2 records that wait for the table |
@@ -17,6 +18,7 @@
 //! | `forwarded` | messages that other shards, other nodes and the table have routed here |
 
 mod acknowledge;
+mod audience;
 mod delay;
 mod forwarded;
 pub(super) mod packet;

@@ -217,7 +217,7 @@ impl Publishing<'_> {
             let queue = queues.queue(member.recipient.session);
             member_refuses(member) || queue.is_some_and(|queue| queues.is_at_limit(queue, now_ms))
         };
-        let groups = &route.others.groups;
+        let groups = route.groups();
         queued
             .subscribers
             .iter()

@@ -1,50 +1,46 @@
 //! The cached destinations of a topic.
 
+use super::audience::{Addressees, Audience, Groups, Lookup, Queued};
 use crate::{
     engine::Engine,
-    ids::{ShardId, shard_of},
+    ids::ShardId,
     plugin::Extensions,
-    router::{Addressee, Chooser, Destinations, GroupMember, ShareGroup, TopicCache},
+    router::{Addressee, CacheOwner, Chooser, FilterSet, GroupMember, ShareGroup, TopicCache},
     shard::{
-        deliver::{
-            Deliverer,
-            subscriber::{OwnSubscriber, own_subscriber},
-        },
+        deliver::{Deliverer, subscriber::OwnSubscriber},
         sessions::{SessionKey, Sessions},
     },
 };
 use raftmq_mqtt::publication::Publication;
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicUsize, Ordering},
+use raftmq_store::budget::Part;
+use std::{
+    ops::Deref,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 /// The destinations of a topic, with the round-robin counter of its share groups.
 pub(crate) struct Route {
-    topic: Box<str>,
-    pub own: Vec<OwnSubscriber>,
-    pub others: Destinations,
-    pub lanes: Lanes,
+    topic: Arc<str>,
+    audience: Arc<Audience>,
+    /// `None` instead of an empty list.
+    groups: Option<Arc<Groups>>,
     /// Computed for the first QoS 1 or 2 message, because QoS 0 needs no list of remote subscribers.
-    queued: OnceLock<Option<Box<Queued>>>,
+    queued: OnceLock<Option<Arc<Queued>>>,
     /// Computed for the first QoS 2 message of a persistent publisher.
-    everybody: OnceLock<Vec<Addressee>>,
+    everybody: OnceLock<Arc<Addressees>>,
     turn: AtomicUsize,
 }
 
-/// The other shards, and the indexes of the links, that have subscribers.
-pub(crate) struct Lanes {
-    pub shards: Vec<ShardId>,
-    pub links: Vec<usize>,
-}
+impl Deref for Route {
+    type Target = Audience;
 
-/// The route of QoS 1 and 2 messages, if a subscriber or a member of a share group gets them from a replicated queue.
-pub(super) struct Queued {
-    pub subscribers: Vec<Addressee>,
-    /// Whether the publisher waits for the queue of one of these subscribers.
-    pub is_awaited: bool,
-    /// The lanes of all other subscribers.
-    pub lanes: Lanes,
+    #[inline(always)]
+    fn deref(&self) -> &Audience {
+        &self.audience
+    }
 }
 
 impl Route {
@@ -52,8 +48,17 @@ impl Route {
         self.own.is_empty()
             && self.lanes.shards.is_empty()
             && self.lanes.links.is_empty()
-            && self.others.groups.is_empty()
-            && !self.others.has_only_stranded
+            && !self.has_groups()
+            && !self.has_only_stranded
+    }
+
+    #[inline(always)]
+    pub fn has_groups(&self) -> bool {
+        self.groups.is_some()
+    }
+
+    pub fn groups(&self) -> &[ShareGroup] {
+        self.groups.as_ref().map_or(&[], |groups| &groups.all)
     }
 
     /// The publisher's session key. The lookup is skipped unless a subscriber has No Local set.
@@ -84,8 +89,8 @@ impl Route {
         extensions: &Extensions,
         topic: &str,
     ) -> &[Addressee] {
-        self.everybody
-            .get_or_init(|| readers(engine, extensions, topic, addressees(engine, topic)))
+        let find = || self.addressees(engine, extensions, topic);
+        &self.everybody.get_or_init(find).all
     }
 
     #[inline]
@@ -105,36 +110,10 @@ impl Route {
         engine: &Engine,
         extensions: &Extensions,
         topic: &str,
-    ) -> Option<Box<Queued>> {
-        let (subscribers, others): (Vec<_>, Vec<_>) = addressees(engine, topic)
-            .into_iter()
-            .partition(Addressee::is_queued);
-        let mut members = self.others.groups.iter().flat_map(|group| &group.members);
-        if subscribers.is_empty() && !members.any(GroupMember::is_queued) {
-            return None;
-        }
-        let subscribers = readers(engine, extensions, topic, subscribers);
-        let local = others
-            .iter()
-            .filter(|other| u64::from(other.node) == engine.node_id);
-        let local = local.map(|other| shard_of(&other.client_id, engine.mailboxes.len()));
-        let shards = self
-            .lanes
-            .shards
-            .iter()
-            .filter(|shard| local.clone().any(|used| used == **shard));
-        let links = self.others.nodes.iter().zip(&self.lanes.links);
-        let links = links.filter(|(node, _)| others.iter().any(|other| other.node == **node));
-        Some(Box::new(Queued {
-            is_awaited: subscribers
-                .iter()
-                .any(|subscriber| !subscriber.recipient.in_memory),
-            subscribers,
-            lanes: Lanes {
-                shards: shards.copied().collect(),
-                links: links.map(|(_, link)| *link).collect(),
-            },
-        }))
+    ) -> Option<Arc<Queued>> {
+        let queued = self.with_queues(engine, extensions, topic);
+        let has_queued_member = self.groups.as_ref().is_some_and(|groups| groups.has_queued);
+        (queued.has_queues || has_queued_member).then_some(queued)
     }
 
     /// The member of each share group that gets one publication.
@@ -142,7 +121,7 @@ impl Route {
         &self,
         chooser: Chooser<'_>,
     ) -> impl Iterator<Item = (&ShareGroup, &GroupMember)> {
-        let groups = &self.others.groups;
+        let groups = self.groups();
         let turn = match groups.is_empty() {
             true => 0,
             false => self.advance_round_robin(),
@@ -151,41 +130,6 @@ impl Route {
             .members(groups, turn)
             .filter_map(|(group, member)| Some((group, member?)))
     }
-}
-
-fn addressees(engine: &Engine, topic: &str) -> Vec<Addressee> {
-    let table = engine.store.table().read();
-    engine
-        .resolver()
-        .addressees(&table, topic, engine.pending.matching(topic))
-}
-
-/// Leaves out the persistent sessions that certainly may not read the topic, so that it takes no room in their queues.
-/// A new claim or a change of the plugins evicts the cached result.
-fn readers(
-    engine: &Engine,
-    extensions: &Extensions,
-    topic: &str,
-    mut subscribers: Vec<Addressee>,
-) -> Vec<Addressee> {
-    let rules = extensions.access.as_ref();
-    let Some(rules) = rules.filter(|rules| rules.restricts_reading()) else {
-        return subscribers;
-    };
-    let table = engine.store.table().read();
-    subscribers.retain(|subscriber| {
-        let session = table.session(&subscriber.client_id);
-        session
-            .filter(|_| subscriber.is_queued())
-            .is_none_or(|session| {
-                let client = session.attributes();
-                // A re-authentication can make a superuser, which the table does not learn.
-                let may_be_promoted =
-                    client.protocol_version == 5 && !extensions.methods.is_empty();
-                may_be_promoted || !rules.withholds(&session.client_id, &client, topic)
-            })
-    });
-    subscribers
 }
 
 /// The route of one message. [`Routes::give_back`] saves the look-up for the next message on the same topic.
@@ -217,7 +161,11 @@ impl Routes {
     pub fn new(id: ShardId, engine: &Engine) -> Routes {
         Routes {
             id,
-            cache: TopicCache::new(engine.store.table().clone()),
+            cache: TopicCache::new(
+                engine.store.table().clone(),
+                engine.budget.of(Part::Caches),
+                CacheOwner::Shard(engine.mailboxes.len()),
+            ),
             last: None,
             first_round_robin: 0,
         }
@@ -273,28 +221,27 @@ impl Routes {
 
     /// Looks the route up in the table. Creates the links and the session entries that it needs.
     fn resolve(&mut self, topic: &str, engine: &Engine, sessions: &mut Sessions) -> Arc<Route> {
-        let route = self.cache.resolve(topic, |table| {
-            let mut others = engine.resolver().destinations(
+        let route = self.cache.resolve(topic, |table, topic, lists| {
+            let pending = &engine.pending.matching(topic)[..];
+            let lookup = Lookup {
+                engine,
                 table,
                 topic,
-                self.id,
-                engine.pending.matching(topic),
-            );
-            let own = std::mem::take(&mut others.own).into_iter();
-            let links = others
-                .nodes
-                .iter()
-                .map(|node| engine.links.place_of((*node).into()));
+                pending,
+            };
+            let (ordinary, shared) = FilterSet::of(table, topic);
+            // The filters of the table say nothing about pending subscriptions.
+            let [ordinary_key, shared_key] =
+                [&ordinary, &shared].map(|set| set.key().filter(|_| pending.is_empty()));
+            let groups = (!shared.is_empty() || !pending.is_empty()).then(|| {
+                lists.get_or_build(shared_key, topic, |meter, _| Groups::new(lookup, meter))
+            });
             Route {
-                topic: topic.into(),
-                own: own
-                    .filter_map(|own| own_subscriber(sessions, table, engine, own))
-                    .collect(),
-                lanes: Lanes {
-                    shards: others.shards.iter().collect(),
-                    links: links.collect(),
-                },
-                others,
+                topic: topic.clone(),
+                audience: lists.get_or_build(ordinary_key, topic, |meter, filters| {
+                    Audience::new(lookup, (self.id, sessions), meter, filters)
+                }),
+                groups: groups.filter(|groups| !groups.all.is_empty()),
                 queued: match table.has_persistent_sessions() {
                     true => OnceLock::new(),
                     false => OnceLock::from(None),
@@ -306,7 +253,7 @@ impl Routes {
         // Start each new route at the next member, so that round-robin works even if no topic is used twice.
         self.first_round_robin = self
             .first_round_robin
-            .wrapping_add(usize::from(!route.others.groups.is_empty()));
+            .wrapping_add(usize::from(route.has_groups()));
         route
     }
 }

@@ -2,9 +2,10 @@
 
 use super::{
     Publishing,
+    audience::Lanes,
     pending_acks::{AckId, OpenAck, PublishOutcome, ReplyTo},
     pledged_route::PledgedRoute,
-    route::{Lanes, Route},
+    route::Route,
 };
 use crate::{
     ids::ShardId,
@@ -61,7 +62,7 @@ impl Publishing<'_> {
         }
         // Only these can add a condition. Without one, the answer needs no entry in `PendingAcks`.
         let may_get_conditions =
-            publication.retain || !route.lanes.links.is_empty() || !route.others.groups.is_empty();
+            publication.retain || !route.lanes.links.is_empty() || route.has_groups();
         let client = reply_to.client();
         let mut reply_to = Some(reply_to);
         let open = reply_to
@@ -75,7 +76,7 @@ impl Publishing<'_> {
         }
         let delivery_ack = ack.filter(|_| is_acknowledged);
         self.stage_for_lanes(publication, &route.lanes, delivery_ack);
-        if !route.others.groups.is_empty() {
+        if route.has_groups() {
             self.publish_to_groups(publication, route, Source::Unchecked, delivery_ack);
         }
         if publication.retain {

@@ -32,7 +32,7 @@ impl Publishing<'_> {
     pub(in crate::shard) fn reassign(&mut self, client_id: &str, publication: &Publication<'_>) {
         let route = self.route(publication.topic);
         let name = publication.target.map_or("", |target| target.group);
-        let group = route.others.groups.iter().find(|g| *g.name == *name);
+        let group = route.groups().iter().find(|g| *g.name == *name);
         let chooser = self.chooser(publication);
         let (expiry, now_ms) = (publication.expiry, self.clock.unix_ms());
         let has_expired = expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none());

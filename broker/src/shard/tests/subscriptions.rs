@@ -62,3 +62,25 @@ fn the_client_and_the_api_remove_the_same_subscriptions() {
     assert_eq!(by_api("a", "t"), Ok(false));
     assert!(client.turn(|shard, _| shard.publishing().route("t").is_empty()));
 }
+
+#[test]
+fn topics_with_the_same_filters_share_their_lists_and_still_get_their_own_subscribers() {
+    let rig = Rig::start();
+    let clients = [0, 1, 2, 3, 4, 5, 6, 7].map(|n| rig.persistent_client(&n.to_string()));
+    for client in &clients {
+        client.subscribe("t/#");
+        client.subscribe("$share/g/t/+");
+    }
+    let late = rig.persistent_client("late");
+    let route = |topic: &'static str| late.turn(move |shard, _| shard.publishing().route(topic));
+    let (a, b) = (route("t/a"), route("t/b"));
+    assert!(std::ptr::eq(&a.own, &b.own) && std::ptr::eq(a.groups(), b.groups()));
+    late.subscribe("t/a");
+    let (a, c) = (route("t/a"), route("t/c"));
+    assert_eq!((a.own.len(), c.own.len()), (9, 8));
+    assert!(std::ptr::eq(&b.own, &c.own) && std::ptr::eq(a.groups(), b.groups()));
+    late.subscribe("$share/g/t/+");
+    for topic in ["t/b", "t/d"] {
+        assert_eq!(route(topic).groups()[0].members.len(), 9);
+    }
+}

@@ -1,0 +1,251 @@
+//! The lists of a route. Topics that match the same wildcard filters share them, so a new topic costs neither time nor
+//! memory for each subscriber.
+
+use crate::{
+    engine::Engine,
+    ids::{ShardId, shard_of},
+    plugin::Extensions,
+    router::{
+        ALLOCATION_BYTES, Addressee, Charge, FilterSet, GroupMember, Meter, PendingSubscription,
+        ShareGroup, bytes_of,
+    },
+    shard::{
+        deliver::subscriber::{OwnSubscriber, own_subscriber},
+        sessions::Sessions,
+    },
+};
+use raftmq_store::table::{FilterId, NodeId, Table};
+use std::sync::{Arc, OnceLock};
+
+/// The subscribers of a topic outside share groups, as one shard sees them.
+pub(crate) struct Audience {
+    pub own: Vec<OwnSubscriber>,
+    pub lanes: Lanes,
+    /// The node of each link in `lanes`.
+    nodes: Vec<NodeId>,
+    /// Whether the only subscribers are persistent sessions of nodes that are down.
+    pub(super) has_only_stranded: bool,
+    /// Set if topics share this list.
+    filters: Option<Arc<[FilterId]>>,
+    queued: OnceLock<Arc<Queued>>,
+    everybody: OnceLock<Arc<Addressees>>,
+    charge: Charge,
+}
+
+/// The other shards, and the indexes of the links, that have subscribers.
+pub(crate) struct Lanes {
+    pub shards: Vec<ShardId>,
+    pub links: Vec<usize>,
+}
+
+/// The route of QoS 1 and 2 messages, if a subscriber or a member of a share group gets them from a replicated queue.
+pub(super) struct Queued {
+    pub subscribers: Vec<Addressee>,
+    /// Whether the publisher waits for the queue of one of these subscribers.
+    pub is_awaited: bool,
+    /// Whether a subscriber has a queue, even if it may not read the topic.
+    pub has_queues: bool,
+    /// The lanes of all other subscribers.
+    pub lanes: Lanes,
+    _charge: Charge,
+}
+
+/// The subscribers on all nodes.
+pub(super) struct Addressees {
+    pub all: Vec<Addressee>,
+    _charge: Charge,
+}
+
+/// The share groups of a topic.
+pub(super) struct Groups {
+    pub all: Vec<ShareGroup>,
+    /// Whether a member gets QoS 1 and 2 from a replicated queue.
+    pub has_queued: bool,
+    _charge: Charge,
+}
+
+/// The inputs for the lists of one topic.
+#[derive(Clone, Copy)]
+pub(super) struct Lookup<'a> {
+    pub engine: &'a Engine,
+    pub table: &'a Table,
+    pub topic: &'a str,
+    pub pending: &'a [PendingSubscription],
+}
+
+impl Groups {
+    pub fn new(lookup: Lookup<'_>, meter: &Arc<Meter>) -> Groups {
+        let resolver = lookup.engine.resolver();
+        let all = resolver.share_groups(lookup.table, lookup.topic, lookup.pending);
+        let mut members = all.iter().flat_map(|group| &group.members);
+        let of_group = |group: &ShareGroup| {
+            // An outdated route can be the last owner of a client identifier.
+            let ids: usize = group.members.iter().map(|one| one.client_id.len()).sum();
+            let names = 2 * ALLOCATION_BYTES + group.share.len() + group.name.len();
+            names + ids + bytes_of(&group.members)
+        };
+        let bytes = bytes_of(&all) + all.iter().map(of_group).sum::<usize>();
+        Groups {
+            has_queued: members.any(GroupMember::is_queued),
+            _charge: meter.charge(ALLOCATION_BYTES + size_of::<Groups>() + bytes),
+            all,
+        }
+    }
+}
+
+impl Lanes {
+    fn bytes(&self) -> usize {
+        bytes_of(&self.shards) + bytes_of(&self.links)
+    }
+}
+
+impl Audience {
+    /// Creates the links and the session entries that the subscribers need.
+    pub(super) fn new(
+        lookup: Lookup<'_>,
+        (shard, sessions): (ShardId, &mut Sessions),
+        meter: &Arc<Meter>,
+        filters: Option<Arc<[FilterId]>>,
+    ) -> Audience {
+        let (engine, table) = (lookup.engine, lookup.table);
+        let found = engine
+            .resolver()
+            .subscribers(table, lookup.topic, shard, lookup.pending);
+        let ids = found.own.iter().map(|own| bytes_of(&own.subscription_ids));
+        let id_bytes: usize = ids.sum();
+        let mut own = Vec::with_capacity(found.own.len());
+        let resolved = found.own.into_iter();
+        own.extend(resolved.filter_map(|own| own_subscriber(sessions, table, engine, own)));
+        let links = found.nodes.iter();
+        let lanes = Lanes {
+            shards: found.shards.iter().collect(),
+            links: links.map(|node| engine.links.place_of(node.0)).collect(),
+        };
+        let bytes = bytes_of(&own) + id_bytes + lanes.bytes() + bytes_of(&found.nodes);
+        Audience {
+            own,
+            lanes,
+            nodes: found.nodes,
+            has_only_stranded: found.has_only_stranded,
+            filters,
+            queued: OnceLock::new(),
+            everybody: OnceLock::new(),
+            charge: meter.charge(ALLOCATION_BYTES + size_of::<Audience>() + bytes),
+        }
+    }
+
+    pub(super) fn addressees(
+        &self,
+        engine: &Engine,
+        extensions: &Extensions,
+        topic: &str,
+    ) -> Arc<Addressees> {
+        self.later_list(&self.everybody, (engine, extensions, topic), |all| {
+            let all = readers(engine, extensions, topic, all);
+            Addressees {
+                _charge: self.charge_for::<Addressees>(&all, 0),
+                all,
+            }
+        })
+    }
+
+    pub(super) fn with_queues(
+        &self,
+        engine: &Engine,
+        extensions: &Extensions,
+        topic: &str,
+    ) -> Arc<Queued> {
+        self.later_list(&self.queued, (engine, extensions, topic), |all| {
+            let (subscribers, others): (Vec<_>, Vec<_>) =
+                all.into_iter().partition(Addressee::is_queued);
+            let has_queues = !subscribers.is_empty();
+            let subscribers = readers(engine, extensions, topic, subscribers);
+            let lanes = self.lanes_of(engine, &others);
+            Queued {
+                has_queues,
+                is_awaited: subscribers.iter().any(|one| !one.recipient.in_memory),
+                _charge: self.charge_for::<Queued>(&subscribers, lanes.bytes()),
+                subscribers,
+                lanes,
+            }
+        })
+    }
+
+    /// A list that is made from the addressees of `topic` when a message needs it. `shared` keeps it for other topics,
+    /// unless it can depend on more than their common filters.
+    fn later_list<L>(
+        &self,
+        shared: &OnceLock<Arc<L>>,
+        (engine, extensions, topic): (&Engine, &Extensions, &str),
+        build: impl FnOnce(Vec<Addressee>) -> L,
+    ) -> Arc<L> {
+        if let Some(list) = shared.get() {
+            return list.clone();
+        }
+        let table = engine.store.table().read();
+        let pending = engine.pending.matching(topic);
+        let rules = extensions.access.as_ref();
+        // The topic can have got a subscriber of its own since it was resolved.
+        let is_common = self.filters.is_some()
+            && pending.is_empty()
+            && !rules.is_some_and(|rules| rules.restricts_reading())
+            && FilterSet::of(&table, topic).0.key() == self.filters.as_deref();
+        let all = engine.resolver().addressees(&table, topic, pending);
+        drop(table);
+        let list = Arc::new(build(all));
+        if is_common {
+            let _ = shared.set(list.clone());
+        }
+        list
+    }
+
+    fn charge_for<L>(&self, addressees: &Vec<Addressee>, more_bytes: usize) -> Charge {
+        let ids: usize = addressees.iter().map(Addressee::held_bytes).sum();
+        let bytes = ALLOCATION_BYTES + size_of::<L>() + bytes_of(addressees) + ids;
+        self.charge.another(bytes + more_bytes)
+    }
+
+    /// The lanes that these subscribers use.
+    fn lanes_of(&self, engine: &Engine, subscribers: &[Addressee]) -> Lanes {
+        let local = subscribers
+            .iter()
+            .filter(|one| u64::from(one.node) == engine.node_id);
+        let local = local.map(|one| shard_of(&one.client_id, engine.mailboxes.len()));
+        let shards = self.lanes.shards.iter();
+        let shards = shards.filter(|shard| local.clone().any(|used| used == **shard));
+        let links = self.nodes.iter().zip(&self.lanes.links);
+        let links = links.filter(|(node, _)| subscribers.iter().any(|one| one.node == **node));
+        Lanes {
+            shards: shards.copied().collect(),
+            links: links.map(|(_, link)| *link).collect(),
+        }
+    }
+}
+
+/// Leaves out the persistent sessions that certainly may not read the topic, so that it takes no room in their queues.
+/// A new claim or a change of the plugins evicts the cached result.
+fn readers(
+    engine: &Engine,
+    extensions: &Extensions,
+    topic: &str,
+    mut subscribers: Vec<Addressee>,
+) -> Vec<Addressee> {
+    let rules = extensions.access.as_ref();
+    let Some(rules) = rules.filter(|rules| rules.restricts_reading()) else {
+        return subscribers;
+    };
+    let table = engine.store.table().read();
+    subscribers.retain(|subscriber| {
+        let session = table.session(&subscriber.client_id);
+        session
+            .filter(|_| subscriber.is_queued())
+            .is_none_or(|session| {
+                let client = session.attributes();
+                // A re-authentication can make a superuser, which the table does not learn.
+                let may_be_promoted =
+                    client.protocol_version == 5 && !extensions.methods.is_empty();
+                may_be_promoted || !rules.withholds(&session.client_id, &client, topic)
+            })
+    });
+    subscribers
+}
