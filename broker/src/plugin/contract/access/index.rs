@@ -1,47 +1,205 @@
-//! Finds the rules that can concern a user, so that a PUBLISH does not pay for the rules of thousands of other users.
+//! Finds the rules that can concern a request, so that it does not pay for thousands of rules about other users, clients
+//! and topics. The index may name a rule that does not apply, but never misses one.
 
-use super::{AccessRules, Rule};
+use super::{Access, AccessRules, Permission, Principal, Rule, TopicPattern};
+use crate::plugin::contract::placeholder;
+use raftmq_mqtt::topic::FilterTree;
 use rustc_hash::FxHashMap;
+use std::{borrow::Cow, sync::Arc};
 
-/// Positions of rules, in ascending order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RuleIndex {
-    by_user: FxHashMap<String, Vec<usize>>,
-    /// The rules that name no user.
-    general: Vec<usize>,
+/// Up to this many rules of one subject are faster to try one by one.
+const UNINDEXED_MAX: usize = 8;
+
+/// The positions of the rules, by their subjects.
+#[derive(Clone, Debug)]
+pub(crate) struct RuleIndex(Arc<BySubject>);
+
+/// An index follows from its rules, so it adds nothing to their comparison.
+impl PartialEq for RuleIndex {
+    fn eq(&self, _: &RuleIndex) -> bool {
+        true
+    }
+}
+
+impl Eq for RuleIndex {}
+
+#[derive(Debug, Default)]
+struct BySubject {
+    clients: FxHashMap<String, Positions>,
+    /// The rules that name a user, but no client.
+    users: FxHashMap<String, Positions>,
+    general: Positions,
+    restricts_reading: bool,
+}
+
+/// The rules of one subject. All lists of positions are ascending.
+#[derive(Debug, Default)]
+struct Positions {
+    all: Vec<usize>,
+    by_topic: Option<Box<ByTopic>>,
+}
+
+#[derive(Debug, Default)]
+struct ByTopic {
+    /// A level with a placeholder is `+` here.
+    filters: FilterTree<Box<str>, Vec<usize>>,
+    /// The rules without topics, and those with a topic that the tree cannot hold.
+    everywhere: Vec<usize>,
+    /// The rules with `%c`, and with `%u`. The tree misses them for a name that is not one plain level.
+    with_client_id: Vec<usize>,
+    with_user_name: Vec<usize>,
+    /// The deny rules. The tree misses those that only overlap a filter.
+    denying: Vec<usize>,
 }
 
 impl RuleIndex {
     pub fn new(rules: &[Rule]) -> RuleIndex {
-        let mut index = RuleIndex::default();
+        let mut index = BySubject::default();
         for (at, rule) in rules.iter().enumerate() {
-            match &rule.subject.user_name {
-                Some(user) => index.by_user.entry(user.clone()).or_default().push(at),
-                None => index.general.push(at),
+            let positions = match (&rule.subject.client_id, &rule.subject.user_name) {
+                (Some(client), _) => index.clients.entry(client.clone()).or_default(),
+                (None, Some(user)) => index.users.entry(user.clone()).or_default(),
+                (None, None) => &mut index.general,
+            };
+            positions.all.push(at);
+            index.restricts_reading |= rule.restricts_reading();
+        }
+        let named = index.clients.values_mut().chain(index.users.values_mut());
+        for positions in named.chain([&mut index.general]) {
+            if positions.all.len() > UNINDEXED_MAX {
+                let by_topic = positions.by_topic.insert(Box::default());
+                positions
+                    .all
+                    .iter()
+                    .for_each(|at| by_topic.add(*at, &rules[*at]));
             }
         }
-        index
+        RuleIndex(Arc::new(index))
+    }
+
+    pub(super) fn restricts_reading(&self) -> bool {
+        self.0.restricts_reading
+    }
+
+    fn of(&self, client_id: &str, user_name: Option<&str>) -> [Option<&Positions>; 3] {
+        let of_user = user_name.and_then(|user| self.0.users.get(user));
+        [
+            self.0.clients.get(client_id),
+            of_user,
+            Some(&self.0.general),
+        ]
+    }
+}
+
+fn push_once(positions: &mut Vec<usize>, at: usize) {
+    if positions.last() != Some(&at) {
+        positions.push(at);
+    }
+}
+
+impl ByTopic {
+    fn add(&mut self, at: usize, rule: &Rule) {
+        if rule.topics.is_empty() {
+            self.everywhere.push(at);
+        }
+        if rule.permission == Permission::Deny {
+            self.denying.push(at);
+        }
+        for pattern in &rule.topics {
+            let has = |text: &str, name: &str| {
+                !matches!(pattern, TopicPattern::Verbatim(_)) && text.contains(name)
+            };
+            let text = pattern.text();
+            if has(text, "%c") {
+                push_once(&mut self.with_client_id, at);
+            }
+            if has(text, "%u") {
+                push_once(&mut self.with_user_name, at);
+            }
+            let levels = text.split('/');
+            let levels = levels.map(|level| match has(level, "%c") || has(level, "%u") {
+                true => "+",
+                false => level,
+            });
+            let filter = Vec::from_iter(levels).join("/");
+            // [MQTT-4.7.2-1]
+            let misses_dollar = text.starts_with('$') && !filter.starts_with('$');
+            let make = || (filter.as_str().into(), Vec::new());
+            match self.filters.get_or_insert_with(&filter, make) {
+                Ok((_, positions)) if !misses_dollar => push_once(positions, at),
+                _ => push_once(&mut self.everywhere, at),
+            }
+        }
+    }
+
+    fn for_each_list(
+        &self,
+        who: &Principal<'_>,
+        access: Access<'_>,
+        mut visit: impl FnMut(&[usize]),
+    ) {
+        let is_plain =
+            |name: &str| placeholder::fits(name) && !name.contains('/') && !name.starts_with('$');
+        let name = match access {
+            // A rule that covers the filter also matches any one of its names.
+            Access::Subscribe(filter) if filter.contains(['+', '#']) => {
+                visit(&self.denying);
+                Cow::Owned(filter.replace(['+', '#'], "x"))
+            }
+            Access::Publish(name) | Access::Subscribe(name) => Cow::Borrowed(name),
+        };
+        self.filters
+            .for_each_match(&name, |_, positions| visit(positions));
+        visit(&self.everywhere);
+        if !self.with_client_id.is_empty() && !is_plain(who.client_id) {
+            visit(&self.with_client_id);
+        }
+        if !self.with_user_name.is_empty() && !who.user_name.is_some_and(is_plain) {
+            visit(&self.with_user_name);
+        }
     }
 }
 
 impl AccessRules {
-    /// The rules that may apply to this user, in order, with their positions.
+    /// The rules that may apply to this client, in order.
     pub(super) fn candidates(
         &self,
+        client_id: &str,
         user_name: Option<&str>,
-    ) -> impl Iterator<Item = (usize, &Rule)> {
+    ) -> impl Iterator<Item = &Rule> {
         let index = self.index.as_ref();
-        let own = index.and_then(|index| index.by_user.get(user_name?));
-        let mut own = own.into_iter().flatten().copied().peekable();
-        let general = index.map(|index| &index.general);
-        let mut general = general.into_iter().flatten().copied().peekable();
+        let lists = index.map_or([None; 3], |index| index.of(client_id, user_name));
+        let mut lists = lists.map(|list| list.map_or(&[][..], |list| &list.all));
         let merged = std::iter::from_fn(move || {
-            let limit = general.peek().copied().unwrap_or(usize::MAX);
-            own.next_if(|at| *at < limit).or_else(|| general.next())
+            let left = lists.iter_mut().filter(|list| !list.is_empty());
+            left.min_by_key(|list| list[0])?.split_off_first().copied()
         });
         let unindexed = if index.is_some() { 0 } else { self.rules.len() };
-        merged
-            .chain(0..unindexed)
-            .map(move |at| (at, &self.rules[at]))
+        merged.chain(0..unindexed).map(|at| &self.rules[at])
+    }
+
+    /// The position of the first rule that `applies`, which may hold only for rules about this client and topic.
+    pub(super) fn first_position(
+        &self,
+        who: &Principal<'_>,
+        access: Access<'_>,
+        applies: impl Fn(&Rule) -> bool,
+    ) -> Option<usize> {
+        let Some(index) = &self.index else {
+            return self.rules.iter().position(applies);
+        };
+        let mut first = None;
+        let mut search = |positions: &[usize]| {
+            let end = first.unwrap_or(usize::MAX);
+            let mut earlier = positions.iter().copied().take_while(|at| *at < end);
+            first = earlier.find(|at| applies(&self.rules[*at])).or(first);
+        };
+        for positions in index.of(who.client_id, who.user_name).into_iter().flatten() {
+            match &positions.by_topic {
+                Some(by_topic) => by_topic.for_each_list(who, access, &mut search),
+                None => search(&positions.all),
+            }
+        }
+        first
     }
 }

@@ -303,7 +303,7 @@ impl AccessRules {
                 || !has_to_prove_its_name
                 || rule.subject.proves_names()
         };
-        let mut rules = self.rules.iter();
+        let mut rules = self.candidates(who.client_id, who.user_name);
         let deciding = rules.find(|rule| {
             matches!(rule.action, Action::Connect | Action::All)
                 && rule.subject.is(who)
@@ -334,8 +334,8 @@ impl AccessRules {
 
     /// The first matching rule and its index.
     fn deciding(&self, who: &Principal<'_>, wish: &AccessRequest<'_>) -> Option<(usize, &Rule)> {
-        self.candidates(who.user_name)
-            .find(|(_, rule)| rule.applies(who, wish))
+        let at = self.first_position(who, wish.access, |rule| rule.applies(who, wish))?;
+        Some((at, &self.rules[at]))
     }
 }
 

@@ -19,14 +19,19 @@ impl Rule {
     fn is_for_receiving(&self) -> bool {
         matches!(self.action, Action::Receive | Action::PublishAndReceive)
     }
+
+    pub(super) fn restricts_reading(&self) -> bool {
+        self.permission == Permission::Deny && self.is_for_receiving()
+    }
 }
 
 impl AccessRules {
     /// Whether any rule denies deliveries.
     pub fn restricts_reading(&self) -> bool {
-        self.rules
-            .iter()
-            .any(|rule| rule.permission == Permission::Deny && rule.is_for_receiving())
+        match &self.index {
+            Some(index) => index.restricts_reading(),
+            None => self.rules.iter().any(Rule::restricts_reading),
+        }
     }
 
     /// Whether the table's attributes of a client prove that it may not receive this topic name.
@@ -37,8 +42,8 @@ impl AccessRules {
         let user_name = Some(client.username.as_str());
         // The table has no passwords.
         let needs_password = self
-            .candidates(user_name)
-            .any(|(_, rule)| rule.is_for_receiving() && rule.subject.password.is_some());
+            .candidates(client_id, user_name)
+            .any(|rule| rule.is_for_receiving() && rule.subject.password.is_some());
         if client.superuser || client.listener.is_empty() || needs_password {
             return false;
         }
@@ -71,7 +76,7 @@ impl ReadFilter {
             filters: Vec::new(),
             unmatched: Permission::Allow,
         };
-        if let Some(rules) = rules {
+        if let Some(rules) = rules.filter(|rules| rules.restricts_reading()) {
             filter.add(rules, who);
         }
         while filter
@@ -86,7 +91,7 @@ impl ReadFilter {
     }
 
     fn add(&mut self, rules: &AccessRules, who: &Principal<'_>) {
-        for (_, rule) in rules.candidates(who.user_name) {
+        for rule in rules.candidates(who.client_id, who.user_name) {
             if !rule.is_for_receiving() || !rule.subject.is(who) {
                 continue;
             }

@@ -224,3 +224,103 @@ fn bridges_may_publish_their_state_below_sys_unless_a_rule_denies_it() {
         assert_eq!(rules.verdict(&who("c", None), state), expected);
     }
 }
+
+fn indexed(all: Vec<Rule>) -> AccessRules {
+    AccessRules {
+        index: Some(RuleIndex::new(&all)),
+        ..rules(all)
+    }
+}
+
+#[test]
+fn a_request_tries_few_of_many_rules_about_other_clients_and_topics() {
+    let own_client = |number: usize| Subject {
+        client_id: Some(format!("c{number}")),
+        ..all()
+    };
+    let many = (0..20_000).flat_map(|n| {
+        [
+            rule(Permission::Allow, own_client(n), Action::Both, "own/#"),
+            rule(Permission::Allow, all(), Action::Both, &format!("t/{n}/#")),
+            rule(
+                Permission::Allow,
+                all(),
+                Action::Both,
+                &format!("of/%c/{n}"),
+            ),
+        ]
+    });
+    let (rules, c) = (indexed(many.collect()), who("c19999", None));
+    for (access, position) in [
+        (Access::Publish("own/x"), Some(59_997)),
+        (Access::Publish("t/19999/x"), Some(59_998)),
+        (Access::Subscribe("t/19999/+"), Some(59_998)),
+        (Access::Publish("of/c19999/19999"), Some(59_999)),
+        (Access::Publish("other"), None),
+    ] {
+        let tried = std::cell::Cell::new(0);
+        let found = rules.first_position(&c, access, |rule| {
+            tried.set(tried.get() + 1);
+            rule.applies(&c, &access.into())
+        });
+        assert_eq!(found, position, "{access:?}");
+        assert!(tried.get() <= 2, "{access:?}");
+    }
+}
+
+mod index {
+    use super::*;
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    fn filter(levels: &'static [&'static str]) -> impl Strategy<Value = String> {
+        let end = select(&["", "", "/#"][..]);
+        let long =
+            (vec(select(levels), 1..4), end).prop_map(|(levels, end)| levels.join("/") + end);
+        prop_oneof![20 => long, 1 => Just("#".to_owned())]
+            .prop_filter("not empty", |it| !it.is_empty())
+    }
+
+    fn any_rule() -> impl Strategy<Value = Rule> {
+        let levels = &["a", "x", "", "+", "$SYS", "%c", "%u", "$%c", "a%u"];
+        (filter(levels), 0..4, 0..8, any::<bool>()).prop_map(|(text, kind, subject, allows)| Rule {
+            permission: if allows {
+                Permission::Allow
+            } else {
+                Permission::Deny
+            },
+            subject: Subject {
+                client_id: (subject == 0).then(|| "a".to_owned()),
+                user_name: (subject == 1).then(|| "x".to_owned()),
+                ..all()
+            },
+            topics: vec![match kind {
+                0 => TopicPattern::Filter(text),
+                1 => TopicPattern::Equal(text),
+                2 => TopicPattern::Within(text),
+                _ => TopicPattern::Verbatim(text),
+            }],
+            ..rule(Permission::Allow, all(), Action::Both, "#")
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn the_index_finds_the_same_rule_as_a_scan(
+            all in vec(any_rule(), 12..30),
+            asked in vec(filter(&["a", "x", "", "+", "$SYS", "$a", "ax", "%c"]), 10),
+        ) {
+            let (plain, indexed) = (rules(all.clone()), indexed(all));
+            let clients = [("a", Some("x")), ("x", None), ("a/x", Some("$SYS")), ("$SYS", Some("+"))];
+            for (client_id, user_name) in clients {
+                let c = who(client_id, user_name);
+                for filter in &asked {
+                    let name = filter.replace(['+', '#'], "a");
+                    for access in [Access::Subscribe(filter), Access::Publish(&name)] {
+                        let wish = access.into();
+                        prop_assert_eq!(indexed.deciding(&c, &wish), plain.deciding(&c, &wish), "{:?} {:?}", c, access);
+                    }
+                }
+            }
+        }
+    }
+}
