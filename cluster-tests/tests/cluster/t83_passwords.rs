@@ -7,7 +7,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use raftmq_cluster_tests::{
-    Cluster, Connect, Filter, Ran, SOON, Setup, Will, eventually, program, run_program,
+    Cluster, Connect, Filter, Ran, RawClient, SOON, Setup, Will, eventually, packet, program,
+    run_program,
 };
 use serde_json::Value;
 use tempfile::TempDir;
@@ -335,4 +336,36 @@ async fn a_will_that_its_client_may_not_publish_is_refused_with_its_connect() {
     let with_will = |topic: &str| cluster.connect(1, "c").will(Will::new(topic, "gone"));
     assert_eq!(refused(with_will("no/will")).await, NOT_AUTHORIZED);
     with_will("yes/will").open().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn closed_connections_give_up_their_places_among_the_waiting_logins() {
+    let folder = folder("");
+    // Checking any password against this hash is so slow that 200 checks would outlast the test.
+    let slow = "bob:$7$1000000$AQIDBAUGBwgJCgsM$leyf5YjiHPmXd3UqOcOn91VQesnr8GZDLX1bCisTgv1NPj3LdxWFV4a9OC8S08HOJELpnZcbzD714Wr010RUDg==\n";
+    fs::write(folder.path().join("passwords"), slow).expect("the file");
+    let cluster = setup(1, &folder, PLUGIN).start().await;
+    let fields = ["MQTT", "device", "bob", "old"].map(packet::string);
+    // Version 4, with user name, password and a clean session.
+    let body = [&fields[0][..], &[4, 0xC2, 0, 0], &fields[1..].concat()].concat();
+    let mut devices = Vec::new();
+    for _ in 0..200 {
+        let mut device = RawClient::open(cluster.node(1).mqtt()).await;
+        device.send(&packet::framed(0x10, &body)).await;
+        devices.push(device);
+    }
+    let waiting = async |is_expected: fn(u64) -> bool| {
+        eventually("the number of waiting logins", SOON, async || {
+            let path = format!("/api/v1/plugins/1/{PLUGIN}");
+            let plugin = cluster.node(1).http().json(&path).await;
+            let waiting = plugin["attrs"]["waiting"].as_u64();
+            waiting
+                .filter(|count| is_expected(*count))
+                .ok_or(plugin.to_string())
+        })
+        .await
+    };
+    waiting(|count| count > 150).await;
+    drop(devices);
+    waiting(|count| count == 0).await;
 }

@@ -4,6 +4,7 @@
 use super::{
     auth_exchange::{self, ConnectStream},
     bans,
+    wait_until_serving::until_closed,
 };
 use crate::{
     config::Compatibility,
@@ -26,10 +27,19 @@ use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     topic,
 };
-use std::{net::SocketAddr, time::Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 /// Rate-limited, because refused clients retry at once.
 static DENIED_WILLS: LogLimit = LogLimit::new(10);
+
+/// How long a login goes on after its client has closed the connection. A client that only closed its sending side
+/// still gets its CONNACK from a node that is not busy.
+const CLOSED_GRACE: Duration = Duration::from_millis(100);
+/// The same for a client that has sent packets after CONNECT, which are handled if the login succeeds (§3.1.4).
+const CLOSED_GRACE_WITH_PACKETS: Duration = Duration::from_secs(1);
 
 /// Why a CONNECT is refused.
 pub(in crate::shard) struct Refusal {
@@ -118,7 +128,10 @@ pub(in crate::shard) async fn authorize(
         });
     }
     let (grant, authentication) = match request.authentication_method.take() {
-        None => (authenticate(shard, request, peer, listener).await?, None),
+        None => (
+            authenticate(shard, request, peer, connect_stream).await?,
+            None,
+        ),
         Some(name) => {
             let outcome =
                 auth_exchange::authenticate(shard, request, &name, connect_stream).await?;
@@ -210,8 +223,9 @@ async fn authenticate(
     shard: &ShardRef,
     request: &ConnectRequest,
     peer: SocketAddr,
-    listener: &Listener,
+    connect_stream: ConnectStream<'_>,
 ) -> Result<Grant, Refusal> {
+    let listener = connect_stream.listener;
     let extensions = Shard::enter(shard).extensions.get().clone();
     let settings = &listener.settings;
     let login_kind = LoginKind::new(request.is_certified, request.user_name.as_deref());
@@ -229,7 +243,12 @@ async fn authenticate(
         true => Decision::Pass,
         false => {
             let credentials = credentials(request, login_kind, peer, listener);
-            plugin::decide(&extensions.authenticators, credentials).await
+            // Dropping the decision gives up the client's place among those that wait for a plugin.
+            tokio::select! {
+                biased;
+                decision = plugin::decide(&extensions.authenticators, credentials) => decision,
+                () = Box::pin(abandoned(connect_stream)) => return Err(Refusal::hung_up()),
+            }
         }
     };
     let is_unanswered = matches!(decision, Decision::Unanswered);
@@ -250,6 +269,16 @@ async fn authenticate(
         Decision::Admit(grant) => Ok(grant),
         Decision::Deny(denial) => Err(refused_by_plugin(denial)),
     }
+}
+
+/// Returns when the client has closed the connection, and its login is no longer worth waiting for.
+async fn abandoned(connect_stream: ConnectStream<'_>) {
+    until_closed(connect_stream.stream, connect_stream.rest).await;
+    let grace = match connect_stream.rest.is_empty() {
+        true => CLOSED_GRACE,
+        false => CLOSED_GRACE_WITH_PACKETS,
+    };
+    tokio::time::sleep(grace).await;
 }
 
 fn credentials(

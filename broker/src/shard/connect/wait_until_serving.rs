@@ -76,7 +76,7 @@ impl ServingWait {
 }
 
 /// Returns when the client closes the connection. After `REST_BYTES_MAX` bytes it stops reading and never returns.
-async fn until_closed(stream: &Transport, rest: &mut Vec<u8>) {
+pub(super) async fn until_closed(stream: &Transport, rest: &mut Vec<u8>) {
     while rest.len() < REST_BYTES_MAX {
         if receive(stream, rest).await.is_none() {
             return;
