@@ -8,6 +8,8 @@
 //! | an orphan | the leader of the queues | [`Choice::in_turn`] |
 //! | a will | the table, on every node | [`Choice::in_turn`] |
 //!
+//! Unless the strategy [pins](ShareStrategy::pins) messages, a shard then passes over a member with a [`Load`].
+//!
 //! A strategy sees the [`Member`]s, which shards cache until the group changes, and the [`Choice`], which is built for
 //! each message. So an input that changes between messages belongs into `Choice`. No input may need another node's
 //! answer, because routing never waits.
@@ -57,6 +59,71 @@ impl ShareStrategy {
     /// The strategy with this [name](Self::name).
     pub fn named(name: &str) -> Option<ShareStrategy> {
         Self::ALL.iter().copied().find(|known| known.name() == name)
+    }
+
+    /// Whether certain messages must stay with one member, even if it is busy.
+    pub fn pins(self) -> bool {
+        match self {
+            Self::Random | Self::RoundRobin | Self::LocalFirst => false,
+            Self::Sticky | Self::HashClientid | Self::HashTopic => true,
+        }
+    }
+}
+
+/// A member is stalled when it has not acknowledged a message of this age.
+const STALLED_MS: u64 = 2_000;
+/// The same while messages wait behind its window. A member that keeps up clears a burst sooner.
+const STALLED_WITH_WAITING_MS: u64 = 500;
+/// The most other members that a job tries because of stalled members, and then because of full ones.
+const HOPS_FROM_STALLED_MAX: usize = 8;
+const HOPS_FROM_FULL_MAX: usize = 64;
+
+/// The messages that a member has not acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub struct Backlog {
+    /// The age of the oldest; 0 if there is none.
+    pub oldest_ms: u64,
+    /// The number of those that wait behind the window.
+    pub waiting: usize,
+    /// Whether the queue has no room for another.
+    pub is_full: bool,
+}
+
+/// How fit a member is for another job, the fittest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Load {
+    /// It keeps up.
+    Free,
+    /// It has room, but acknowledges late or never.
+    Stalled,
+    /// It would drop a message.
+    Full,
+}
+
+impl Backlog {
+    /// The load that this backlog means.
+    pub fn load(self) -> Load {
+        let stalled_ms = match self.waiting {
+            0 => STALLED_MS,
+            _ => STALLED_WITH_WAITING_MS,
+        };
+        match (self.is_full, self.oldest_ms >= stalled_ms) {
+            (true, _) => Load::Full,
+            (false, true) => Load::Stalled,
+            (false, false) => Load::Free,
+        }
+    }
+}
+
+impl Load {
+    /// A member with this load, in a group with `others` more, hands on a job that has made fewer hops than this.
+    pub fn hops_max(self, others: usize) -> usize {
+        let from_stalled = others.min(HOPS_FROM_STALLED_MAX);
+        match self {
+            Load::Free => 0,
+            Load::Stalled => from_stalled,
+            Load::Full => from_stalled + others.min(HOPS_FROM_FULL_MAX),
+        }
     }
 }
 
@@ -182,6 +249,17 @@ mod tests {
             publisher: "p",
             topic: "t",
         }
+    }
+
+    #[test]
+    fn a_job_that_is_handed_round_rests_with_a_member_of_the_lowest_load() {
+        let loads = [Load::Free, Load::Stalled, Load::Full];
+        for pattern in 0..3_usize.pow(4) {
+            let ring = [1, 3, 9, 27].map(|digit| loads[pattern / digit % 3]);
+            let hops = (0..).find(|hops| *hops >= ring[hops % 4].hops_max(3));
+            assert_eq!(hops.map(|hops| &ring[hops % 4]), ring.iter().min());
+        }
+        assert_eq!(Load::Full.hops_max(0), 0);
     }
 
     #[test]

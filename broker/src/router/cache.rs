@@ -74,11 +74,6 @@ struct SharedList {
 }
 
 impl SharedLists {
-    /// The cache's meter, which each list must charge.
-    pub fn meter(&self) -> &Arc<Meter> {
-        &self.meter
-    }
-
     /// The list for the filters `key` of `topic`. Calls `build` if there is no valid one, or no key.
     pub fn get_or_build<L: Any + Send + Sync>(
         &mut self,
@@ -300,7 +295,7 @@ mod tests {
             let (mut cache, _, account) = cache();
             for number in 0..1_000 {
                 let topic = format!("{number:topic_bytes$}");
-                cache.resolve(&topic, |_, _, lists| lists.meter().charge(list_bytes));
+                cache.resolve(&topic, |_, _, lists| lists.meter.charge(list_bytes));
                 assert!(!account.is_nearly_full());
                 assert!(cache.topics.len() * (topic_bytes + list_bytes) < SHARE_BYTES as usize);
             }
@@ -313,7 +308,7 @@ mod tests {
     #[test]
     fn a_list_that_is_computed_later_counts_and_one_huge_list_stays() {
         let (mut cache, _, _) = cache();
-        let route = cache.resolve("t", |_, _, lists| lists.meter().charge(0));
+        let route = cache.resolve("t", |_, _, lists| lists.meter.charge(0));
         let huge = route.another(SHARE_BYTES as usize);
         assert!(cache.get("t").is_some());
         let more: Vec<_> = (0..100).map(|_| route.another(50_000)).collect();

@@ -12,18 +12,18 @@ mod filter_set;
 mod merging;
 mod meter;
 mod pending;
+mod relief;
 #[cfg(test)]
 pub(crate) mod testing;
 mod wildcard_changes;
 
 pub use addressees::{Addressee, Recipient};
-pub use cache::{CacheOwner, SharedLists, TopicCache};
+pub use cache::{CacheOwner, TopicCache};
 pub(crate) use chooser::Chooser;
-pub use destinations::{
-    Destinations, GroupMember, LocalSubscriber, Resolver, ShardSet, ShareGroup,
-};
+pub use destinations::{GroupMember, LocalSubscriber, Resolver, ShardSet, ShareGroup};
 pub use explain::{DryRun, Explained, ExplainedGroup, Explanation, explain};
 pub use filter_set::FilterSet;
 pub use meter::{ALLOCATION_BYTES, Charge, Meter, bytes_of};
 pub use pending::{PendingRequest, PendingSubscription, PendingSubscriptions};
 pub use raftmq_mqtt::share::ShareStrategy;
+pub(crate) use relief::Relief;

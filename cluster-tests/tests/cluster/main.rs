@@ -3,6 +3,7 @@
 
 mod losses;
 mod memory;
+mod share_groups;
 mod t10_publish;
 mod t11_retained;
 mod t12_subscriptions;

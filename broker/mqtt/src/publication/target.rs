@@ -23,6 +23,17 @@ impl Target<'_> {
         numbers.filter_map(SubscriptionIdentifier::new)
     }
 
+    /// Whether the subscription has QoS 0.
+    pub fn is_qos_0(&self) -> bool {
+        self.options & 0b11 == 0
+    }
+
+    /// How often busy members of the share group have handed the message on. Each hop appends an identifier of 0, which
+    /// older nodes ignore.
+    pub fn hops(&self) -> usize {
+        self.packed_ids.len().saturating_sub(1)
+    }
+
     pub(super) fn frame_len(&self) -> usize {
         2 + self.client_id.len() + 4 + self.group.len() + 1 + 4 + 4 * self.packed_ids.len()
     }

@@ -398,6 +398,11 @@ impl Outbound {
             })
     }
 
+    /// Whether the queue has reached its limit.
+    pub fn is_full(&self) -> bool {
+        self.queue.is_full()
+    }
+
     /// The policy for QoS 0 messages while the client is offline.
     pub fn queued_qos_0(&self) -> QueuedQos0 {
         self.queue.qos_0()

@@ -117,6 +117,10 @@ impl Queue {
         self.messages = messages;
     }
 
+    pub fn is_full(&self) -> bool {
+        self.messages.len() >= self.limits.queue_messages_max as usize
+    }
+
     pub fn has_qos_0(&self) -> bool {
         self.qos_0 > 0
     }

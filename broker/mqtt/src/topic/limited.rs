@@ -2,11 +2,10 @@
 //! a limit of one. These are extensions (RMQTT has both, EMQX the second); MQTT leaves such filters to the server
 //! (§4.7.2).
 
-use super::{TopicError, validate_filter};
+use super::{TopicError, is_shared, validate_filter};
 
 const LIMIT: &str = "$limit/";
 const EXCLUSIVE: &str = "$exclusive/";
-const SHARE: &str = "$share/";
 
 /// Returns the maximum number of sessions (at least 1) and the validated topic filter. `None`: the text has no limit.
 ///
@@ -24,9 +23,10 @@ pub(super) fn split(text: &str) -> Result<Option<(u32, &str)>, TopicError> {
     if filter.is_empty() {
         return Err(TopicError::LimitFilterMissing);
     }
-    if [LIMIT, EXCLUSIVE, SHARE]
-        .iter()
-        .any(|prefix| filter.starts_with(prefix))
+    if is_shared(filter)
+        || [LIMIT, EXCLUSIVE]
+            .iter()
+            .any(|prefix| filter.starts_with(prefix))
     {
         return Err(TopicError::LimitNested);
     }
@@ -95,7 +95,7 @@ mod tests {
                 "{filter}"
             );
         }
-        for inner in ["$share/g/a", "$limit/2/a", "$exclusive/a"] {
+        for inner in ["$share/g/a", "$queue/a", "$limit/2/a", "$exclusive/a"] {
             let filter = format!("$exclusive/{inner}");
             assert_eq!(split(&filter), Err(TopicError::LimitNested), "{filter}");
         }

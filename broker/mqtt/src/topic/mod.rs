@@ -21,7 +21,7 @@ pub use delayed::{DELAY_SECONDS_MAX, DelayedName, DelayedNameError};
 pub use error::TopicError;
 pub use matching::matches;
 pub use relation::{covers, overlaps};
-pub use shared::{SharedFilter, validate_share_name};
+pub use shared::{SharedFilter, is_shared, validate_share_name};
 pub use tree::FilterTree;
 pub use validate::{LEVELS_MAX, TOPIC_BYTES_MAX, validate_filter, validate_name};
 

@@ -4,6 +4,21 @@
 use super::{TopicError, limited, validate_filter};
 
 const PREFIX: &str = "$share/";
+/// `$queue/<filter>` is short for `$share/$queue/<filter>`, as in EMQX.
+const QUEUE: &str = "$queue";
+
+/// The text after `$share/`, in which the name of the group comes first. `None`: the subscription is not shared.
+fn group_and_filter(text: &str) -> Option<&str> {
+    let is_short = text
+        .strip_prefix(QUEUE)
+        .is_some_and(|rest| rest.starts_with('/'));
+    text.strip_prefix(PREFIX).or(is_short.then_some(text))
+}
+
+/// Whether a topic filter begins with `$share/` or `$queue/`.
+pub fn is_shared(text: &str) -> bool {
+    group_and_filter(text).is_some()
+}
 
 /// A topic filter as SUBSCRIBE and UNSUBSCRIBE carry it, split and checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -17,13 +32,13 @@ pub struct SharedFilter<'a> {
 }
 
 impl<'a> SharedFilter<'a> {
-    /// Splits and checks a topic filter. `$share`, `$limit` and `$exclusive` without a slash after them are ordinary
+    /// Splits and checks a topic filter. `$share`, `$queue`, `$limit` and `$exclusive` without a slash after them are ordinary
     /// filters.
     ///
     /// # Errors
     /// The rule that it breaks [MQTT-4.8.2-1] [MQTT-4.8.2-2].
     pub fn parse(text: &'a str) -> Result<Self, TopicError> {
-        let Some(rest) = text.strip_prefix(PREFIX) else {
+        let Some(rest) = group_and_filter(text) else {
             return Self::unshared(text);
         };
         let (share, filter) = rest.split_once('/').ok_or_else(|| without_filter(rest))?;

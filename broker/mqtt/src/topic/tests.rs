@@ -8,6 +8,20 @@ use super::*;
 
 /// [MQTT-4.7.3-1], 3.1.1 [MQTT-4.7.3-1]
 #[test]
+fn queue_is_short_for_a_share_group_of_that_name() {
+    let short = SharedFilter::parse("$queue/jobs/#").expect("valid");
+    assert_eq!((short.share, short.filter), (Some("$queue"), "jobs/#"));
+    assert_eq!(SharedFilter::parse("$share/$queue/jobs/#"), Ok(short));
+    assert_eq!(
+        SharedFilter::parse("$queue/"),
+        Err(TopicError::ShareFilterMissing)
+    );
+    for ordinary in ["$queue", "$queues/a", "a/$queue/b"] {
+        assert_eq!(SharedFilter::parse(ordinary).map(|it| it.share), Ok(None));
+    }
+}
+
+#[test]
 fn an_empty_topic_is_refused() {
     assert_eq!(validate_name(""), Err(TopicError::Empty));
     assert_eq!(validate_filter(""), Err(TopicError::Empty));

@@ -151,7 +151,7 @@ impl Written for EgressEntry {
         check_topic("remote.topic", topic, LOCAL_TOPIC)?;
         let fixed = self.remote.qos.map(|q| qos("remote.qos", q)).transpose()?;
         let filter = checked_filter("local.topic_filter", &self.local.topic_filter)?;
-        if filter.starts_with("$share/") {
+        if raftmq_mqtt::topic::is_shared(&filter) {
             // A share group would split the messages, but the single runner needs all of them.
             return Err(
                 "local.topic_filter: one node forwards for the whole cluster, so there is \

@@ -381,7 +381,7 @@ fn subscription(filter: &str, qos: QoS) -> SubscribeFilter<'_> {
         filter,
         options: SubscriptionOptions {
             qos,
-            no_local: !filter.starts_with("$share/"),
+            no_local: !raftmq_mqtt::topic::is_shared(filter),
             retain_as_published: true,
             retain_handling: RetainHandling::SendIfNew,
         },

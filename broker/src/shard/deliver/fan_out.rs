@@ -223,7 +223,9 @@ impl Deliverer<'_> {
             self.lose(target.client_id, publication);
             return;
         };
-        self.deliver_local(publication, std::slice::from_ref(&own), None);
+        if !self.hand_on_if_busy(own.key(), publication) {
+            self.deliver_local(publication, std::slice::from_ref(&own), None);
+        }
     }
 
     /// The key of a session of this shard. Creates the session entry if the session exists only in the table.

@@ -14,9 +14,11 @@
 //! | `retained` | retained messages for new subscriptions |
 //! | `replay_order` | the subscriptions that wait for their retained messages |
 //! | `scarce` | holds messages back and shrinks queues when memory is scarce |
+//! | `busy_member` | passes a job of a stalled or full member of a share group to the next one |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
 
 mod acknowledged;
+mod busy_member;
 pub(super) mod cursor;
 mod enqueue;
 pub(super) mod fan_out;

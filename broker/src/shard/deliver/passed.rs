@@ -40,6 +40,7 @@ impl Deliverer<'_> {
                     ..publication
                 };
                 match subscriber {
+                    Some(subscriber) if self.hand_on_if_busy(subscriber.key(), &directed) => {}
                     Some(subscriber) => self.deliver_local(&directed, &[subscriber], None),
                     None if self.left_members.has_left(client_id, target.session) => {
                         self.deliver_directed(&directed);

@@ -154,13 +154,14 @@ impl Publishing<'_> {
         ack: AckId,
     ) {
         let mut is_awaited = publisher.durability == Durability::Disk;
-        let chooser = self.chooser(publication);
+        let (chooser, relief) = (self.chooser(publication), self.relief(publication));
         let mut draft = self.deliverer.records.draft(publication);
         for subscriber in route.everybody(self.engine, self.extensions, publication.topic) {
             is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
             draft.add_subscriber(subscriber);
         }
         for (group, member) in route.chosen_members(chooser) {
+            let member = relief.member(group, member);
             is_awaited |= member.is_queued() && !member.recipient.in_memory;
             draft.add_member(&group.name, member);
         }

@@ -114,6 +114,7 @@ impl Publishing<'_> {
         ack: Option<AckId>,
     ) {
         for (group, member) in route.chosen_members(self.chooser(publication)) {
+            let member = self.relief(publication).member(group, member);
             self.publish_to_member(publication, &group.name, member, source, ack);
         }
     }
@@ -136,11 +137,23 @@ impl Publishing<'_> {
             return;
         }
         let packed_ids = [member.subscription_id.to_le_bytes()];
+        self.send_to_member(publication, (group, member), &packed_ids, ack);
+    }
+
+    /// Sends a publication to the shard of a member that does not get it from a replicated queue.
+    #[inline]
+    pub(super) fn send_to_member(
+        &mut self,
+        publication: &Publication<'_>,
+        (group, member): (&str, &GroupMember),
+        packed_ids: &[[u8; 4]],
+        ack: Option<AckId>,
+    ) {
         let target = Target {
             client_id: &member.client_id,
             group,
             options: member.options,
-            packed_ids: &packed_ids,
+            packed_ids,
         };
         let directed = Publication {
             target: Some(target),

@@ -1,12 +1,22 @@
-//! Chooses the members of share groups for this shard's messages, and again when a member has left.
+//! Chooses the members of share groups for this shard's messages, and again when a member has left or is busy.
 //! [`raftmq_mqtt::share`] has the strategies.
 
 use super::Publishing;
-use crate::router::Chooser;
-use raftmq_mqtt::publication::Publication;
+use crate::router::{Chooser, Relief};
+use raftmq_mqtt::{codec::QoS, publication::Publication};
 use raftmq_store::queues::Source;
 
-impl Publishing<'_> {
+impl<'s> Publishing<'s> {
+    #[inline]
+    pub(super) fn relief(&self, publication: &Publication<'_>) -> Relief<'s> {
+        let (engine, clock) = (self.engine, self.clock);
+        Relief {
+            engine,
+            now_ms: clock.unix_ms(),
+            applies: publication.qos != QoS::AtMostOnce && !self.extensions.share_strategy.pins(),
+        }
+    }
+
     #[inline]
     pub(super) fn chooser<'p>(&self, publication: &Publication<'p>) -> Chooser<'p> {
         Chooser {
@@ -28,6 +38,29 @@ impl Publishing<'_> {
         }
     }
 
+    /// Passes a job that its busy member has handed on to the next member.
+    pub(in crate::shard) fn pass_to_next_member(&mut self, job: &Publication<'_>) {
+        let Some(from) = job.target else { return };
+        let route = self.route(job.topic);
+        let group = route.groups().iter().find(|g| *g.name == *from.group);
+        let Some(member) = group.and_then(|g| self.relief(job).next(g, from)) else {
+            return self.deliverer.lose(from.client_id, job);
+        };
+        let job = Publication {
+            target: None,
+            ..*job
+        };
+        let owned_at = self.deliverer.output.begin_relay();
+        if member.is_queued() && job.qos != QoS::AtMostOnce {
+            self.publish_to_member(&job, from.group, member, Source::Unchecked, None);
+        } else {
+            let mut packed_ids = vec![[0; 4]; from.hops() + 2];
+            packed_ids[0] = member.subscription_id.to_le_bytes();
+            self.send_to_member(&job, (from.group, member), &packed_ids, None);
+        }
+        self.deliverer.output.owns_clients_at(owned_at);
+    }
+
     /// Passes a message for a member that has left to another member.
     pub(in crate::shard) fn reassign(&mut self, client_id: &str, publication: &Publication<'_>) {
         let route = self.route(publication.topic);
@@ -43,6 +76,9 @@ impl Publishing<'_> {
             self.deliverer.lose(client_id, publication);
             return;
         };
+        let member = group.map_or(member, |group| {
+            self.relief(publication).member(group, member)
+        });
         let undirected = Publication {
             target: None,
             ..*publication

@@ -76,10 +76,21 @@ impl Subscriptions<'_> {
         self.counters.add(Metric::SessionUnsubscribed, gone);
     }
 
+    /// Whether the session has an ordinary subscription with this text. Version 0.2.0 stored `$queue/<filter>` so.
+    fn has_literally(&self, key: SessionKey, filter: &str) -> bool {
+        let (entry, table) = (
+            self.deliverer.sessions.get(key),
+            self.engine.store.table().read(),
+        );
+        let session = entry.and_then(|entry| table.session(&entry.client_id));
+        session.is_some_and(|session| session.is_subscribed(filter, None))
+    }
+
     /// The subscription to remove for a filter. An invalid filter is passed on, and the table reports that it did not
     /// exist.
     fn unsubscription(&self, key: SessionKey, filter: &str) -> v1::Subscription {
         let (share, filter) = match topic::SharedFilter::parse(filter) {
+            Ok(parsed) if parsed.share.is_some() && self.has_literally(key, filter) => ("", filter),
             Ok(parsed) => (parsed.share.unwrap_or_default(), parsed.filter),
             Err(_) => ("", filter),
         };

@@ -7,6 +7,7 @@ mod connections;
 mod messages;
 mod operator;
 mod rig;
+mod share_groups;
 mod subscriptions;
 mod three_shards;
 mod time;

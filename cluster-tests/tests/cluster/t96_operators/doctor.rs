@@ -29,7 +29,7 @@ pub(super) async fn advised(cluster: &Cluster, asked: u64, code: &str, advice: &
 }
 
 /// A group has two members on two nodes. The slow member acknowledges nothing, so its messages queue up. The other
-/// receives normally.
+/// joins later, because it would otherwise get the jobs of the slow one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_detects_a_stalled_member_of_a_share_group() {
     let cluster = Setup::nodes(3)
@@ -37,8 +37,6 @@ async fn every_node_detects_a_stalled_member_of_a_share_group() {
         .start()
         .await;
     cluster.links_up().await;
-    let quick = cluster.connect(1, "quick").open().await;
-    quick.subscribed("$share/workers/jobs/#", 1).await;
     let (mut slow, _) = RawClient::connect(cluster.node(2).mqtt(), 4, "slow", true).await;
     slow.send(&packet::subscribe(4, 1, "$share/workers/jobs/#", 1))
         .await;
@@ -50,6 +48,8 @@ async fn every_node_detects_a_stalled_member_of_a_share_group() {
             .await
             .expect("a publish");
     }
+    let quick = cluster.connect(1, "quick").open().await;
+    quick.subscribed("$share/workers/jobs/#", 1).await;
     for asked in cluster.ids() {
         let hot = found(&cluster, asked, "share_group_hot_member").await;
         assert_eq!(hot["evidence"]["client_id"], "slow", "{hot}");

@@ -28,9 +28,6 @@ enum Source<'a> {
     List(&'a [SubscribeFilter<'a>]),
 }
 
-/// The prefix of a shared subscription's filter `[MQTT-4.8.2-1]`.
-const SHARED: &str = "$share/";
-
 impl<'a> SubscribeFilters<'a> {
     /// Entries to encode.
     pub const fn new(list: &'a [SubscribeFilter<'a>]) -> Self {
@@ -42,7 +39,7 @@ impl<'a> SubscribeFilters<'a> {
         let mut len = 0;
         while !reader.is_empty() {
             let entry = read(version, &mut reader)?;
-            if entry.options.no_local && entry.filter.starts_with(SHARED) {
+            if entry.options.no_local && crate::topic::is_shared(entry.filter) {
                 return Err(DecodeError::NoLocalOnSharedSubscription);
             }
             len += 1;
