@@ -255,8 +255,8 @@ mod tests {
     fn a_job_that_is_handed_round_rests_with_a_member_of_the_lowest_load() {
         let loads = [Load::Free, Load::Stalled, Load::Full];
         for pattern in 0..3_usize.pow(4) {
-            let ring = [1, 3, 9, 27].map(|digit| loads[pattern / digit % 3]);
-            let hops = (0..).find(|hops| *hops >= ring[hops % 4].hops_max(3));
+            let ring = [1_usize, 3, 9, 27].map(|digit| loads[pattern / digit % 3]);
+            let hops = (0_usize..9).find(|hops| *hops >= ring[*hops % 4].hops_max(3));
             assert_eq!(hops.map(|hops| &ring[hops % 4]), ring.iter().min());
         }
         assert_eq!(Load::Full.hops_max(0), 0);

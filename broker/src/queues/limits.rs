@@ -1,10 +1,7 @@
 //! Turns this node's settings into the limits that records give to all nodes.
 
 use crate::{engine::Engine, engine_settings::EngineSettings};
-use raftmq_mqtt::{
-    session::{OutboundLimits, QueueDrop},
-    share::ShareStrategy,
-};
+use raftmq_mqtt::session::{OutboundLimits, QueueDrop};
 use raftmq_proto::versions::WITH_BUDGETS;
 use raftmq_store::{
     budget::Part,
@@ -60,9 +57,6 @@ pub(super) fn room(engine: &Engine) -> Option<Room> {
         bytes: engine.budget.of(Part::Queues).limit_bytes(),
         grows,
         refuses: engine.settings.refuses_when_full,
-        pins: matches!(
-            engine.extensions.current().share_strategy,
-            ShareStrategy::Sticky | ShareStrategy::HashClientid | ShareStrategy::HashTopic
-        ),
+        pins: engine.extensions.current().share_strategy.pins(),
     })
 }

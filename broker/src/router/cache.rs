@@ -270,7 +270,7 @@ mod tests {
     fn cache<T>() -> (TopicCache<T>, Arc<SharedTable>, Arc<Account>) {
         let (table, account) = (
             Arc::<SharedTable>::default(),
-            Account::new(SHARE_BYTES).into(),
+            Arc::new(Account::new(SHARE_BYTES)),
         );
         let cache = TopicCache::new(table.clone(), &account, CacheOwner::Shard(1));
         (cache, table, account)
@@ -337,8 +337,8 @@ mod tests {
     #[test]
     fn topics_share_a_list_until_one_of_its_filters_changes() {
         let (mut cache, table, _) = cache();
-        let mut builds = 0;
-        let mut list_of = |topic| {
+        let mut builds = 0_u32;
+        let mut list_of = |topic: &str| {
             let route = cache.resolve(topic, |_, topic, lists| {
                 lists.get_or_build(Some(&[]), topic, |_, _| {
                     builds += 1;

@@ -6,7 +6,6 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// [MQTT-4.7.3-1], 3.1.1 [MQTT-4.7.3-1]
 #[test]
 fn queue_is_short_for_a_share_group_of_that_name() {
     let short = SharedFilter::parse("$queue/jobs/#").expect("valid");
@@ -21,6 +20,7 @@ fn queue_is_short_for_a_share_group_of_that_name() {
     }
 }
 
+/// [MQTT-4.7.3-1], 3.1.1 [MQTT-4.7.3-1]
 #[test]
 fn an_empty_topic_is_refused() {
     assert_eq!(validate_name(""), Err(TopicError::Empty));

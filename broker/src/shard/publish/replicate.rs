@@ -6,9 +6,10 @@
 
 use super::{
     Publishing,
+    audience::Queued,
     parked::Gate,
     pending_acks::{AckId, ReplyTo},
-    route::{Queued, Route},
+    route::Route,
 };
 use crate::{
     config::Durability,

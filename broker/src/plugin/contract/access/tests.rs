@@ -261,7 +261,7 @@ fn a_request_tries_few_of_many_rules_about_other_clients_and_topics() {
         let tried = std::cell::Cell::new(0);
         let found = rules.first_position(&c, access, |rule| {
             tried.set(tried.get() + 1);
-            rule.applies(&c, &access.into())
+            rule.applies(&c, &AccessRequest::from(access))
         });
         assert_eq!(found, position, "{access:?}");
         assert!(tried.get() <= 2, "{access:?}");
@@ -316,7 +316,7 @@ mod index {
                 for filter in &asked {
                     let name = filter.replace(['+', '#'], "a");
                     for access in [Access::Subscribe(filter), Access::Publish(&name)] {
-                        let wish = access.into();
+                        let wish = AccessRequest::from(access);
                         prop_assert_eq!(indexed.deciding(&c, &wish), plain.deciding(&c, &wish), "{:?} {:?}", c, access);
                     }
                 }
