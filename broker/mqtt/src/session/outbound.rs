@@ -398,7 +398,7 @@ impl Outbound {
             })
     }
 
-    /// Whether the queue has reached its limit.
+    /// Whether another message in the queue would be at risk of a drop.
     pub fn is_full(&self) -> bool {
         self.queue.is_full()
     }

@@ -117,8 +117,13 @@ impl Queue {
         self.messages = messages;
     }
 
+    /// Whether the queue has its number of messages, or is large while memory is scarce.
     pub fn is_full(&self) -> bool {
+        /// Scarce memory halves the largest queues, so smaller ones than this are not at risk.
+        const LARGE_BYTES: usize = 1 << 20;
+        let is_scarce = |last: &Waiting| !last.message.has_plenty_of_room();
         self.messages.len() >= self.limits.queue_messages_max as usize
+            || (self.frame_bytes >= LARGE_BYTES && self.messages.back().is_some_and(is_scarce))
     }
 
     pub fn has_qos_0(&self) -> bool {
