@@ -98,14 +98,14 @@ groups:
           description: Clients read more slowly than is published for them; beyond mqtt.max_queued_messages for each session messages are dropped.
 
       - alert: RaftmqQueuesNearlyFull
-        # Every node holds all queues, so this is one alert for the cluster.
-        expr: max(raftmq_queues_bytes / raftmq_queues_limit_bytes) > 0.8
+        # Every node holds all queues, so this is one alert for the cluster. Older nodes export only the second ratio.
+        expr: max(raftmq_memory_used_bytes{part="queues"} / raftmq_memory_limit_bytes or raftmq_queues_bytes / raftmq_queues_limit_bytes) > 0.8
         for: 1m
         labels:
           severity: page
         annotations:
           summary: "The queues of persistent sessions use {{ $value | humanizePercentage }} of their memory"
-          description: At mqtt.max_queued_bytes, QoS 1 and 2 messages with a persistent subscriber are refused. raftmq ctl clients --sort queue shows the longest queues.
+          description: Near mqtt.max_queued_bytes, the largest queues drop messages or their publishers are refused. raftmq ctl clients --sort queue shows the longest queues.
 
       - alert: RaftmqQueuesLackDisk
         expr: max(raftmq_queues_lack_disk) == 1

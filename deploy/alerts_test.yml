@@ -283,6 +283,13 @@ tests:
       - series: raftmq_memory_limit_bytes{instance="m1:6060", part="caches"}
         values: 1000x10
     alert_rule_test:
+      - alertname: RaftmqQueuesNearlyFull
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: The queues of persistent sessions use 100% of their memory
+              description: Near mqtt.max_queued_bytes, the largest queues drop messages or their publishers are refused. raftmq ctl clients --sort queue shows the longest queues.
       - alertname: RaftmqMemoryNearlyFull
         eval_time: 4m
         exp_alerts: []
@@ -359,7 +366,7 @@ tests:
           - exp_labels: { severity: page }
             exp_annotations:
               summary: The queues of persistent sessions use 90% of their memory
-              description: At mqtt.max_queued_bytes, QoS 1 and 2 messages with a persistent subscriber are refused. raftmq ctl clients --sort queue shows the longest queues.
+              description: Near mqtt.max_queued_bytes, the largest queues drop messages or their publishers are refused. raftmq ctl clients --sort queue shows the longest queues.
 
   - name: disks without room for the queues
     interval: 1m

@@ -6,6 +6,7 @@ import { query } from "./api.js";
 import { askToDrain, askToUndrain, progressOf } from "./drain.js";
 import { bytes, count, microseconds, milliseconds, short, uptime } from "./format.js";
 import { follow } from "./live.js";
+import { lossNotice } from "./losses.js";
 import { askToJoin, askToRemove } from "./members.js";
 import { map } from "./map.js";
 import { addressOf, pages, roleOf, stateOf } from "./nodes.js";
@@ -21,18 +22,20 @@ const NARROW = matchMedia("(max-width: 699px)");
 /** @param {Element} view */
 export function open(view) {
   const tiles = h("dl", { class: "tiles", "aria-label": "Sums" });
+  const lost = h("div", {});
   const said = h("div", { class: "said", "aria-live": "polite" });
   const say = (/** @type {string} */ text) => show(said, notice("idle", text));
   const [nodes, machines, links] = ["Nodes", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
   const drawing = h("section", { class: "panel", "aria-label": "Map" });
   const join = adminButton("Add a node…", () => askToJoin(say), { "data-action": "join" });
-  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), tiles, nodes, said, drawing, machines, links);
+  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), tiles, lost, nodes, said, drawing, machines, links);
   /** @type {Live | null} */
   let latest = null;
   const draw = (/** @type {Live} */ live) => {
     latest = live;
     if (!live.nodes.length) return;
     update(tiles, sums(live));
+    update(lost, lossNotice(live.nodes));
     update(nodes, h("h2", {}, "Nodes"), nodeTable(live, say));
     drawing.hidden = live.nodes.length < 2;
     update(drawing, drawing.hidden ? null : [map(live, NARROW.matches), legend(live)]);

@@ -1,14 +1,28 @@
 // @ts-check
 // Clients that lost most messages in the last minutes, as the doctor counts them.
 
-import { failure, h, missing, show } from "./dom.js";
+import { failure, h, missing, notice, show } from "./dom.js";
 import { query } from "./api.js";
 import { examine } from "./findings.js";
-import { count } from "./format.js";
+import { count, plural } from "./format.js";
 import { table } from "./table.js";
 
 /** The doctor's code for such a client. */
 const LOST = "messages_lost";
+
+/** The reasons for which a subscriber misses messages that it expects: `Gravity::Grave` in the broker. */
+const GRAVE = ["no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "too_large"];
+
+/**
+ * A notice of such losses, because a burst leaves the rate at 0 a moment later.
+ * @param {import("./live.js").LiveNode[]} nodes
+ */
+export function lossNotice(nodes) {
+  const total = (/** @type {string} */ reason) => nodes.reduce((sum, node) => sum + (node.metrics?.[`messages.dropped.${reason}`] ?? 0), 0);
+  const parts = GRAVE.filter(total).map((reason) => `${plural(total(reason), "message")} (${reason.replaceAll("_", " ")})`);
+  if (!parts.length) return null;
+  return notice("bad", `Lost since the nodes started: ${parts.join(", ")}. `, h("a", { href: `#/events${query({ event: "dropped" })}` }, "Show the clients"));
+}
 
 /**
  * Fills `place` with a table of these clients.

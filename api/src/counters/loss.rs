@@ -84,8 +84,8 @@ reasons! {
         "Nothing, if this was intended. The log names the address that gave the order.";
     QueueFull, MessagesDroppedQueueFull, Grave,
         "its queue is full",
-        "Find out why the client is offline or slow, or raise mqtt.max_queued_messages. If nobody needs the session any \
-         more, end it: raftmq ctl kick CLIENTID";
+        "Find out why the client is offline or slow. Raise mqtt.max_queued_messages if it is a number, otherwise \
+         node.max_memory. If nobody needs the session any more, end it: raftmq ctl kick CLIENTID";
     SessionEnded, MessagesDroppedSessionEnded, Chosen,
         "its session ended with its connection, by Clean Start or by an operator's order",
         "A client that needs its queued messages must connect with a Session Expiry Interval and without Clean Start.";

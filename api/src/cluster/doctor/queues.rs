@@ -1,6 +1,6 @@
 //! The replicated queues of persistent sessions: their limit, and replicas that lag or differ.
 
-use raftmq_store::budget::WARNING_PERCENT;
+use raftmq_store::budget::{Part, WARNING_PERCENT};
 use serde_json::json;
 
 use super::{Evidence, Finding, Severity};
@@ -37,15 +37,21 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         findings.extend(not_compared(evidence));
     }
     findings.extend(differing(evidence));
-    findings.extend(filled(&group));
+    findings.extend(filled(evidence, &group));
     findings.extend(unimported(evidence));
     findings.extend(without_disk_space(evidence, &group));
     findings.extend(unequal_limits(evidence, &group));
     findings
 }
 
-fn filled(group: &QueuesGroup) -> Option<Finding> {
-    let (bytes, limit) = (group.bytes, group.max_bytes);
+fn filled(evidence: &Evidence, group: &QueuesGroup) -> Option<Finding> {
+    // The account also counts the queues themselves. Nodes of older versions report only the messages.
+    let accounts = answered(&evidence.nodes)
+        .filter_map(|(_, answer)| answer.memory.as_ref())
+        .flat_map(|memory| &memory.parts)
+        .filter(|part| part.name == Part::Queues.name());
+    let used = accounts.map(|account| account.used_bytes);
+    let (bytes, limit) = (used.fold(group.bytes, u64::max), group.max_bytes);
     let (used_mib, limit_mib) = (bytes as f64 / MIB, limit as f64 / MIB);
     let used =
         format!("The queues of persistent sessions hold {used_mib:.1} of {limit_mib:.1} MiB");
@@ -164,7 +170,7 @@ fn not_compared(evidence: &Evidence) -> Option<Finding> {
 mod tests {
     use super::super::testing::{codes, healthy, node, silent};
     use super::*;
-    use crate::node::QueuesState;
+    use crate::node::{MemoryPart, MemoryState, QueuesState};
 
     /// Three nodes with a limit of 100 bytes, with `change` applied to each.
     fn cluster(change: impl Fn(u64, &mut QueuesState)) -> Evidence {
@@ -194,6 +200,24 @@ mod tests {
         assert_eq!(found(|_, q| q.bytes = 80), "queues_nearly_full");
         assert_eq!(found(|_, q| q.bytes = 100), "queues_full");
         assert_eq!(found(|_, q| q.lacks_disk_space = true), "queues_lack_disk");
+    }
+
+    #[test]
+    fn the_memory_of_empty_queues_counts_towards_the_warning() {
+        let mut evidence = cluster(|_, q| q.bytes = 40);
+        let part = MemoryPart {
+            name: "queues".into(),
+            used_bytes: 80,
+            ..Default::default()
+        };
+        let memory = MemoryState {
+            parts: vec![part],
+            ..Default::default()
+        };
+        if let Ok(answer) = &mut evidence.nodes[0].answer {
+            answer.memory = Some(memory);
+        }
+        assert_eq!(codes(&findings(&evidence)), ["queues_nearly_full"]);
     }
 
     #[test]

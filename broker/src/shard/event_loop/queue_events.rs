@@ -105,7 +105,7 @@ impl Shard {
         if lost.reason == LossReason::NoRoom {
             self.engine.budget.of(Part::Queues).count_limited();
         }
-        // Plugins have one reason for each kind of event that RMQTT knows.
+        // Receivers of web hooks compare the reason, so these two keep the words of earlier versions.
         let reason = match lost.reason {
             LossReason::SessionExpired => LossReason::SessionEnded,
             LossReason::NoRoom => LossReason::QueueFull,
