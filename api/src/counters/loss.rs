@@ -1,4 +1,4 @@
-//! The reasons for which a node drops a message. Counters, log lines, events and findings all take their words from here.
+//! The reasons for which a node drops a message. Counters, log lines, events and findings take their words from here.
 
 use super::Metric;
 

@@ -1,4 +1,4 @@
-//! Finds the longest, oldest and fullest queues of persistent sessions, and the sessions that will expire with messages.
+//! Finds the longest, oldest and fullest queues of persistent sessions, and those that will expire with messages.
 //!
 //! A round visits all sessions, a bounded number in each second. So the message path keeps no index for these figures,
 //! and a million sessions make them older, not more expensive.

@@ -53,7 +53,7 @@ impl BudgetWatch {
                     part,
                     used_bytes,
                     limit_bytes,
-                    "a part of the memory budget has reached {WARNING_PERCENT} % of its limit; raftmq ctl doctor has advice"
+                    "a part of the memory budget has reached {WARNING_PERCENT} % of its limit; see raftmq ctl doctor"
                 ),
                 Change::Relieved => tracing::info!(
                     part,

@@ -1,5 +1,5 @@
-//! Each loss of messages is in the log, the counters, `/tail` and the doctor's findings, once in the cluster. Gauges and
-//! findings warn before it.
+//! Each loss of messages is in the log, the counters, `/tail` and the doctor's findings, once in the cluster. Gauges
+//! and findings warn before it.
 
 use raftmq_cluster_tests::{Cluster, RawClient, START, Setup, Tail, eventually, packet};
 use serde_json::Value;

@@ -11,6 +11,7 @@ use crate::{
         sessions::SessionKey,
     },
 };
+use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Expiry, Origin, Publication},
@@ -88,6 +89,10 @@ impl Publishing<'_> {
         match (ack, decision) {
             (Some(ack), Some(Ok(Outcome::Retained))) => self.table_decided(ack, Condition::Met),
             (Some(ack), _) => self.table_decided(ack, Condition::Failed),
+            // Keeping the publisher's name until now would cost each retained message an allocation.
+            (None, Some(Err(_))) => self
+                .deliverer
+                .count_loss("", None, LossReason::NotStored, 1),
             (None, _) => {}
         }
     }
