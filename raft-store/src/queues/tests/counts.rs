@@ -4,7 +4,11 @@ use super::*;
 
 /// Compares the sums with a recount. All tests do so after each record.
 pub(super) fn check(queues: &Queues) {
-    for (_, queue) in queues.iter() {
+    // A recount of a long queue after each record would take quadratic time.
+    for (_, queue) in queues
+        .iter()
+        .filter(|(_, queue)| queue.delivery_count() <= 1_000)
+    {
         let weights = queue
             .after(0)
             .map(|delivery| queues.messages.weight(delivery));
