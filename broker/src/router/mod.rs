@@ -12,6 +12,7 @@ mod filter_set;
 mod merging;
 mod meter;
 mod pending;
+mod relief;
 #[cfg(test)]
 pub(crate) mod testing;
 mod wildcard_changes;
@@ -25,3 +26,4 @@ pub use filter_set::FilterSet;
 pub use meter::{ALLOCATION_BYTES, Charge, Meter, bytes_of};
 pub use pending::{PendingRequest, PendingSubscription, PendingSubscriptions};
 pub use raftmq_mqtt::share::ShareStrategy;
+pub(crate) use relief::Relief;

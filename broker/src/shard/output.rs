@@ -378,8 +378,9 @@ mod tests {
     use crate::shard::event_loop::mailbox::Mail;
     use crate::shard::testing::{Wakes, keys, publication};
 
-    fn three_shards() -> (Output, Vec<Arc<Mailbox>>) {
-        let mailboxes = Mailbox::for_shards(3, &raftmq_store::budget::Budget::default());
+    fn three_shards() -> (Output, [Arc<Mailbox>; 3]) {
+        let all = Mailbox::for_shards(3, &raftmq_store::budget::Budget::default());
+        let mailboxes = std::array::from_fn(|shard| all[shard].clone());
         (Output::new(ShardId(0), &mailboxes), mailboxes)
     }
 

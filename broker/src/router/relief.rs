@@ -1,10 +1,8 @@
 //! Passes over the members of a share group whose replicated queues are stalled or full. Every node has these queues.
 //! Other members count as free here, because their own shards hand their jobs on.
 
-use crate::{
-    engine::Engine,
-    router::{GroupMember, ShareGroup},
-};
+use super::{GroupMember, ShareGroup};
+use crate::engine::Engine;
 use raftmq_mqtt::{
     publication::Target,
     share::{Backlog, Load},
@@ -16,7 +14,7 @@ const COMPARED_MAX: usize = 32;
 
 /// Corrects the strategy's choice for one message.
 #[derive(Clone, Copy)]
-pub(super) struct Relief<'a> {
+pub(crate) struct Relief<'a> {
     pub engine: &'a Engine,
     /// Unix milliseconds.
     pub now_ms: u64,
