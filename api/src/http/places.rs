@@ -45,6 +45,9 @@ struct Ledger {
     holding: Holding,
     /// The part of `holding` that running handlers have.
     working_bytes: u64,
+    /// The bytes of closed connections, until their tasks run and free them. A thousand other tasks can run first.
+    closed: HashMap<u64, u64>,
+    closed_bytes: u64,
     /// By [`Cause`]: the time of the last line, and the connections closed since.
     logged: [(Option<Instant>, u64); 2],
 }
@@ -117,6 +120,8 @@ impl Ledger {
             return;
         };
         occupant.closing.notify_one();
+        self.closed.insert(id, occupant.bytes());
+        self.closed_bytes += occupant.bytes();
         let (last, closed) = &mut self.logged[cause as usize];
         *closed += 1;
         if last.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
@@ -178,6 +183,8 @@ impl Places {
                 last_id: 0,
                 holding: account.holding(),
                 working_bytes: 0,
+                closed: HashMap::new(),
+                closed_bytes: 0,
                 logged: Default::default(),
             }),
         })
@@ -273,6 +280,14 @@ impl Place {
         self.closing.notified().await;
     }
 
+    /// Whether the connection may read. A large one pauses while closed connections still hold more than the share.
+    pub(super) fn may_read(&self) -> bool {
+        let ledger = self.places.ledger();
+        let is_behind = ledger.closed_bytes > ledger.holding.account().limit_bytes();
+        let own = ledger.occupants.get(&self.id);
+        own.is_some_and(|own| !is_behind || own.bytes() == 0)
+    }
+
     pub(super) fn received(&self, bytes: usize) {
         self.change(|occupant| {
             occupant.received += bytes as u64;
@@ -302,7 +317,9 @@ impl Place {
         loop {
             {
                 let ledger = self.places.ledger();
-                if ledger.working_bytes <= ledger.holding.account().limit_bytes() {
+                if ledger.working_bytes + ledger.closed_bytes
+                    <= ledger.holding.account().limit_bytes()
+                {
                     break;
                 }
                 ledger.holding.account().count_limited();
@@ -339,7 +356,9 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.places.ledger().remove(self.id);
+        let mut ledger = self.places.ledger();
+        ledger.remove(self.id);
+        ledger.closed_bytes -= ledger.closed.remove(&self.id).unwrap_or(0);
         self.places.work_ended.notify_one();
     }
 }
@@ -372,7 +391,13 @@ mod tests {
         assert!(!is_closed(&large), "a single answer may exceed the share");
         small.wait_with(SHARE / 10);
         assert!(is_closed(&large) && !is_closed(&small) && !is_closed(&working));
-        drop((working, large, small));
+        assert!(
+            !small.may_read(),
+            "the memory of the closed connection is not free yet"
+        );
+        drop(large);
+        assert!(small.may_read());
+        drop((working, small));
         assert_eq!((account.used_bytes(), account.limited()), (0, 1));
     }
 
