@@ -308,8 +308,10 @@ impl Queue {
     /// The [removable](Queue::removable) deliveries that wait behind those in flight.
     pub fn unsent(&self, numbers: RangeInclusive<u64>) -> impl Iterator<Item = (usize, &Delivery)> {
         let in_flight = self.in_flight();
+        // No window holds QoS 0 back, and it must not come twice.
+        let may_be_sent = |d: &Delivery| d.qos == 0 && d.packet_id != 0 && self.is_connected();
         self.removable(numbers)
-            .filter(move |(at, d)| *at >= in_flight && d.stage != Stage::Sent)
+            .filter(move |(at, d)| *at >= in_flight && d.stage != Stage::Sent && !may_be_sent(d))
     }
 
     fn lazy_reach(&self) -> LazyCell<usize, impl FnOnce() -> usize> {

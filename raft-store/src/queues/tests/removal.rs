@@ -64,6 +64,14 @@ fn only_unsent_deliveries_of_the_named_claim_expire() {
 }
 
 #[test]
+fn qos_0_does_not_count_as_unsent_while_the_connection_may_send_it() {
+    let mut replica = Replica::connected(ROOMY);
+    replica.fill(&[1, 1, 0, 1]);
+    let unsent = replica.queue().unsent(0..=4).map(|(_, d)| d.number);
+    assert!(unsent.eq([4]));
+}
+
+#[test]
 fn a_job_moves_once_and_only_to_a_queue_with_room() {
     let mut replica = Replica::offline(ROOMY);
     replica.fill(&[2; 5]);
