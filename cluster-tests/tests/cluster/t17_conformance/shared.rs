@@ -168,9 +168,10 @@ async fn pending_messages_of_a_member_go_to_another_member_after_its_clean_start
             .await;
         drop(leaves);
         let mut leaves = Talk::clean(&cluster, node, 5, "leaves").await;
-        for payload in ["sent", "held back"] {
-            assert_eq!(stays.message().await.payload, payload);
-        }
+        // The unsent message can move first, while its member is only offline.
+        let mut payloads = [stays.message().await.payload, stays.message().await.payload];
+        payloads.sort();
+        assert_eq!(payloads, ["held back", "sent"]);
         leaves.silent().await;
         stranger.silent().await;
     }
