@@ -276,7 +276,12 @@ impl Deliverer<'_> {
             };
             subscribed.get_or_insert_with(read).contains(filter)
         };
-        for subscription in subscriptions {
+        // A filter without wildcards and without a retained message need not wait in memory.
+        let table = self.engine.store.table();
+        let may_match = |it: &RetainedRequest| {
+            it.filter.contains(['+', '#']) || table.read().retained(&it.filter).is_some()
+        };
+        for subscription in subscriptions.into_iter().filter(may_match) {
             if !replay.ended.contains(&subscription.filter) || is_subscribed(&subscription.filter) {
                 replay.subscriptions.push(ActiveRequest {
                     since: subscription.since.unwrap_or(now),

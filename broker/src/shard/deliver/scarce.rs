@@ -1,6 +1,7 @@
 //! Deliveries while memory is scarce: messages wait in the queues, and the largest queues lose messages.
 
 use super::{Deliverer, enqueue::Enqueued};
+use crate::log_limit::LogLimit;
 use crate::shard::{
     records::RecordBuffer,
     sessions::{
@@ -18,6 +19,8 @@ use std::collections::BinaryHeap;
 
 /// A tight shard fills an out-buffer only up to this size, plus one message.
 const TIGHT_OUT_BYTES: usize = 4 << 10;
+
+static REPLAY_ENDED: LogLimit = LogLimit::new(10);
 
 /// On a tight shard, queues a message instead of copying it into an out-buffer. `None`: the caller offers it as usual,
 /// because it is small and the client keeps up, or because the usual rules keep it out of the buffer.
@@ -124,6 +127,17 @@ impl Deliverer<'_> {
     fn halve_queue(&mut self, key: SessionKey, bytes: u64) -> Option<u64> {
         let mut dequeued = self.begin_dequeuing();
         let entry = self.sessions.get_mut(key)?;
+        // An offline client cannot be disconnected, so its replay would displace the clients that are connected.
+        if entry.connection.is_none() && entry.replay.take().is_some() {
+            self.engine.budget.of(Part::Sessions).count_limited();
+            if REPLAY_ENDED.admit(self.clock.now).is_some() {
+                tracing::warn!(
+                    client_id = &*entry.client_id,
+                    "memory is short, so this offline client will not get the rest of its retained messages"
+                );
+            }
+            return Some(held_bytes(entry));
+        }
         let outbound = &mut entry.session.outbound;
         if outbound.queue_len() == 0 || (outbound.kept_bytes() as u64) > bytes / 2 {
             return None;
