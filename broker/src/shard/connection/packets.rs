@@ -288,9 +288,13 @@ impl Reader<'_> {
         let is_busy = self.entry(key).is_some_and(|entry| {
             // Clients publish to a topic without waiting for its SUBACK, so the subscription must take effect first.
             let is_subscribing = entry.connection.as_ref().is_some_and(|c| c.requests > 0);
-            is_subscribing || entry.session.inbound.deferred() >= PENDING_ACKS_PER_CLIENT_MAX
+            let deferred = entry.session.inbound.deferred();
+            // Each parked record has a deferred acknowledgement.
+            is_subscribing
+                || deferred >= PENDING_ACKS_PER_CLIENT_MAX
+                || (deferred > 0 && self.publishing.has_parked_too_much(key))
         });
-        is_busy || self.publishing.has_parked_too_much(key) || is_any_mailbox_full(self.engine)
+        is_busy || is_any_mailbox_full(self.engine)
     }
 }
 

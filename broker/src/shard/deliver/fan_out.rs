@@ -112,7 +112,39 @@ impl Deliverer<'_> {
         }
         let variable = publication.payload.len() + publication.topic.len();
         let copy_bytes = variable + publication.properties.len() + DELIVERY_BYTES;
-        let has_room = self.has_room_for(copy_bytes * own.len());
+        let bytes = copy_bytes * own.len();
+        match self.memory.spend(bytes) {
+            true => self.deliver_each::<true>(publication, own, from, epoch_max),
+            false => self.deliver_weighed(publication, own, from, epoch_max, bytes),
+        }
+    }
+
+    /// Weighs the shard first, because its credit does not cover the `bytes` of all copies.
+    #[cold]
+    #[inline(never)]
+    fn deliver_weighed(
+        &mut self,
+        publication: &Publication<'_>,
+        own: &[OwnSubscriber],
+        from: Option<SessionKey>,
+        epoch_max: u64,
+        bytes: usize,
+    ) {
+        match self.weigh_for(bytes) {
+            true => self.deliver_each::<true>(publication, own, from, epoch_max),
+            false => self.deliver_each::<false>(publication, own, from, epoch_max),
+        }
+    }
+
+    /// `HAS_ROOM` is a constant, so that the usual loop has no check of the memory.
+    #[inline(always)]
+    fn deliver_each<const HAS_ROOM: bool>(
+        &mut self,
+        publication: &Publication<'_>,
+        own: &[OwnSubscriber],
+        from: Option<SessionKey>,
+        epoch_max: u64,
+    ) {
         let mut counts = DeliveryCounts::default();
         let reporting = self.reporting(publication.topic);
         let is_read_later =
@@ -150,7 +182,7 @@ impl Deliverer<'_> {
             }
             let delivery = subscriber.delivery(publication);
             let before = counts.delivered;
-            let offered = if !has_room
+            let offered = if !HAS_ROOM
                 && let Some(held) = hold_back(
                     (key, &mut *entry),
                     &mut message,

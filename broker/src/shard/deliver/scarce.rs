@@ -70,7 +70,7 @@ impl Deliverer<'_> {
     }
 
     #[cold]
-    fn weigh_for(&mut self, bytes: usize) -> bool {
+    pub(super) fn weigh_for(&mut self, bytes: usize) -> bool {
         self.weigh();
         self.memory.spend(bytes);
         self.memory.has_room_for(bytes)

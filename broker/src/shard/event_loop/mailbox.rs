@@ -105,6 +105,7 @@ impl Mailbox {
     }
 
     /// The bytes of the publications that wait.
+    #[inline(always)]
     pub fn waiting_bytes(&self) -> usize {
         self.waiting_bytes.load(Ordering::Relaxed)
     }
@@ -136,6 +137,7 @@ impl Mailbox {
     }
 
     /// Whether no more publications should be put in for now.
+    #[inline(always)]
     pub fn is_full(&self) -> bool {
         self.bytes_max.is_some_and(|max| self.waiting_bytes() > max)
     }
