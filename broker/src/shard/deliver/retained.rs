@@ -266,18 +266,13 @@ impl Deliverer<'_> {
             return;
         };
         let replay = entry.replay.get_or_insert_default();
-        let mut subscribed: Option<FxHashSet<String>> = None;
-        let mut is_subscribed = |filter: &str| {
-            let read = || {
-                let table = self.engine.store.table().read();
-                let all = table.subscriptions_of(&entry.client_id);
-                let plain = all.filter(|s| s.share().is_none());
-                plain.map(|s| s.filter.to_string()).collect()
-            };
-            subscribed.get_or_insert_with(read).contains(filter)
+        let table = self.engine.store.table();
+        let is_subscribed = |filter: &str| {
+            let table = table.read();
+            let session = table.session(&entry.client_id);
+            session.is_some_and(|session| session.is_subscribed(filter, None))
         };
         // A filter without wildcards and without a retained message need not wait in memory.
-        let table = self.engine.store.table();
         let may_match = |it: &RetainedRequest| {
             it.filter.contains(['+', '#']) || table.read().retained(&it.filter).is_some()
         };
