@@ -6,7 +6,7 @@ use std::ops::{Index, IndexMut};
 /// The most items in one allocation. An insertion or removal moves at most this many.
 const CHUNK_MAX: usize = 256;
 
-/// Items in the order that the comparison of [`Sorted::find`] defines.
+/// Items in the order that the comparison of `Sorted::find` defines.
 #[derive(Clone, Debug)]
 pub struct Sorted<T>(Form<T>);
 
