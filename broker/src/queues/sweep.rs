@@ -49,6 +49,8 @@ pub(super) struct Sweep {
 struct Notes {
     /// The epoch, and whether the client is connected.
     connection: (u64, bool),
+    /// When a pass first saw `connection`.
+    seen_ms: u64,
     /// The number of the last delivery in flight, and since when it is that.
     window_end: (u64, u64),
     /// The deliveries up to this number are read.
@@ -83,6 +85,7 @@ impl Sweep {
         }
         let mut round = Round {
             queues,
+            table,
             heirs: Heirs::new(queues, table, now_ms, rules.ordinary_places),
             rules,
             now_ms,
@@ -128,6 +131,7 @@ fn places_after((jobs, bytes): (usize, usize), rules: Rules) -> usize {
 
 struct Round<'s, 'r> {
     queues: &'s Queues,
+    table: &'s Table,
     heirs: Heirs<'s>,
     rules: Rules,
     now_ms: u64,
@@ -143,10 +147,17 @@ impl<'s> Round<'s, '_> {
         if notes.connection != connection {
             *notes = Notes {
                 connection,
+                seen_ms: self.now_ms,
                 ..Notes::default()
             };
         }
-        if queue.is_connected() && !self.hangs(queue, notes) {
+        // A client that returns at once keeps its jobs. So does an ended session, whose orphans keep their order.
+        let is_unread = match queue.is_connected() {
+            true => self.hangs(queue, notes),
+            false => self.now_ms.abs_diff(notes.seen_ms) >= PAUSE_MS,
+        };
+        let known = self.table.session(queue.client_id());
+        if !is_unread || known.is_none_or(|known| known.id != session) {
             return true;
         }
         // A member that only hangs gives nothing to one with a backlog, or two slow ones would swap theirs for ever.
@@ -392,7 +403,7 @@ mod tests {
         leave(&mut cluster, absent);
         cluster.connect(1, "ordinary", 0);
         cluster.subscribe("ordinary", "g/t", 1, 0);
-        for (now_ms, left) in [(2_000, 2), (4_000, 0)] {
+        for (now_ms, left) in [(2_000, 5), (4_000, 2), (6_000, 0)] {
             pass(&mut sweep, &mut cluster, MOVES, now_ms);
             assert_eq!(length(&cluster, absent), left);
         }
