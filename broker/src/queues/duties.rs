@@ -70,6 +70,8 @@ pub struct Duties {
     hints: Mutex<Hints>,
     wake: Notify,
     pub(crate) chosen_ends: ChosenEnds,
+    /// See [`limits::await_room`].
+    pub(super) room_awaited: tokio::sync::OnceCell<()>,
 }
 
 #[derive(Default)]

@@ -7,7 +7,39 @@ use raftmq_store::{
     budget::Part,
     queues::{DropPolicy, Growth, QueueLimits, Room, WAITING_MAX_BEFORE_AUTO},
 };
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, time::Duration};
+
+/// A new cluster needs two polls of 100 ms and two commits to set its room.
+const ROOM_WAIT_MAX: Duration = Duration::from_secs(2);
+const ROOM_POLL: Duration = Duration::from_millis(10);
+
+/// Holds the first persistent sessions of a new cluster until the queues know their room. They would otherwise drop
+/// messages by the rules of the earlier protocol. A process waits once, and not if a member is older or down.
+pub(crate) async fn await_room(engine: &Engine) {
+    let store = &engine.store;
+    let is_expected = || {
+        let versions = store.peer_versions();
+        let may_speak = |node: u64| {
+            let is_up = store.table().read().is_node_up(node.into());
+            is_up && versions.common(node).is_none_or(|it| it >= WITH_BUDGETS)
+        };
+        let is_set = store.queues().read().room().is_some();
+        !is_set
+            && versions.own().newest_version >= WITH_BUDGETS
+            && store.members().into_keys().all(may_speak)
+    };
+    let waiting = async {
+        while is_expected() {
+            engine.queue_duties.wake();
+            tokio::time::sleep(ROOM_POLL).await;
+        }
+    };
+    let once = || async { _ = tokio::time::timeout(ROOM_WAIT_MAX, waiting).await };
+    let awaited = &engine.queue_duties.room_awaited;
+    if !awaited.initialized() {
+        Box::pin(awaited.get_or_init(once)).await;
+    }
+}
 
 /// The limits of a queue for a claim or an import. The caller may hold the table's lock.
 pub(crate) fn queue_limits(

@@ -27,7 +27,7 @@ mod sweep;
 pub use duties::Duties;
 pub(crate) use forwarding::{carry_all, carry_places};
 pub(crate) use gauges::count_offline;
-pub(crate) use limits::{notice_protocol, queue_limits};
+pub(crate) use limits::{await_room, notice_protocol, queue_limits};
 pub(crate) use observer::{Lost, News, Passed};
 pub use purge::{PurgeError, purge};
 

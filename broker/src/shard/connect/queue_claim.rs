@@ -75,6 +75,7 @@ pub(super) async fn claim_queue(
     let Some(claim) = won.queue else {
         return Ok(());
     };
+    crate::queues::await_room(&engine).await;
     crate::queues::notice_protocol(&engine);
     let window = request.receive_maximum.min(settings.max_inflight);
     let limits = crate::queues::queue_limits(&engine, settings, settings.outbound_limits, window);

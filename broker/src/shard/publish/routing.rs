@@ -188,8 +188,9 @@ impl Publishing<'_> {
         if publication.retain
             && let Err(why) = may_retain(self.engine, limits, &Candidate::from(&publication))
         {
-            // With a full disk, system messages are still published, without RETAIN: monitoring needs them then.
-            if publication.origin != Origin::System || why != NotRetained::DiskFull {
+            // With a full disk or table, system messages are still published, without RETAIN: monitoring needs them then.
+            let is_full = matches!(why, NotRetained::DiskFull | NotRetained::TableFull);
+            if publication.origin != Origin::System || !is_full {
                 let _ = answer.send(PublishOutcome::NotRetained(why));
                 return;
             }

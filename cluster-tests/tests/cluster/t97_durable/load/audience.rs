@@ -34,8 +34,8 @@ impl Audience {
             if qos == 2 && !(is_group && topic == DELAYED) {
                 self.assert_once(topic);
             }
-            // The clocks of the nodes order delayed messages. The repeat of a QoS 1 message may go to another member.
-            if topic != DELAYED && (qos == 2 || !is_group) {
+            // The clocks of the nodes order delayed messages. The jobs of an absent member reach another one late.
+            if topic != DELAYED && !is_group {
                 self.assert_order(publisher);
             }
         }
