@@ -22,8 +22,8 @@ const SHARDS_PERCENT: u64 = 60;
 const LINKS_PERCENT: u64 = 10;
 /// The cache checks its limit, and reports to the account, whenever it has grown by this many bytes.
 const STEP_BYTES: usize = 8 * 1024;
-/// A cache may always hold this multiple of its largest list, which makes room for all lists of one route. Otherwise each
-/// message to a very large audience would build them again.
+/// A cache may always hold this multiple of its largest list, which makes room for all lists of one route. Otherwise
+/// each message to a very large audience would build them again.
 const LISTS_OF_A_ROUTE: usize = 5;
 /// The bytes of one entry in a hash map, which can be less than half full.
 const SLOT_BYTES: usize = 80;

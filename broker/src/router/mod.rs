@@ -12,7 +12,6 @@ mod filter_set;
 mod merging;
 mod meter;
 mod pending;
-mod relief;
 #[cfg(test)]
 pub(crate) mod testing;
 mod wildcard_changes;
@@ -26,4 +25,3 @@ pub use filter_set::FilterSet;
 pub use meter::{ALLOCATION_BYTES, Charge, Meter, bytes_of};
 pub use pending::{PendingRequest, PendingSubscription, PendingSubscriptions};
 pub use raftmq_mqtt::share::ShareStrategy;
-pub(crate) use relief::Relief;

@@ -32,8 +32,8 @@ pub struct SharedFilter<'a> {
 }
 
 impl<'a> SharedFilter<'a> {
-    /// Splits and checks a topic filter. `$share`, `$queue`, `$limit` and `$exclusive` without a slash after them are ordinary
-    /// filters.
+    /// Splits and checks a topic filter. `$share`, `$queue`, `$limit` and `$exclusive` without a slash after them are
+    /// ordinary filters.
     ///
     /// # Errors
     /// The rule that it breaks [MQTT-4.8.2-1] [MQTT-4.8.2-2].

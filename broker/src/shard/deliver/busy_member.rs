@@ -1,8 +1,8 @@
 //! Hands a job on from a share group member that is stalled or full.
 //!
 //! Only the member's own shard knows the load of a session without a replicated queue. So that shard passes the job to
-//! the next member, whose shard decides in the same way. A job counts its hops, so it comes to rest when all members are
-//! busy. A full member hands on for more hops than a stalled one, so the job rests where there is room.
+//! the next member, whose shard decides in the same way. A job counts its hops, so it comes to rest when all members
+//! are busy. A full member hands on for more hops than a stalled one, so the job rests where there is room.
 
 use super::Deliverer;
 use crate::{

@@ -13,6 +13,7 @@
 //! | `replicate` | the records of a message for persistent sessions, or with QoS 2 from one |
 //! | `parked` | QoS 2 records that wait for the table |
 //! | `share_group` | chooses the member of a share group |
+//! | `relief` | passes over members whose replicated queues are stalled or full |
 //! | `retain` | stores retained messages in the table |
 //! | `delay` | `$delayed` messages |
 //! | `forwarded` | messages that other shards, other nodes and the table have routed here |
@@ -26,6 +27,7 @@ mod packet_id;
 pub(super) mod parked;
 pub(super) mod pending_acks;
 mod pledged_route;
+mod relief;
 mod replicate;
 mod retain;
 pub(super) mod route;

@@ -1,8 +1,8 @@
 //! Chooses the members of share groups for this shard's messages, and again when a member has left or is busy.
 //! [`raftmq_mqtt::share`] has the strategies.
 
-use super::Publishing;
-use crate::router::{Chooser, Relief};
+use super::{Publishing, relief::Relief};
+use crate::router::Chooser;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use raftmq_store::queues::Source;
 

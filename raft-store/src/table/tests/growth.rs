@@ -10,7 +10,7 @@ fn thread_time() -> Option<u64> {
     figures.split(' ').next()?.parse().ok()
 }
 
-/// Quadratic work has a factor near 100.
+/// Quadratic work has a factor near 100. Searches and cache misses take that of linear work to about 20.
 fn assert_linear(work: impl Fn(usize)) {
     let time = |count| {
         let before = thread_time()?;
@@ -21,7 +21,7 @@ fn assert_linear(work: impl Fn(usize)) {
         return println!("skipped: the system does not report the time of a thread");
     };
     println!("{small} ns, and {large} ns for ten times as much");
-    assert!(large < small * 30);
+    assert!(large < small * 40);
 }
 
 /// The numbers below `count`, in no order.

@@ -1,5 +1,5 @@
-//! Finds the rules that can concern a request, so that it does not pay for thousands of rules about other users, clients
-//! and topics. The index may name a rule that does not apply, but never misses one.
+//! Finds the rules that can concern a request, so that it does not pay for thousands of rules about other users,
+//! clients and topics. The index may name a rule that does not apply, but never misses one.
 
 use super::{Access, AccessRules, Permission, Principal, Rule, TopicPattern};
 use crate::plugin::contract::placeholder;

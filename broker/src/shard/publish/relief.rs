@@ -1,8 +1,10 @@
 //! Passes over the members of a share group whose replicated queues are stalled or full. Every node has these queues.
 //! Other members count as free here, because their own shards hand their jobs on.
 
-use super::{GroupMember, ShareGroup};
-use crate::engine::Engine;
+use crate::{
+    engine::Engine,
+    router::{GroupMember, ShareGroup},
+};
 use raftmq_mqtt::{
     publication::Target,
     share::{Backlog, Load},
@@ -14,7 +16,7 @@ const COMPARED_MAX: usize = 32;
 
 /// Corrects the strategy's choice for one message.
 #[derive(Clone, Copy)]
-pub(crate) struct Relief<'a> {
+pub(super) struct Relief<'a> {
     pub engine: &'a Engine,
     /// Unix milliseconds.
     pub now_ms: u64,
