@@ -44,7 +44,7 @@ pub(super) struct Sweep {
     given: FxHashMap<SessionId, (usize, usize)>,
 }
 
-/// What is known of one queue while its connection, or its lack of one, lasts.
+/// The findings of earlier passes about one queue. A connect or disconnect of its client resets them.
 #[derive(Default)]
 struct Notes {
     /// The epoch, and whether the client is connected.

@@ -9,7 +9,7 @@ use super::{Session, Table};
 const SESSION_BYTES: u64 = 420;
 /// A subscription in its session and in the routing index.
 const SUBSCRIPTION_BYTES: u64 = 190;
-/// What a member of a share group needs in addition, if it is alone in its group.
+/// The additional memory of a shared subscription. A member that is alone in its group needs the most.
 const SHARED_BYTES: u64 = 400;
 /// The entry of a limited subscription among the holders of its filter.
 pub(super) const LIMITED_BYTES: u64 = 320;

@@ -1,4 +1,4 @@
-//! What a node may propose when the table is nearly full.
+//! A node admits or refuses commands while the table is nearly full.
 
 use raftmq_proto::v1::{self, op::Kind};
 
