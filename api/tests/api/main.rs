@@ -11,7 +11,6 @@ mod contract;
 mod cors;
 mod dashboard;
 mod delayed;
-mod documentation;
 mod drain;
 mod explain;
 mod exposition;
