@@ -26,7 +26,7 @@ readonly scratch
 children=()
 killed=0
 
-# Endpoints that never finish or would disrupt the test. /tail has its own check below; t94 and t95 cover draining and
+# Endpoints that never finish or would disrupt the test. /tail has its own check below; cluster tests cover draining and
 # removing nodes.
 readonly left_out=(
     --exclude-path /api/v1/tail --exclude-operation-id drain_node

@@ -4,7 +4,7 @@ use raftmq_cluster_tests::{Browser, Cluster, Http, Page, SOON, Setup, eventually
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::t93_dashboard::{assert_quiet, base, dashboard, pictures, view};
+use super::{assert_quiet, base, dashboard, pictures, view};
 
 /// The confirm and cancel buttons of the open dialog. A dialog that just closed may still precede it in the DOM.
 const CONFIRM: &str = "dialog[open] [data-action=confirm]";

@@ -43,7 +43,7 @@ async fn try_join(cluster: &Cluster, asked: u64, node: u64) -> Answer {
 }
 
 /// Adds a node to the cluster, retrying until that succeeds. Returns the response.
-pub(super) async fn join(cluster: &Cluster, asked: u64, node: u64) -> Value {
+pub(crate) async fn join(cluster: &Cluster, asked: u64, node: u64) -> Value {
     eventually(&format!("node {node} is let in"), START, async || {
         let answer = try_join(cluster, asked, node).await;
         match answer.status {
@@ -66,7 +66,7 @@ async fn remove(cluster: &Cluster, asked: u64, node: u64) -> Value {
 }
 
 /// Waits until each of these nodes lists exactly `members`, all as voters that serve.
-pub(super) async fn members_become(cluster: &Cluster, asked: &[u64], members: &[u64]) {
+pub(crate) async fn members_become(cluster: &Cluster, asked: &[u64], members: &[u64]) {
     eventually(&format!("members {members:?}"), START, async || {
         for &id in asked {
             let overview = cluster.node(id).http().try_json("/api/v1/cluster").await?;

@@ -6,7 +6,7 @@ use raftmq_cluster_tests::{Cluster, SOON, START, Seed, eventually};
 
 use super::kills_or;
 use super::load::{Load, setup};
-use crate::t95_membership::{join, members_become};
+use crate::membership::changes::{join, members_become};
 
 async fn random_moment(seed: &mut Seed) {
     tokio::time::sleep(Duration::from_millis(seed.below(300) as u64)).await;

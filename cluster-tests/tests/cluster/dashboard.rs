@@ -3,7 +3,9 @@
 //! With `RAFTMQ_PICTURES=<folder>` the phone test also writes a screenshot of every view to that folder.
 
 mod actions;
+mod buttons;
 mod cleanup;
+mod non_member;
 mod outage;
 
 use std::path::PathBuf;

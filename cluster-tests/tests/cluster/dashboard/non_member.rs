@@ -2,7 +2,7 @@
 
 use raftmq_cluster_tests::{Browser, Cluster, SOON, START, eventually, run_program};
 
-use crate::t93_dashboard::{base, view};
+use super::{base, view};
 
 const UNKNOWN: &str = "unknown here";
 const JOIN: &str = "raftmq ctl join 2";

@@ -2,7 +2,7 @@
 
 use raftmq_cluster_tests::{LinkState, START, Setup, eventually};
 
-use crate::t95_membership::{join, members_become};
+use super::changes::{join, members_become};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_replacement_logs_one_error_which_names_the_join() {

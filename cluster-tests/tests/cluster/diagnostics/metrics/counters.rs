@@ -15,22 +15,34 @@ use super::traffic::{asked, connect_v5, published, raw, refused, subscribed, too
 const ELSEWHERE: [(&str, &str); 15] = [
     (
         "client.connack.unavailable.error",
-        "t68_metrics/unavailable.rs",
+        "diagnostics/metrics/unavailable.rs",
     ),
-    ("client.throttled", "t74_listener_limits.rs"),
-    ("listener.connections.delayed", "t74_listener_limits.rs"),
-    ("listener.connections.refused", "t74_listener_limits.rs"),
-    ("listener.handshake.error", "t73_transports/certificates.rs"),
-    ("messages.acked.bridge", "t99_bridge/forwarding.rs"),
-    ("messages.delivered.bridge", "t99_bridge/forwarding.rs"),
-    ("messages.dropped.expired", "t14_mqtt5/queues.rs"),
-    ("messages.dropped.node_down", "t68_metrics/gauges.rs"),
-    ("messages.dropped.not_stored", "losses.rs"),
-    ("messages.dropped.session_expired", "losses.rs"),
-    ("messages.dropped.slow_reader", "t14_mqtt5/queues.rs"),
-    ("messages.nonsubscribed.bridge", "t99_bridge/forwarding.rs"),
-    ("messages.not_retained", "t11_retained.rs"),
-    ("messages.publish.bridge", "t99_bridge/forwarding.rs"),
+    ("client.throttled", "transports/listener_limits.rs"),
+    (
+        "listener.connections.delayed",
+        "transports/listener_limits.rs",
+    ),
+    (
+        "listener.connections.refused",
+        "transports/listener_limits.rs",
+    ),
+    ("listener.handshake.error", "transports/certificates.rs"),
+    ("messages.acked.bridge", "plugins/bridge/forwarding.rs"),
+    ("messages.delivered.bridge", "plugins/bridge/forwarding.rs"),
+    ("messages.dropped.expired", "mqtt/version_5/queues.rs"),
+    (
+        "messages.dropped.node_down",
+        "diagnostics/metrics/gauges.rs",
+    ),
+    ("messages.dropped.not_stored", "diagnostics/losses.rs"),
+    ("messages.dropped.session_expired", "diagnostics/losses.rs"),
+    ("messages.dropped.slow_reader", "mqtt/version_5/queues.rs"),
+    (
+        "messages.nonsubscribed.bridge",
+        "plugins/bridge/forwarding.rs",
+    ),
+    ("messages.not_retained", "mqtt/retained.rs"),
+    ("messages.publish.bridge", "plugins/bridge/forwarding.rs"),
 ];
 
 /// Reasons for drops that no test of a cluster counts. They take the same path from `LossReason` to their counter as

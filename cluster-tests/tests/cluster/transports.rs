@@ -2,6 +2,7 @@
 
 mod certificates;
 mod haproxy_failover;
+mod listener_limits;
 mod load_balancer;
 mod mosquitto_clients;
 mod rumqttc_client;

@@ -7,7 +7,7 @@
 //! than in a release build, but show the same changes. They also depend on the compiler.
 //!
 //! After an improvement or a justified regression, regenerate the files on a machine that does nothing else:
-//! `RAFTMQ_WRITE_COST=1 cargo nextest run --workspace --locked -E 'test(t19_cost)'`
+//! `RAFTMQ_WRITE_COST=1 cargo nextest run --workspace --locked -E 'test(cost::instructions)'`
 
 mod recorded;
 mod traffic;

@@ -1,5 +1,6 @@
 //! `/routes/explain` predicts deliveries correctly on every node.
 
+mod acl;
 mod plugins;
 
 use raftmq_cluster_tests::{Client, Cluster, Filter, SOON, START, Setup, eventually};

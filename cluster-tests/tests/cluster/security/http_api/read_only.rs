@@ -3,7 +3,7 @@
 use raftmq_cluster_tests::{Browser, SOON, START, Setup, eventually, run_program};
 
 use super::{guarded, http};
-use crate::t93_dashboard::dashboard;
+use crate::dashboard::dashboard;
 
 const READER: (&str, &str) = ("RAFTMQ_HTTP_READ_ONLY_TOKEN", "s3cr3t-reader");
 

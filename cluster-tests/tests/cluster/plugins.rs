@@ -1,11 +1,14 @@
 //! Any node lists, configures, loads and unloads the plugins of any node at runtime. Plugins follow their configuration
 //! files.
 
+mod bridge;
 mod connect_rules;
 mod http_address;
 mod placeholders;
 mod share_strategies;
 mod startup;
+mod sys_topic;
+mod web_hook;
 
 use raftmq_cluster_tests::{
     Client, Cluster, Filter, Message, RawClient, SOON, Setup, Version, Will, eventually,

@@ -1,0 +1,5 @@
+//! Disks that are slow, nearly full or full.
+
+mod full;
+mod nearly_full;
+mod slow;

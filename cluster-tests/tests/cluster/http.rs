@@ -1,0 +1,9 @@
+//! The endpoints of the HTTP API, asked on every node.
+
+mod clients;
+mod dashboard_endpoints;
+mod errors;
+mod large_responses;
+mod openapi;
+mod publish;
+mod rows;

@@ -1,0 +1,7 @@
+//! Nodes start, stop, drain, join and leave.
+
+pub(crate) mod changes;
+mod drain;
+mod graceful_stop;
+mod replacement_log;
+mod start_order;

@@ -1,0 +1,16 @@
+//! MQTT on a healthy cluster: routing, retained messages, wills, extensions, and the rules of the standards.
+
+mod bad_packets;
+mod before_suback;
+mod conformance;
+mod delayed;
+mod fence;
+mod large_values;
+mod limited_subscriptions;
+mod protocol_rules;
+mod publish;
+mod retained;
+mod share_groups;
+mod subscriptions;
+mod version_5;
+mod wills;

@@ -1,0 +1,7 @@
+//! Logins, bans, the protection of the HTTP API, and TLS between nodes.
+
+mod authentication;
+mod bans;
+mod cluster_tls;
+mod http_api;
+mod passwords;

@@ -1,0 +1,7 @@
+//! The commands of `raftmq`, and its refusals to start.
+
+mod convert;
+mod ctl;
+mod dev;
+mod startup_errors;
+mod verify;
