@@ -50,15 +50,15 @@ async fn connects(cluster: &Cluster) -> Result<u64, String> {
 }
 
 /// Waits for `count` more CONNECTs than `before`.
-async fn come(cluster: &Cluster, before: u64, count: u64) {
-    eventually("they connect", START, async || {
-        let came = connects(cluster).await? - before;
-        (came >= count).then_some(()).ok_or(came.to_string())
+async fn wait_for_connects(cluster: &Cluster, before: u64, count: u64) {
+    eventually("the clients connect", START, async || {
+        let added = connects(cluster).await? - before;
+        (added >= count).then_some(()).ok_or(added.to_string())
     })
     .await;
 }
 
-async fn are_subscribed(cluster: &Cluster, subscribers: &mut [Subscriber]) {
+async fn wait_for_subscriptions(cluster: &Cluster, subscribers: &mut [Subscriber]) {
     for subscriber in subscribers {
         let path = format!("/api/v1/subscriptions/{}", subscriber.id);
         eventually(&subscriber.id.clone(), START, async || {
@@ -72,8 +72,8 @@ async fn are_subscribed(cluster: &Cluster, subscribers: &mut [Subscriber]) {
     }
 }
 
-async fn get_the_news(cluster: &Cluster, subscribers: &mut [Subscriber]) {
-    are_subscribed(cluster, subscribers).await;
+async fn assert_delivery(cluster: &Cluster, subscribers: &mut [Subscriber]) {
+    wait_for_subscriptions(cluster, subscribers).await;
     let publisher = cluster.connect(1, "publisher").open().await;
     publisher.publish("news", 1, "x").await.expect("PUBACK");
     for subscriber in subscribers {
@@ -96,12 +96,12 @@ async fn mosquitto_clients_wait_for_a_majority() {
     }
     // The clients connect while the last node still has its lease, and again after it has expired.
     let mut all = subscribers(&cluster);
-    come(&cluster, 0, 9).await;
+    wait_for_connects(&cluster, 0, 9).await;
     for id in [2, 3] {
         cluster.node_mut(id).start();
     }
     cluster.all_ready().await;
-    get_the_news(&cluster, &mut all).await;
+    assert_delivery(&cluster, &mut all).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -112,7 +112,7 @@ async fn a_connect_completes_when_the_majority_is_back_in_time() {
     }
     cluster.not_ready(1, SOON).await;
     let connecting = tokio::spawn(cluster.connect(1, "patient").try_open());
-    come(&cluster, 0, 1).await;
+    wait_for_connects(&cluster, 0, 1).await;
     for id in [2, 3] {
         cluster.node(id).sigcont();
     }
@@ -131,19 +131,19 @@ async fn mosquitto_clients_survive_a_drain_and_a_stop() {
         .start()
         .await;
     let mut all = subscribers(&cluster);
-    are_subscribed(&cluster, &mut all).await;
+    wait_for_subscriptions(&cluster, &mut all).await;
 
     let before = connects(&cluster).await.expect("a count");
     let path = "/api/v1/nodes/1/drain";
     let http = cluster.node(2).http();
     assert_eq!(http.put(path).await.status, 200);
-    come(&cluster, before, 6).await;
+    wait_for_connects(&cluster, before, 6).await;
     assert_eq!(http.delete(path).await.status, 200);
-    are_subscribed(&cluster, &mut all).await;
+    wait_for_subscriptions(&cluster, &mut all).await;
 
     let exit = cluster.node_mut(1).sigterm_and_wait(START).await;
     assert_eq!(exit.code, Some(0), "{}", exit.log);
     cluster.node_mut(1).start();
     cluster.all_ready().await;
-    get_the_news(&cluster, &mut all).await;
+    assert_delivery(&cluster, &mut all).await;
 }
