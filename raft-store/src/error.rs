@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::identity::IdentityError;
-use crate::log::LogOpenError;
+use crate::storage::identity::IdentityError;
+use crate::storage::log::LogOpenError;
 
 /// Why a store cannot be opened. The text says what to do.
 #[derive(Debug, thiserror::Error)]

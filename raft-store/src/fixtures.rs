@@ -8,19 +8,19 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use raftmq_proto::versions::Spoken;
 
-use crate::applied::{Followers, Observer, Phase};
-use crate::checkpoints::Checkpoints;
+use crate::commands::applied::{Followers, Observer, Phase};
+use crate::commands::checkpoints::Checkpoints;
+use crate::commands::fence::Fence;
+use crate::commands::progress::Progress;
+use crate::commands::settled::Settled;
 use crate::config::{Limits, StoreConfig, Timing};
-use crate::failure::Failure;
-use crate::fence::Fence;
-use crate::identity::DataDir;
-use crate::lease::Lease;
-use crate::lives::LivesView;
-use crate::local::LocalNode;
-use crate::progress::Progress;
-use crate::settled::Settled;
-use crate::snapshot::DurableSnapshot;
-use crate::state_machine::StateMachine;
+use crate::liveness::lease::Lease;
+use crate::liveness::live_nodes::LivesView;
+use crate::membership::local::LocalNode;
+use crate::raft::state_machine::StateMachine;
+use crate::storage::failure::Failure;
+use crate::storage::identity::DataDir;
+use crate::storage::snapshot::DurableSnapshot;
 use crate::table::{SharedTable, TableEvent};
 
 /// An observer that ignores everything.

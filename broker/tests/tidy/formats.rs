@@ -18,7 +18,7 @@ const FORMATS: [(&str, &str, &str); 9] = [
     ),
     (
         "Raft log",
-        "raft-store/src/log/disk.rs",
+        "raft-store/src/storage/log/disk.rs",
         r"const FORMAT: Format = Format \{[^}]+version: ",
     ),
     (
@@ -43,7 +43,7 @@ const FORMATS: [(&str, &str, &str); 9] = [
     ),
     (
         "identity",
-        "raft-store/src/identity.rs",
+        "raft-store/src/storage/identity.rs",
         r"\nconst FORMAT_VERSION: u32 = ",
     ),
     (

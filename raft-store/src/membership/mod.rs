@@ -12,6 +12,8 @@
 //!
 //! The leader may die after any step, so the current leader completes unfinished changes (`reconcile`).
 //!
+//! - `formation`: the first members of a new cluster.
+//! - `local`: this node's identity and status flags.
 //! - `request`: forwards requests to the leader.
 //! - `admit`, `remove`: the leader's checks and first steps.
 //! - `reconcile`: the leader's later steps.
@@ -21,6 +23,8 @@
 //! - `removal_watch`: stops the old members of a recovered cluster.
 
 mod admit;
+pub(crate) mod formation;
+pub(crate) mod local;
 mod queues;
 pub(crate) mod recall;
 pub(crate) mod reconcile;
@@ -36,14 +40,14 @@ use std::time::{Duration, Instant};
 use openraft::ChangeMembers;
 use raftmq_proto::v1 as proto;
 
-use crate::batcher::ProposalQueue;
 use crate::clock::Moment;
-use crate::groups::Group;
-use crate::leader::LeaderLink;
-use crate::leadership_transfer::LeadershipTransfer;
-use crate::lives::LivesView;
-use crate::local::LocalNode;
-use crate::raft_types::{Member, Membership, RaftMetrics};
+use crate::commands::batcher::ProposalQueue;
+use crate::liveness::live_nodes::LivesView;
+use crate::membership::local::LocalNode;
+use crate::raft::groups::Group;
+use crate::raft::leader::LeaderLink;
+use crate::raft::leadership_transfer::LeadershipTransfer;
+use crate::raft::types::{Member, Membership, RaftMetrics};
 use crate::table::SharedTable;
 
 /// Timeout for a leadership transfer.

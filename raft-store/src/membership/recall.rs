@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::clock::Moment;
-use crate::leader::LeaderLink;
-use crate::lease::Lease;
+use crate::liveness::lease::Lease;
+use crate::raft::leader::LeaderLink;
 
 /// Polling interval while the removal is under way.
 const LOOK: Duration = Duration::from_millis(50);

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use raftmq_proto::v1::{self as proto, membership_reply::Result as Reply, membership_request};
 
 use super::{MembershipChange, MembershipError, Mode, Wish};
-use crate::leader::Leader;
-use crate::raft_types::Member;
+use crate::raft::leader::Leader;
+use crate::raft::types::Member;
 use crate::store::Store;
 
 /// Timeouts for finding a leader and for its answer.

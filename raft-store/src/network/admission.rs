@@ -11,7 +11,7 @@ use raftmq_proto::v1::RaftHeader;
 use tonic::Status;
 
 use super::refusal_log::RefusalLog;
-use crate::local::LocalNode;
+use crate::membership::local::LocalNode;
 use crate::table::SharedTable;
 
 pub(crate) struct Admission {

@@ -36,7 +36,7 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The connection for the requests of a group.
 pub(crate) fn purpose_of(group: u32) -> pool::Purpose {
     match group {
-        crate::raft_types::TABLE_GROUP => pool::Purpose::Raft,
+        crate::raft::types::TABLE_GROUP => pool::Purpose::Raft,
         _ => pool::Purpose::Queues,
     }
 }

@@ -11,7 +11,7 @@ use super::MESSAGE_BYTES_MAX;
 use super::dialer::Dialer;
 use super::peer_channel::PeerChannel;
 use crate::config::{Peer, Timing};
-use crate::raft_types::Member;
+use crate::raft::types::Member;
 
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -29,11 +29,11 @@ use super::process_exits::ProcessExits;
 use super::{purpose_of, snapshot_stream};
 use crate::clock::Moment;
 use crate::config::Timing;
-use crate::leader::LeaderSeen;
-use crate::lease::quorum::QuorumContact;
-use crate::local::LocalNode;
-use crate::raft_types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
-use crate::wire::{ToRaft, ToWire};
+use crate::liveness::lease::quorum::QuorumContact;
+use crate::membership::local::LocalNode;
+use crate::raft::leader::LeaderSeen;
+use crate::raft::types::{LogId, Member, RaftMetrics, ServerMetrics, Snapshot, TypeConfig, Vote};
+use crate::raft::wire::{ToRaft, ToWire};
 
 /// Pause after a failed request. Short: while it lasts the peer gets no heartbeats.
 const BACKOFF: Duration = Duration::from_millis(50);

@@ -12,25 +12,25 @@ use tonic::{Status, Streaming};
 
 use super::admission::Admission;
 use super::snapshot_stream;
-use crate::abdication::Served;
-use crate::batcher::EncodedBatch;
-use crate::batcher::merger::SubmitError;
 use crate::clock::{Moment, millis, unix_ms};
-use crate::failure::Failure;
-use crate::groups::Groups;
-use crate::leader::LeaderSeen;
-use crate::leader_duties::LeaderDuties;
-use crate::local::LocalNode;
-use crate::log::LogStore;
+use crate::commands::batcher::EncodedBatch;
+use crate::commands::batcher::merger::SubmitError;
+use crate::commands::progress::Progress;
+use crate::commands::settled::Settled;
+use crate::liveness::leader_duties::LeaderDuties;
+use crate::membership::local::LocalNode;
 use crate::membership::recall::Recall;
 use crate::membership::{Members, Mode, request};
-use crate::progress::Progress;
 use crate::queue_log::{self, Urgency, health::Health};
-use crate::raft_types::{LogEntry, LogId, Raft, TABLE_GROUP, TypeConfig, Vote};
-use crate::read_index::Scope;
+use crate::raft::abdication::Served;
+use crate::raft::groups::Groups;
+use crate::raft::leader::LeaderSeen;
+use crate::raft::read_index::Scope;
+use crate::raft::types::{LogEntry, LogId, Raft, TABLE_GROUP, TypeConfig, Vote};
+use crate::raft::wire::{Incomplete, ToRaft, ToWire};
 use crate::rollback::contradiction;
-use crate::settled::Settled;
-use crate::wire::{Incomplete, ToRaft, ToWire};
+use crate::storage::failure::Failure;
+use crate::storage::log::LogStore;
 
 /// Timeout for the first part of a snapshot.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -124,7 +124,7 @@ impl ServiceParts {
 
     /// Must run to completion even if the candidate cancels the request: see [`QuorumContact::close`].
     ///
-    /// [`QuorumContact::close`]: crate::lease::quorum::QuorumContact::close
+    /// [`QuorumContact::close`]: crate::liveness::lease::quorum::QuorumContact::close
     async fn vote(&self, request: proto::VoteRequest) -> Result<proto::VoteReply, Status> {
         self.working()?;
         let header = self.admission.raft(request.header)?;

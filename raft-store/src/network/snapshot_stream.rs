@@ -4,8 +4,8 @@
 //! disk. There is an idle timeout, but no limit on the duration of the whole transfer.
 //!
 //! Both sides also check the file against the checksum that it has itself, because Raft ends when it cannot install a
-//! snapshot. The sender breaks off at a damaged file, which [compaction](crate::compaction) then replaces. The receiver's
-//! check covers senders before protocol 6.
+//! snapshot. The sender breaks off at a damaged file, which [compaction](crate::storage::compaction) then
+//! replaces. The receiver's check covers senders before protocol 6.
 //!
 //! openraft 0.9 sends no heartbeats to a node that is receiving a snapshot. So each part counts as a heartbeat, and so
 //! does the installation. Otherwise the receiver would stand for election, raise its term, and have to refuse the
@@ -29,10 +29,10 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use super::refusal_log::RefusalLog;
-use crate::groups::Group;
-use crate::raft_types::{Raft, Snapshot, Vote};
-use crate::snapshot::{self, FileCheck, SnapshotFile};
-use crate::wire::{ToRaft, ToWire};
+use crate::raft::groups::Group;
+use crate::raft::types::{Raft, Snapshot, Vote};
+use crate::raft::wire::{ToRaft, ToWire};
+use crate::storage::snapshot::{self, FileCheck, SnapshotFile};
 
 const CHUNK_BYTES: usize = 512 << 10;
 /// Chunks read ahead of the network.

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_proto::v1::ProbeReply;
 
-use crate::leader::LeaderLink;
-use crate::raft_types::{LogId, Vote};
-use crate::wire::{ToRaft, ToWire};
+use crate::raft::leader::LeaderLink;
+use crate::raft::types::{LogId, Vote};
+use crate::raft::wire::{ToRaft, ToWire};
 
 /// This node's answer to a probe. The vote is read first, so the log is at least as recent.
 pub(crate) fn describe(link: &LeaderLink) -> ProbeReply {

@@ -16,9 +16,9 @@ use super::replica::Replica;
 use crate::budget::{Budget, Part};
 use crate::clock::Moment;
 use crate::config::Timing;
-use crate::groups::Group;
-use crate::log::FlushTimes;
-use crate::reserve::Reserve;
+use crate::raft::groups::Group;
+use crate::storage::log::FlushTimes;
+use crate::storage::reserve::Reserve;
 
 /// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(2);

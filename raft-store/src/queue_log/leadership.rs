@@ -22,16 +22,16 @@ use raftmq_proto::v1::{self as proto, Op, op::Kind};
 use tokio::time::timeout;
 
 use super::candidates::{Candidates, describe};
-use crate::applied::Followers;
-use crate::batcher::ProposalQueue;
 use crate::clock::Moment;
+use crate::commands::applied::Followers;
+use crate::commands::batcher::ProposalQueue;
 use crate::config::Timing;
-use crate::failure::Failure;
-use crate::groups::Group;
-use crate::leader::{Leader, LeaderLink};
 use crate::membership::voters;
-use crate::raft_types::{LogEntry, LogId, Member, Membership, Vote};
-use crate::wire::{ToRaft, ToWire};
+use crate::raft::groups::Group;
+use crate::raft::leader::{Leader, LeaderLink};
+use crate::raft::types::{LogEntry, LogId, Member, Membership, Vote};
+use crate::raft::wire::{ToRaft, ToWire};
+use crate::storage::failure::Failure;
 
 /// The interval between two checks while the groups have different leaders.
 const LOOK: Duration = Duration::from_millis(10);

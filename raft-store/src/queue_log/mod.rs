@@ -30,13 +30,13 @@ use self::health::Health;
 pub use self::proposals::{Proposer, RecordsLost, RecordsProposal, Urgency};
 pub use self::replica::QueueObserver;
 use self::replica::Replica;
-use crate::catch_up;
-use crate::checkpoints::NoTableHash;
-use crate::groups::Group;
-use crate::leader::{Leader, LeaderLink};
+use crate::commands::checkpoints::NoTableHash;
+use crate::liveness::catch_up;
 use crate::queues::Queues;
-use crate::raft_types::QUEUES_GROUP;
-use crate::read_index::Scope;
+use crate::raft::groups::Group;
+use crate::raft::leader::{Leader, LeaderLink};
+use crate::raft::read_index::Scope;
+use crate::raft::types::QUEUES_GROUP;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 

@@ -14,12 +14,12 @@ use tokio::sync::watch;
 
 use super::proposals::Proposals;
 use super::state::{State, id_of};
-use crate::applied::Followers;
-use crate::checkpoints::Checkpoints;
-use crate::lease::Lease;
-use crate::local::LocalNode;
+use crate::commands::applied::Followers;
+use crate::commands::checkpoints::Checkpoints;
+use crate::liveness::lease::Lease;
+use crate::membership::local::LocalNode;
 use crate::queues::{BatchId, Claim, Effects, Queues};
-use crate::replicated::Replicated;
+use crate::raft::replicated::Replicated;
 
 /// The estimated size of an empty queue in a snapshot.
 const QUEUE_BYTES: u64 = 128;

@@ -9,10 +9,10 @@ use raftmq_proto::v1::QueueEntry;
 use super::gathering::Gathering;
 use super::health::Health;
 use super::proposals::{Proposals, Urgency};
-use crate::batcher::EncodedBatch;
 use crate::clock::Moment;
-use crate::leader::LeaderLink;
-use crate::lease::Lease;
+use crate::commands::batcher::EncodedBatch;
+use crate::liveness::lease::Lease;
+use crate::raft::leader::LeaderLink;
 
 /// How long lazy proposals wait for an awaited one.
 const LINGER: Duration = Duration::from_millis(20);

@@ -5,8 +5,8 @@
 
 use tonic::Status;
 
-use crate::groups::Group;
-use crate::raft_types::{LogId, Vote};
+use crate::raft::groups::Group;
+use crate::raft::types::{LogId, Vote};
 
 /// Checks the ids that a request of `leader` names, before Raft sees it.
 pub(crate) fn check(

@@ -20,7 +20,7 @@ use openraft::CommittedLeaderId;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::raft_types::{LogId, Vote};
+use crate::raft::types::{LogId, Vote};
 
 /// For each group, the earliest end of a log that gets this node's vote.
 type Floors = [Option<LogId>; 2];

@@ -8,12 +8,12 @@ use futures::future::join_all;
 use raftmq_proto::v1::ProbeReply;
 
 use super::origin::Origin;
-use crate::catch_up::CatchUp;
 use crate::config::Timing;
-use crate::failure::Failure;
-use crate::leader::LeaderLink;
+use crate::liveness::catch_up::CatchUp;
 use crate::queue_log::candidates::log_end;
-use crate::raft_types::{LogId, QUEUES_GROUP, TABLE_GROUP};
+use crate::raft::leader::LeaderLink;
+use crate::raft::types::{LogId, QUEUES_GROUP, TABLE_GROUP};
+use crate::storage::failure::Failure;
 
 pub(crate) struct Review {
     pub(crate) table: LeaderLink,
@@ -100,7 +100,7 @@ mod tests {
     use openraft::CommittedLeaderId;
 
     use super::*;
-    use crate::wire::ToWire;
+    use crate::raft::wire::ToWire;
 
     #[test]
     fn the_floor_needs_an_answer_from_every_majority_that_this_node_was_in() {

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
-use crate::segments::sync_dir;
+use crate::storage::segments::sync_dir;
 
 const STAGING: &str = "recovery";
 /// Collects the old files inside the staging folder. It is gone when all of them have moved out.

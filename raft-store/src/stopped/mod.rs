@@ -22,8 +22,8 @@ pub(crate) use self::exchange::is_interrupted;
 pub use self::recovery::{RecoverableDir, Recovered};
 pub use self::replay::LogEnd;
 use self::replay::Replayed;
-use crate::identity::{self, Identity, IdentityError};
 use crate::queues::Queues;
+use crate::storage::identity::{self, Identity, IdentityError};
 use crate::table::{Epoch, Table};
 
 /// The identity format of version 0.1.0, whose log is in sled.

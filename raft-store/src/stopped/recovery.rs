@@ -15,21 +15,21 @@ use rustix::fs::FlockOperation;
 use super::replay::{LogEnd, Replayed, SNAPSHOT_DIR};
 use super::{StoppedDir, StoppedError, StoppedNode};
 use super::{check_is_data_dir, exchange, io_error, is_interrupted, locked};
-use crate::applied::Followers;
 use crate::clock::unix_ms;
-use crate::identity::{self, Identity};
-use crate::log::offline;
+use crate::commands::applied::Followers;
 use crate::queue_log::offline::State;
 use crate::queue_log::replica::Replica;
 use crate::queues::{
     self, Claim, DropPolicy, Growth, QueueLimits, Queues, Record, Records, TABLE_LOG,
 };
-use crate::raft_types::{
+use crate::raft::replicated::Replicated;
+use crate::raft::types::{
     LogId, Member, Membership, QUEUES_GROUP, SnapshotMeta, StoredMembership, TABLE_GROUP,
 };
-use crate::replicated::Replicated;
-use crate::segments::Owner;
-use crate::snapshot;
+use crate::storage::identity::{self, Identity};
+use crate::storage::log::offline;
+use crate::storage::segments::Owner;
+use crate::storage::snapshot;
 use crate::table::{Epoch, Recovery, Table};
 
 /// A data directory that this process has locked for itself, in order to recover it.

@@ -9,17 +9,17 @@ use raftmq_proto::v1::op::Kind;
 use raftmq_proto::versions::{Spoken, needed_for};
 
 use super::{StoppedError, io_error};
-use crate::applied::Followers;
-use crate::batcher::decode_entry;
-use crate::identity::Identity;
-use crate::log::offline::{self, Commit};
+use crate::commands::applied::Followers;
+use crate::commands::batcher::decode_entry;
 use crate::queue_log::offline::State;
 use crate::queue_log::replica::Replica;
 use crate::queues::{Effects, Message, Options, Queue, Queues};
-use crate::raft_types::{LogEntry, LogId, Membership, QUEUES_GROUP, TABLE_GROUP};
-use crate::replicated::Replicated;
-use crate::segments::Owner;
-use crate::snapshot;
+use crate::raft::replicated::Replicated;
+use crate::raft::types::{LogEntry, LogId, Membership, QUEUES_GROUP, TABLE_GROUP};
+use crate::storage::identity::Identity;
+use crate::storage::log::offline::{self, Commit};
+use crate::storage::segments::Owner;
+use crate::storage::snapshot;
 use crate::table::Table;
 
 pub(super) const SNAPSHOT_DIR: &str = "snapshots";

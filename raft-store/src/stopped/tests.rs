@@ -9,15 +9,15 @@ use prost::Message;
 use raftmq_proto::v1::{self, op::Kind};
 
 use super::*;
-use crate::identity::DataDir;
-use crate::log::offline;
 use crate::queues::{
     self, Claim, DropPolicy, Growth, Options, QueueLimits, Record, Records, SessionId, Source,
     TABLE_LOG, Target,
 };
-use crate::raft_types::{Command, LogEntry, LogId, Member, Membership, QUEUES_GROUP, TABLE_GROUP};
+use crate::raft::types::{Command, LogEntry, LogId, Member, Membership, QUEUES_GROUP, TABLE_GROUP};
 use crate::rollback::origin::Origin;
-use crate::segments::Owner;
+use crate::storage::identity::DataDir;
+use crate::storage::log::offline;
+use crate::storage::segments::Owner;
 
 type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -60,7 +60,7 @@ impl Logs {
         Ok(logs)
     }
 
-    fn push(&mut self, group: u32, payload: EntryPayload<crate::raft_types::TypeConfig>) {
+    fn push(&mut self, group: u32, payload: EntryPayload<crate::raft::types::TypeConfig>) {
         let entries = &mut self.entries[group as usize];
         let log_id = LogId::new(CommittedLeaderId::new(1, OTHER), entries.len() as u64);
         entries.push(LogEntry { log_id, payload });

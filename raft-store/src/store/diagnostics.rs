@@ -3,10 +3,10 @@
 use raftmq_proto::v1::{Checkpoint, Op, op::Kind};
 
 use super::Store;
-use crate::checkpoints::NoTableHash;
+use crate::commands::checkpoints::NoTableHash;
 use crate::config::Peer;
 use crate::error::ProposeError;
-use crate::log::FlushTimes;
+use crate::storage::log::FlushTimes;
 use crate::table::Outcome;
 
 impl Store {

@@ -8,28 +8,28 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Store, wiring};
-use crate::applied::{Followers, Observer};
-use crate::checkpoints::Checkpoints;
+use crate::commands::applied::{Followers, Observer};
+use crate::commands::checkpoints::Checkpoints;
+use crate::commands::fence::Fence;
+use crate::commands::progress::Progress;
+use crate::commands::settled::Settled;
 use crate::config::{Peer, StoreConfig};
 use crate::error::OpenError;
-use crate::failure::Failure;
-use crate::fence::Fence;
-use crate::groups::Storage;
-use crate::identity::{DataDir, Identity};
-use crate::lease::Lease;
-use crate::lives::LivesView;
-use crate::local::LocalNode;
-use crate::log::{self, LogConfig, LogStore};
-use crate::progress::Progress;
+use crate::liveness::lease::Lease;
+use crate::liveness::live_nodes::LivesView;
+use crate::membership::local::LocalNode;
 use crate::queue_log::replica::Replica;
-use crate::raft_types::{QUEUES_GROUP, TABLE_GROUP};
-use crate::replicated::Replicated;
-use crate::reserve::Reserve;
+use crate::raft::groups::Storage;
+use crate::raft::replicated::Replicated;
+use crate::raft::state_machine::StateMachine;
+use crate::raft::types::{QUEUES_GROUP, TABLE_GROUP};
 use crate::rollback::origin::Origin;
-use crate::segments::Owner;
-use crate::settled::Settled;
-use crate::snapshot::DurableSnapshot;
-use crate::state_machine::StateMachine;
+use crate::storage::failure::Failure;
+use crate::storage::identity::{DataDir, Identity};
+use crate::storage::log::{self, LogConfig, LogStore};
+use crate::storage::reserve::Reserve;
+use crate::storage::segments::Owner;
+use crate::storage::snapshot::DurableSnapshot;
 use crate::table::SharedTable;
 
 /// A data directory, opened and checked.
@@ -38,7 +38,7 @@ pub(super) struct Opened {
     pub(super) table: Storage<Followers>,
     pub(super) queues: Storage<Replica>,
     pub(super) failure: Failure,
-    /// See [`Forming::is_reachable`](crate::formation::Forming::is_reachable).
+    /// See [`Forming::is_reachable`](crate::membership::formation::Forming::is_reachable).
     pub(super) is_reachable: bool,
 }
 

@@ -6,16 +6,16 @@ use super::open::reserve;
 use super::raft_config::raft_config_of_queues;
 use crate::config::{Limits, StoreConfig};
 use crate::error::OpenError;
-use crate::failure::Failure;
-use crate::groups::{Group, Storage};
-use crate::leader::LeaderSeen;
-use crate::log::REPLICATION_BYTES_MAX;
 use crate::network::process_exits::ProcessExits;
 use crate::network::raft_client::Network;
 use crate::queue_log::QueueLog;
 use crate::queue_log::health::Health;
 use crate::queue_log::replica::Replica;
-use crate::raft_types::QUEUES_GROUP;
+use crate::raft::groups::{Group, Storage};
+use crate::raft::leader::LeaderSeen;
+use crate::raft::types::QUEUES_GROUP;
+use crate::storage::failure::Failure;
+use crate::storage::log::REPLICATION_BYTES_MAX;
 
 /// The backlog of proposals at which a node with ample memory counts as congested.
 const WAITING_BYTES_MAX: u64 = 16 << 20;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{RaftService, unavailable};
-use crate::progress_reports;
+use crate::commands::progress_reports;
 
 #[tonic::async_trait]
 impl RaftRpc for RaftService {

@@ -1,0 +1,277 @@
+//! The proposer's side of batching: packs commands into a batch, and resends it until this node has applied it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raftmq_proto::v1::Op;
+
+use super::encoding::{self, BatchId, EncodedBatch};
+use super::in_flight::{InFlight, Waiting};
+use super::linger;
+use super::merger::SubmitError;
+use super::pace::{Load, Pace};
+use super::parts::LargeCommands;
+use super::queue::{Queued, Taker};
+use crate::config::Limits;
+use crate::error::ProposeError;
+use crate::membership::local::LocalNode;
+use crate::queue_log::Urgency;
+use crate::raft::leader::LeaderLink;
+
+/// This node normally applies a committed batch within about a heartbeat. After this time it resends the batch, in case
+/// a leader change lost the commit notification.
+const APPLY_WAIT: Duration = Duration::from_millis(500);
+/// Retry interval while there is no leader.
+const RETRY: Duration = Duration::from_millis(20);
+/// Timeout for a batch that carries only a part of a large command.
+const PART_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) struct Sender {
+    local: Arc<LocalNode>,
+    queue: Taker,
+    in_flight: Arc<InFlight>,
+    leader: LeaderLink,
+    limits: Limits,
+    /// Dequeued commands that did not fit into the last batch, or were held back behind a large command.
+    waiting: VecDeque<Queued>,
+    large: LargeCommands,
+    pace: Pace,
+    /// The life that `next_seq` belongs to.
+    incarnation: u64,
+    next_seq: u64,
+}
+
+/// Commands that are sent to the leader together.
+#[derive(Default)]
+struct Batch {
+    ops: Vec<Op>,
+    encoded: Vec<Vec<u8>>,
+    bytes: usize,
+    waiting: Waiting,
+    only_in_term: u64,
+    has_part: bool,
+}
+
+impl Sender {
+    pub(crate) fn new(
+        local: Arc<LocalNode>,
+        queue: Taker,
+        in_flight: Arc<InFlight>,
+        leader: LeaderLink,
+        limits: Limits,
+    ) -> Self {
+        Self {
+            local,
+            queue,
+            in_flight,
+            leader,
+            limits,
+            waiting: VecDeque::new(),
+            large: LargeCommands::default(),
+            pace: Pace::default(),
+            incarnation: 0,
+            next_seq: 1,
+        }
+    }
+
+    pub(crate) async fn run(mut self) {
+        loop {
+            if self.waiting.is_empty() && self.large.is_empty() {
+                let first = self.queue.take().await;
+                self.waiting.push_back(first);
+            }
+            let batch = self.gather();
+            let (ops, begun) = (batch.ops.len(), Instant::now());
+            if ops > 0 {
+                let load = batch.load();
+                self.carry_out(batch).await;
+                self.pace.sent(load);
+            }
+            if self.waiting.is_empty() {
+                self.await_companions(ops, begun.elapsed()).await;
+            }
+            if !self.large.is_empty() {
+                self.pace.took(begun.elapsed());
+            }
+        }
+    }
+
+    /// After a batch of `ops` commands, waits briefly for the next commands of the clients that it answers.
+    async fn await_companions(&mut self, ops: usize, commit: Duration) {
+        if self.large.is_empty() {
+            if let Some(limit) = linger::limit(ops, commit) {
+                let more = linger::await_more(ops, &mut self.queue, &mut self.waiting);
+                let _ = tokio::time::timeout(limit, more).await;
+            }
+        } else if let Some(limit) = self.pace.wait() {
+            match tokio::time::timeout(limit, self.queue.take()).await {
+                Ok(next) => self.waiting.push_back(next),
+                Err(_) => self.pace.waited_in_vain(),
+            }
+        }
+    }
+
+    /// Collects the queued commands that fit into one batch. A command that is bound to a term gets its own batch.
+    /// Fails expired commands and commands from an earlier life.
+    fn gather(&mut self) -> Batch {
+        let incarnation = self.local.incarnation();
+        if incarnation != self.incarnation {
+            (self.incarnation, self.next_seq) = (incarnation, 1);
+        }
+        // Released commands are older than all that wait.
+        for released in self.large.release().into_iter().rev() {
+            self.waiting.push_front(released);
+        }
+        let mut batch = Batch::default();
+        let now = Instant::now();
+        while let Some(queued) = self.waiting.pop_front().or_else(|| self.queue.try_take()) {
+            let Some(queued) = current(queued, incarnation, now) else {
+                continue;
+            };
+            let Some(queued) = self.large.hold_back(queued) else {
+                continue;
+            };
+            if queued.encoded.len() > self.limits.batch_bytes && queued.only_in_term == 0 {
+                self.large.add(queued);
+                continue;
+            }
+            if !batch.has_room(&queued, &self.limits) {
+                self.waiting.push_front(queued);
+                break;
+            }
+            batch.add(queued);
+        }
+        if batch.only_in_term == 0
+            && let Some(bytes) = self.pace.part_bytes(batch.ops.len())
+            && let Some(part) = self.large.next(incarnation, bytes)
+        {
+            batch.encoded.push(part.encoded());
+            batch.ops.push(part.op);
+            batch.has_part = true;
+            match part.answer {
+                Some(answer) => batch.waiting.answers.push(answer),
+                None => batch.waiting.has_part = true,
+            }
+        }
+        batch
+    }
+
+    async fn carry_out(&mut self, batch: Batch) {
+        let id = BatchId {
+            node_id: self.local.node_id,
+            incarnation: self.incarnation,
+            first_seq: self.next_seq,
+        };
+        self.next_seq += batch.ops.len() as u64;
+        let deadlines = batch.waiting.answers.iter().map(|answer| answer.deadline());
+        let deadline = deadlines.max();
+        let deadline = deadline.unwrap_or_else(|| Instant::now() + PART_TIMEOUT);
+        let encoded = EncodedBatch {
+            entry: encoding::entry(id, &batch.encoded),
+            ops: batch.ops.len(),
+            urgency: Urgency::Awaited,
+        };
+        let (only_in_term, has_part) = (batch.only_in_term, batch.has_part);
+        let entry = encoded.entry.clone();
+        let mut left = self.in_flight.begin(id, entry, batch.ops, batch.waiting);
+        let error = tokio::select! {
+            left = &mut left => {
+                if has_part && let Ok(Err(error)) = left {
+                    self.large.failed(&error);
+                }
+                return;
+            }
+            () = self.bring_through(encoded, only_in_term) => ProposeError::Unknown,
+            () = tokio::time::sleep_until(deadline.into()) => ProposeError::TimedOut,
+        };
+        self.in_flight.fail(&error);
+        // The batch may have been applied just before `fail`.
+        if has_part && let Ok(Err(error)) = left.await {
+            self.large.failed(&error);
+        }
+    }
+
+    /// Resends the batch until cancelled. A batch that is bound to a term is submitted once, to this node's Raft.
+    async fn bring_through(&self, batch: EncodedBatch, only_in_term: u64) {
+        if only_in_term != 0 {
+            if let Err(error) = self.leader.merger.submit(batch, only_in_term).await {
+                tracing::debug!(?error, "a command of the leader was not committed");
+            }
+            return;
+        }
+        loop {
+            // An unresponsive leader may never answer, so retry as soon as the leader changes.
+            let submitted = tokio::select! {
+                submitted = self.leader.submit(batch.clone()) => submitted,
+                () = self.leader.changed_within(Duration::MAX) => continue,
+            };
+            match submitted {
+                Ok(_) => tokio::time::sleep(APPLY_WAIT).await,
+                Err(SubmitError::NotLeader(_) | SubmitError::Busy) => {
+                    self.leader.changed_within(RETRY).await
+                }
+            }
+        }
+    }
+}
+
+impl Batch {
+    fn load(&self) -> Load {
+        match (self.has_part, self.ops.len()) {
+            (false, _) => Load::Small,
+            (true, 1) => Load::Part,
+            (true, _) => Load::Both,
+        }
+    }
+
+    fn has_room(&self, queued: &Queued, limits: &Limits) -> bool {
+        self.ops.is_empty()
+            || (self.ops.len() + queued.ops.len() <= limits.batch_ops
+                && self.bytes + queued.encoded.len() <= limits.batch_bytes
+                && self.only_in_term == 0
+                && queued.only_in_term == 0)
+    }
+
+    fn add(&mut self, queued: Queued) {
+        self.ops.extend(queued.ops);
+        self.bytes += queued.encoded.len();
+        self.encoded.push(queued.encoded);
+        self.only_in_term = queued.only_in_term;
+        self.waiting.answers.push(queued.answer);
+    }
+}
+
+/// Fails the commands if they have expired or are from an earlier life. Otherwise returns them.
+fn current(queued: Queued, incarnation: u64, now: Instant) -> Option<Queued> {
+    if queued.incarnation != incarnation {
+        queued.answer.give(Err(ProposeError::NotReady(
+            "the node was declared down meanwhile".into(),
+        )));
+        return None;
+    }
+    if queued.answer.deadline() <= now {
+        queued.answer.give(Err(ProposeError::TimedOut));
+        return None;
+    }
+    Some(queued)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::{Store, fixtures};
+
+    #[tokio::test]
+    async fn a_sender_pauses_between_attempts_after_raft_has_stopped()
+    -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let store = Store::open(fixtures::config(dir.path()), fixtures::Deaf).await?;
+        store.shutdown(Duration::ZERO).await;
+        let pause = store.inner.leader.changed_within(Duration::from_secs(600));
+        assert!(pause.now_or_never().is_none());
+        Ok(())
+    }
+}

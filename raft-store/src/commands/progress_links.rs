@@ -1,0 +1,123 @@
+//! Following the applied indexes of the peers: one stream from each member of the cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raftmq_proto::v1 as proto;
+use tokio::task::JoinHandle;
+
+use crate::commands::fence::Fence;
+use crate::commands::progress::Progress;
+use crate::commands::settled::{Reach, Settled};
+use crate::membership::local::LocalNode;
+use crate::network::pool::{PeerPool, Purpose};
+use crate::raft::types::{Member, Raft};
+
+/// Pause before a broken stream is opened again.
+const RETRY: Duration = Duration::from_millis(50);
+
+pub(crate) struct ProgressLinks {
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) raft: Raft,
+    pub(crate) pool: Arc<PeerPool>,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) settled: Arc<Settled>,
+    pub(crate) fence: Arc<Fence>,
+}
+
+impl ProgressLinks {
+    /// Keeps one stream per member, as the membership changes.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut metrics = self.raft.server_metrics();
+        let mut links: BTreeMap<u64, (Member, Link)> = BTreeMap::new();
+        loop {
+            let members = self.others(&metrics.borrow_and_update());
+            links.retain(|id, (member, _)| members.get(id) == Some(member));
+            for (id, member) in members {
+                links.entry(id).or_insert_with(|| {
+                    let follow = Arc::clone(&self).follow(id, member.clone());
+                    (member, Link(tokio::spawn(follow)))
+                });
+            }
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn others(
+        &self,
+        metrics: &openraft::metrics::RaftServerMetrics<u64, Member>,
+    ) -> BTreeMap<u64, Member> {
+        let members = metrics.membership_config.membership().nodes();
+        members
+            .filter(|(id, _)| **id != self.local.raft_id)
+            .map(|(id, member)| (*id, member.clone()))
+            .collect()
+    }
+
+    async fn follow(self: Arc<Self>, id: u64, member: Member) {
+        loop {
+            if let Err(status) = self.read(id, &member).await
+                && self
+                    .local
+                    .peer_versions
+                    .refusal(member.node_id, &status)
+                    .is_none()
+            {
+                tracing::debug!(
+                    peer = member.name,
+                    reason = status.message(),
+                    "the stream of applied indexes broke"
+                );
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    async fn read(&self, id: u64, member: &Member) -> Result<(), tonic::Status> {
+        let mut client = self.pool.client_of(member, Purpose::Raft)?;
+        let header = Some(self.local.header(id, &member.disk_id));
+        let opened = client.progress(proto::ProgressRequest { header }).await;
+        // Every node opens this stream to every member, so it watches the connection for all of Raft's requests.
+        if let Err(status) = &opened
+            && status.code() == tonic::Code::FailedPrecondition
+        {
+            let address = self.pool.address_of(member);
+            self.pool.redial(&address, Purpose::Raft);
+        }
+        let mut reports = opened?.into_inner();
+        let _reporting = Reporting(&self.settled, member.node_id);
+        while let Some(report) = reports.message().await? {
+            let reach = Reach {
+                applied: report.applied_index,
+                settled: report.settled_index,
+                large: report.large,
+            };
+            self.settled.set(member.node_id, reach);
+            if self.progress.set_peer(member.node_id, report.applied_index) {
+                self.fence.advance();
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Forgets the large pledges of a node when its stream ends, also if the task is aborted.
+struct Reporting<'s>(&'s Settled, u64);
+
+impl Drop for Reporting<'_> {
+    fn drop(&mut self) {
+        self.0.forget_large(self.1);
+    }
+}
+
+/// Aborts its task on drop.
+struct Link(JoinHandle<()>);
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

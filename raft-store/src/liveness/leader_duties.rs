@@ -1,0 +1,250 @@
+//! The leader's duties for the table: granting leases, declaring silent nodes down, and proposing `Tick`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use raftmq_proto::v1::{self as proto, Op, op::Kind};
+
+use crate::clock::{Moment, unix_ms};
+use crate::commands::batcher::{Proposal, ProposalQueue};
+use crate::commands::fence::Fence;
+use crate::commands::progress::Progress;
+use crate::config::Timing;
+use crate::liveness::lease::grantor::{Grantor, LifeId};
+use crate::liveness::lease::quorum::{Closed, QuorumContact};
+use crate::liveness::live_nodes::LivesView;
+use crate::membership::local::LocalNode;
+use crate::network::process_exits::ProcessExits;
+use crate::raft::leader::{LeaderLink, LeaderSeen};
+use crate::storage::log::LogStore;
+use crate::table::SharedTable;
+
+/// The longest interval between two checks for due work.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// The leader's duties. On a node that is not the leader they do nothing.
+pub(crate) struct LeaderDuties {
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) leader: LeaderLink,
+    pub(crate) leader_seen: LeaderSeen,
+    pub(crate) queue: ProposalQueue,
+    pub(crate) contact: Arc<QuorumContact>,
+    pub(crate) process_exits: ProcessExits,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) fence: Arc<Fence>,
+    pub(crate) table: Arc<SharedTable>,
+    pub(crate) lives: LivesView,
+    pub(crate) timing: Timing,
+    pub(crate) started: Moment,
+    /// Whether the log held a vote or an entry at the start.
+    pub(crate) is_restart: bool,
+    pub(crate) grantor: Mutex<Option<Grantor>>,
+    /// The time in the latest `Tick`, and its answer.
+    pub(crate) last_tick: Mutex<Option<(u64, Proposal)>>,
+}
+
+impl LeaderDuties {
+    /// Grants a lease to a life of a node. The error is the reason for a refusal.
+    pub(crate) fn lend(&self, life: LifeId, applied: u64) -> Result<Duration, String> {
+        let now = Moment::now();
+        let leadership = self
+            .leader
+            .leadership()
+            .ok_or("this node is not the leader")?;
+        let members = self.leader.membership();
+        if !members.nodes().any(|(_, member)| member.node_id == life.0) {
+            return Err("the node is not a member".into());
+        }
+        // Lock first, because the grantor forgets a life that is down.
+        let mut grantor = self.grantor.lock();
+        if !self.lives.is_up(life) {
+            return Err("the table does not show this life of the node as up".into());
+        }
+        // No lease is granted until `run` has noticed the new term.
+        let grantor = grantor
+            .as_mut()
+            .filter(|grantor| grantor.term == leadership.term);
+        let grantor = grantor.ok_or("the leader is new")?;
+        let (own, voters) = (self.local.raft_id, &leadership.voters);
+        let quorum = self.contact.rely(own, leadership.term, voters, now);
+        let span = grantor.lend(
+            life,
+            applied,
+            self.progress.own(),
+            quorum,
+            now,
+            &self.timing,
+        )?;
+        Ok(span)
+    }
+
+    /// The time since a leader, this node or another, was last active. Can be more recent than the local Raft's view,
+    /// because a flush can block Raft for a long time.
+    pub(crate) fn leader_seen_ago(&self) -> Option<Duration> {
+        if self.leader_seen.is_active() {
+            return Some(Duration::ZERO);
+        }
+        let now = Moment::now();
+        let seen = self.leader_seen.at().max(self.last_support(now));
+        seen.map(|at| now.since(at))
+    }
+
+    /// [`LeaderDuties::leader_seen_ago`] for a probe. A leader that waits for its disk sends no heartbeats, but counts
+    /// as active. That ends after the timeout of an RPC, so that a leader whose disk hangs is replaced.
+    pub(crate) fn reported_silence(&self, log: &LogStore) -> Option<Duration> {
+        let silence = self.leader_seen_ago()?;
+        // Raft reports an entry only after its flush.
+        let flushed = self.leader.leadership().map(|own| own.last_log_index);
+        let is_flushing = flushed.is_some_and(|index| log.has_entry_after(index));
+        Some(match is_flushing && silence < self.timing.answer() {
+            true => Duration::ZERO,
+            false => silence,
+        })
+    }
+
+    /// The latest time at which a leader, this node or another, may count this node as part of its quorum.
+    fn last_support(&self, now: Moment) -> Option<Moment> {
+        let own = self.contact_as_leader(now).max(self.contact.relied_on());
+        own.max(self.leader_seen.asked_at())
+            .max(self.support_before_start())
+    }
+
+    /// An upper bound on the last acknowledgement of the previous process, on which a lease may still rest. openraft
+    /// refuses candidates after a restart only if its vote is committed, and a crash can lose that flag.
+    fn support_before_start(&self) -> Option<Moment> {
+        (self.is_restart && !self.leader.is_only_voter()).then_some(self.started)
+    }
+
+    /// Call this before passing a vote request for `term` to Raft. `None` means that the vote must be refused, because
+    /// this node recently supported a leader, possibly itself. openraft enforces this for followers, but lets a leader
+    /// or candidate vote for any node with an up-to-date log. Leases need the rule on every voter.
+    pub(crate) fn judge(&self, term: u64) -> Option<Closed> {
+        // Close first, so that no lease is based on a later contact than the one checked below.
+        let closed = self.contact.close(term);
+        let now = Moment::now();
+        let last = self.last_support(now);
+        let is_free = last.is_none_or(|last| now.since(last) > self.timing.refusal());
+        is_free.then_some(closed)
+    }
+
+    fn contact_as_leader(&self, now: Moment) -> Option<Moment> {
+        let leadership = self.leader.leadership()?;
+        let (own, voters) = (self.local.raft_id, &leadership.voters);
+        self.contact.last(own, leadership.term, voters, now)
+    }
+
+    /// For a new leader: an upper bound on the quorum contacts that earlier leaders based leases on. The other voters
+    /// waited out the refusal time before they voted. This node's vote for itself had no such check, so its own part in
+    /// earlier quorums counts separately.
+    fn earlier_contact(&self, now: Moment) -> Moment {
+        let own = self.contact.relied_on().max(self.leader_seen.asked_at());
+        let others = now - self.timing.refusal();
+        others.max(self.started).max(own.unwrap_or(self.started))
+    }
+
+    /// Records the applied index that a node reported.
+    pub(crate) fn heard(&self, node_id: u64, applied: u64) {
+        if self.progress.set_peer(node_id, applied) {
+            self.fence.advance();
+        }
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut metrics = self.leader.raft.server_metrics();
+        let mut next = None;
+        loop {
+            let due = next.map_or(LOOK, |next: Moment| next.since(Moment::now()));
+            tokio::select! {
+                () = tokio::time::sleep(due.min(LOOK)) => {}
+                changed = metrics.changed() => if changed.is_err() { return },
+            }
+            next = self.look();
+        }
+    }
+
+    /// Runs the duties that are due. Returns the next lease deadline.
+    fn look(&self) -> Option<Moment> {
+        let now = Moment::now();
+        let Some(leadership) = self.leader.leadership() else {
+            *self.grantor.lock() = None;
+            return None;
+        };
+        let (own, voters) = (self.local.raft_id, &leadership.voters);
+        let quorum = self.contact.last(own, leadership.term, voters, now);
+        let silence = {
+            let mut slot = self.grantor.lock();
+            let known = slot
+                .take()
+                .filter(|grantor| grantor.term == leadership.term);
+            let grantor = slot.insert(known.unwrap_or_else(|| {
+                let (earlier, index) = (self.earlier_contact(now), leadership.last_log_index);
+                Grantor::new(leadership.term, now, earlier, index)
+                    .succeeding(self.leader_seen.at(), &self.timing)
+            }));
+            if grantor.note_quorum(quorum, now, &self.timing) {
+                tracing::debug!(term = leadership.term, "this node is the leader");
+            }
+            grantor.note_applied(now, self.progress.own(), &self.timing);
+            let has_ended = |(node_id, _): LifeId| self.process_exits.has_ended(node_id);
+            let up = self.lives.up();
+            grantor.forget_all_but(&up);
+            grantor.give_up_silent(up, has_ended, now, &self.timing)
+        };
+        for life in silence.over {
+            // Debug level only: the proposal has no effect without a majority, and nodes log it when they apply it.
+            tracing::debug!(
+                node = life.0,
+                incarnation = life.1,
+                "the leader proposes to declare a silent node down"
+            );
+            self.command(node_down(life), leadership.term);
+        }
+        self.let_time_pass();
+        silence.next
+    }
+
+    /// One `Tick` is under way at a time, and shares its entry with other commands. On a slow disk, more would come
+    /// faster than they are committed, and hold up all other commands.
+    fn let_time_pass(&self) {
+        let now_ms = unix_ms();
+        let Some(due_ms) = self.table.next_due_ms().filter(|due| *due <= now_ms) else {
+            return;
+        };
+        let mut last = self.last_tick.lock();
+        // The answer also waits for the fence, so a later deadline shows sooner that the table has the `Tick`.
+        if let Some((tick_ms, answer)) = &mut *last
+            && due_ms <= *tick_ms
+            && answer.now_or_never().is_none()
+        {
+            return;
+        }
+        let kind = Some(Kind::Tick(proto::Tick { now_ms }));
+        *last = Some((
+            now_ms,
+            self.queue.propose(Op { kind }, self.local.incarnation()),
+        ));
+    }
+
+    /// Proposes a command as the leader of `term`. It takes effect in that term or not at all. If it is lost, a later
+    /// check decides again.
+    fn command(&self, op: Op, term: u64) {
+        drop(
+            self.queue
+                .propose_in_term(op, self.local.incarnation(), term),
+        );
+    }
+}
+
+fn node_down((node_id, incarnation): LifeId) -> Op {
+    let reason = "its serving lease ended".to_owned();
+    Op {
+        kind: Some(Kind::NodeDown(proto::NodeDown {
+            node_id,
+            incarnation,
+            reason,
+            now_ms: unix_ms(),
+        })),
+    }
+}

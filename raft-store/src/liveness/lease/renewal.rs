@@ -1,0 +1,172 @@
+//! Periodically requests a lease from the leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raftmq_proto::v1 as proto;
+
+use crate::clock::Moment;
+use crate::commands::fence::Fence;
+use crate::commands::progress::Progress;
+use crate::config::Timing;
+use crate::liveness::leader_duties::LeaderDuties;
+use crate::liveness::lease::Lease;
+use crate::membership::local::LocalNode;
+use crate::queue_log::health::Health;
+use crate::raft::leader::{Leader, LeaderLink};
+use crate::storage::failure::Failure;
+
+/// Initial backoff after a failed request; doubles with each further failure. Short, because a new leader refuses
+/// leases only for a few milliseconds.
+const RETRY: Duration = Duration::from_millis(10);
+
+pub(crate) struct Renewal {
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) leader: LeaderLink,
+    pub(crate) leases: Arc<LeaderDuties>,
+    pub(crate) lease: Lease,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) fence: Arc<Fence>,
+    pub(crate) queue_health: Arc<Health>,
+    pub(crate) failure: Failure,
+    pub(crate) timing: Timing,
+}
+
+impl Renewal {
+    pub(crate) async fn run(self) {
+        let mut metrics = self.leader.raft.server_metrics();
+        let mut lives = self.leases.lives.subscribe();
+        let mut retry = RETRY;
+        loop {
+            if self.failure.reason().is_some() {
+                self.lease.revoke();
+                return;
+            }
+            let serves = self.local.is_up()
+                && !self.local.is_leaving()
+                && !self.local.has_given_up()
+                && !self.local.is_removed();
+            let spare_bytes = self.queue_health.measure();
+            let has_lease = tokio::select! {
+                renewed = self.renew(spare_bytes), if serves => renewed,
+                // Stop waiting for the old leader's answer when the leader changes.
+                changed = metrics.changed(), if serves => match changed {
+                    Ok(()) => { retry = RETRY; continue }
+                    Err(_) => return,
+                },
+                () = self.greet(), if !serves => true,
+                Ok(()) = lives.changed(), if !serves => continue,
+            };
+            let pause = match has_lease {
+                true => self.timing.lease_renewal,
+                false => retry.min(self.timing.lease_renewal),
+            };
+            retry = if has_lease { RETRY } else { pause * 2 };
+            // A new leader, or this node's own NodeUp, is a reason to ask at once.
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                changed = metrics.changed() => match changed {
+                    Ok(()) => retry = RETRY,
+                    Err(_) => return,
+                },
+                changed = lives.changed() => if changed.is_err() { return },
+                _ = self.failure.failed() => {}
+            }
+        }
+    }
+
+    /// Returns whether the lease was extended.
+    async fn renew(&self, spare_bytes: i64) -> bool {
+        let incarnation = self.local.incarnation();
+        let applied = self.progress.own();
+        let sent = Moment::now();
+        let granted = match self.leader.current() {
+            None => return false,
+            Some(Leader::ThisNode) => {
+                let (node_id, health) = (self.local.node_id, &self.queue_health);
+                let granted = self.leases.lend((node_id, incarnation), applied);
+                granted.inspect(|_| {
+                    health.heard(health.report_to(node_id, spare_bytes, Some(health.shares())))
+                })
+            }
+            Some(Leader::Other(id, member)) => {
+                let asked = self.ask(id, &member, incarnation, applied, spare_bytes);
+                tokio::time::timeout(self.request_timeout(), asked)
+                    .await
+                    .unwrap_or(Err("no answer".into()))
+            }
+        };
+        match granted {
+            Ok(span) => {
+                self.lease.extend(incarnation, sent + span);
+                true
+            }
+            Err(reason) => {
+                tracing::debug!(reason, "no lease");
+                false
+            }
+        }
+    }
+
+    /// Shows the leader that this node reaches it, without asking for a lease: see `abdication`.
+    async fn greet(&self) {
+        if let Some(Leader::Other(id, member)) = self.leader.current()
+            && !self.local.is_removed()
+        {
+            let asked = self.ask(id, &member, 0, 0, 0);
+            let _ = tokio::time::timeout(self.request_timeout(), asked).await;
+        }
+    }
+
+    fn request_timeout(&self) -> Duration {
+        self.timing.lease_renewal * 2
+    }
+
+    async fn ask(
+        &self,
+        id: u64,
+        member: &crate::raft::types::Member,
+        incarnation: u64,
+        applied_index: u64,
+        spare_bytes: i64,
+    ) -> Result<Duration, String> {
+        let (mut client, header) = self
+            .leader
+            .client(id, member)
+            .map_err(|status| status.message().to_owned())?;
+        let request = proto::LeaseRequest {
+            header: Some(header),
+            node_id: self.local.node_id,
+            incarnation,
+            applied_index,
+            spare_bytes,
+            shares: Some(self.queue_health.shares()),
+            is_stalled: self.queue_health.is_stalled(),
+            flush_us: u64::try_from(self.queue_health.flush_times().average.as_micros()).ok(),
+        };
+        let reply = client
+            .lease(request)
+            .await
+            .map_err(|status| status.message().to_owned())?
+            .into_inner();
+        if let Some(report) = reply.queues {
+            self.queue_health.heard(report);
+        }
+        let mut grown = false;
+        for node in reply
+            .progress
+            .iter()
+            .filter(|node| node.node_id != self.local.node_id)
+        {
+            grown |= self.progress.set_peer(node.node_id, node.applied_index);
+        }
+        if grown {
+            self.fence.advance();
+        }
+        match reply.result {
+            Some(proto::lease_reply::Result::GrantedUs(span)) => Ok(Duration::from_micros(span)),
+            Some(proto::lease_reply::Result::Refused(reason)) => Err(reason),
+            None => Err("the answer is empty".into()),
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Leadership transfer.
+//!
+//! openraft 0.9 does not implement it, and followers refuse to vote within `Timing::refusal` of a heartbeat. So the
+//! leader stops accepting commands, sends no heartbeats for that long, and then asks the most up-to-date follower to
+//! stand for election. Leases outlast the pause (`Timing::lease`), so all nodes keep serving.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raftmq_proto::v1 as proto;
+
+use crate::clock::Moment;
+use crate::config::Timing;
+use crate::liveness::lease::quorum::QuorumContact;
+use crate::membership::local::LocalNode;
+use crate::network::pool::Purpose;
+use crate::raft::leader::{Leader, LeaderLink};
+use crate::raft::types::Member;
+use crate::table::SharedTable;
+
+/// Transfers this node's leadership to another node.
+pub(crate) struct LeadershipTransfer {
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) leader: LeaderLink,
+    pub(crate) table: Arc<SharedTable>,
+    pub(crate) timing: Timing,
+    pub(crate) contact: Arc<QuorumContact>,
+    /// Held during a transfer.
+    pub(crate) lock: tokio::sync::Mutex<()>,
+}
+
+impl LeadershipTransfer {
+    /// If this node leads, transfers leadership to a node that accepts clients and continues as a follower. Waits at
+    /// most `limit`. Returns `true` if this node is not the leader afterwards.
+    pub(crate) async fn and_stay(&self, limit: Duration) -> bool {
+        let _alone = self.lock.lock().await;
+        if !self.leads() {
+            return true;
+        }
+        let Some(successor) = self
+            .successor()
+            .filter(|(_, member)| self.takes_clients(member))
+        else {
+            return false;
+        };
+        if self.local.is_leaving() {
+            return false;
+        }
+        let _back = ResumeService(self);
+        let end = Instant::now() + limit;
+        let _ = tokio::time::timeout(limit, self.fall_silent_for(successor, end)).await;
+        !self.leads()
+    }
+
+    /// Like [`LeadershipTransfer::and_stay`], but for shutdown: any voter that is up qualifies, and commands stay refused.
+    pub(crate) async fn for_good(&self, end: Instant) {
+        let _alone = self.lock.lock().await;
+        if !self.leads() {
+            return;
+        }
+        // A successor that is down is usually stopping, too. Otherwise a normal election follows.
+        if let Some(successor) = self.successor().filter(|(_, member)| self.is_up(member)) {
+            self.fall_silent_for(successor, end).await;
+        }
+    }
+
+    /// Lets any other voter take over, also one that is down because of this leader, but first one that
+    /// `is_preferred`. If the successor cannot be asked, the silence leads to a normal election.
+    pub(crate) async fn give_way(&self, is_preferred: impl Fn(u64) -> bool) {
+        let _alone = self.lock.lock().await;
+        let Some(successor) = self.best_successor(is_preferred) else {
+            return;
+        };
+        let _back = ResumeService(self);
+        let limit = self.timing.answer() * 2;
+        let deposed = async {
+            self.fall_silent_for(successor, Instant::now() + limit)
+                .await;
+            while self.leads() {
+                self.leader.changed_within(self.timing.heartbeat).await;
+            }
+        };
+        let _ = tokio::time::timeout(limit, deposed).await;
+    }
+
+    /// Whether this node's Raft considers itself the leader.
+    pub(crate) fn leads(&self) -> bool {
+        matches!(self.leader.current(), Some(Leader::ThisNode))
+    }
+
+    async fn fall_silent_for(&self, (id, successor): (u64, Member), end: Instant) {
+        // Closing the merger also stops the heartbeats.
+        self.leader.merger.close();
+        self.silence(end).await;
+        tracing::info!(to = successor.name, "handing over leadership");
+        if let Ok(mut client) = self.leader.pool.client_of(&successor, Purpose::Raft) {
+            let header = Some(self.local.header(id, &successor.disk_id));
+            let campaign = client.campaign(proto::CampaignRequest { header }).await;
+            if let Err(status) = campaign {
+                tracing::info!(to = successor.name, %status, "it does not take it over");
+                return;
+            }
+        }
+        while self.leads() && Instant::now() < end {
+            self.leader.changed_within(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Waits until no voter has heard from this leader for long enough to vote for another node. Entries that were
+    /// still in flight count as heartbeats.
+    async fn silence(&self, end: Instant) {
+        let quiet = self.timing.refusal() + self.timing.heartbeat / 2;
+        let begun = Moment::now();
+        while Instant::now() < end {
+            let voters: Vec<u64> = {
+                let metrics = self.leader.raft.server_metrics();
+                let metrics = metrics.borrow();
+                metrics.membership_config.membership().voter_ids().collect()
+            };
+            let heard = voters.into_iter().filter_map(|id| self.contact.last_of(id));
+            let last = heard.max().map_or(begun, |heard| heard.max(begun));
+            let passed = Moment::now().since(last);
+            if passed >= quiet {
+                return;
+            }
+            tokio::time::sleep(quiet - passed).await;
+        }
+    }
+
+    /// The other voter with the longest log, preferring voters that accept clients.
+    fn successor(&self) -> Option<(u64, Member)> {
+        self.best_successor(|_| true)
+    }
+
+    fn best_successor(&self, is_preferred: impl Fn(u64) -> bool) -> Option<(u64, Member)> {
+        let metrics = self.leader.raft.metrics().borrow().clone();
+        let membership = metrics.membership_config.membership();
+        let replication = metrics.replication.as_ref()?;
+        let others = membership
+            .voter_ids()
+            .filter(|id| *id != self.local.raft_id)
+            .filter_map(|id| Some((id, membership.get_node(&id)?.clone())));
+        others.max_by_key(|(id, member)| {
+            let replicated = replication.get(id).copied().flatten();
+            (self.takes_clients(member), is_preferred(*id), replicated)
+        })
+    }
+
+    fn is_up(&self, member: &Member) -> bool {
+        let table = self.table.read();
+        table.is_node_up(member.node_id.into())
+    }
+
+    fn takes_clients(&self, member: &Member) -> bool {
+        let table = self.table.read();
+        let mut nodes = table.nodes();
+        nodes.any(|(id, node)| u64::from(id) == member.node_id && node.takes_clients())
+    }
+}
+
+/// Resumes heartbeats and commands when dropped, whether the transfer succeeded, failed or was cancelled.
+struct ResumeService<'h>(&'h LeadershipTransfer);
+
+impl Drop for ResumeService<'_> {
+    fn drop(&mut self) {
+        let leader = &self.0.leader;
+        if !self.0.local.is_leaving() {
+            leader.merger.open();
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! openraft's state machine for a group: applies entries, and builds and installs snapshots.
+//!
+//! The state is held in memory. A restart recovers it from the last snapshot and the log after it: openraft reapplies
+//! the committed entries before it starts (`save_committed`).
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use openraft::storage::RaftStateMachine;
+use openraft::{
+    AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, RaftTypeConfig, StorageIOError,
+};
+use parking_lot::Mutex;
+
+use crate::error::OpenError;
+use crate::raft::replicated::Replicated;
+use crate::raft::types::{
+    Command, LogEntry, LogId, Member, Snapshot, SnapshotMeta, StorageError, StoredMembership,
+    TypeConfig,
+};
+use crate::storage::failure::Failure;
+use crate::storage::snapshot::{self, DurableSnapshot, SnapshotFile};
+
+/// A node that catches up applies many entries at once. After this time it lets its thread send and answer heartbeats.
+const APPLY_SLICE: Duration = Duration::from_millis(2);
+
+/// A group that installs a snapshot holds its state twice. The memory budget has room for one such copy.
+static INSTALLING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+type CurrentSnapshot = Arc<Mutex<Option<(SnapshotMeta, SnapshotFile)>>>;
+
+/// The snapshot storage of a group.
+#[derive(Clone, Debug)]
+struct Place {
+    group: u32,
+    dir: PathBuf,
+    current: CurrentSnapshot,
+    durable: DurableSnapshot,
+}
+
+/// See the module's documentation.
+pub(crate) struct StateMachine<M> {
+    place: Place,
+    state: Arc<M>,
+    failure: Failure,
+    applied: Option<LogId>,
+    membership: StoredMembership,
+}
+
+impl<M: Replicated> StateMachine<M> {
+    /// Loads the latest snapshot in `dir` into the state, if there is one.
+    pub(crate) fn open(
+        dir: PathBuf,
+        group: u32,
+        durable: DurableSnapshot,
+        state: Arc<M>,
+        failure: Failure,
+    ) -> Result<Self, OpenError> {
+        let io_error = |source| OpenError::Io {
+            path: dir.clone(),
+            source,
+        };
+        std::fs::create_dir_all(&dir).map_err(io_error)?;
+        snapshot::remove_unfinished(&dir).map_err(io_error)?;
+        let place = Place {
+            group,
+            dir: dir.clone(),
+            current: CurrentSnapshot::default(),
+            durable,
+        };
+        let mut this = Self {
+            place,
+            state,
+            failure,
+            applied: None,
+            membership: StoredMembership::default(),
+        };
+        if let Some(path) = snapshot::latest(&dir, group).map_err(io_error)? {
+            let unreadable = |reason: String| OpenError::Snapshot {
+                path: path.clone(),
+                reason,
+            };
+            let (meta, state) =
+                snapshot::read::<M>(&path).map_err(|error| unreadable(error.to_string()))?;
+            let file =
+                SnapshotFile::open(path.clone()).map_err(|error| unreadable(error.to_string()))?;
+            this.state.replace(state, true);
+            this.applied = meta.last_log_id;
+            this.membership = meta.last_membership.clone();
+            this.place.durable.reaches(this.applied_index());
+            this.place.durable.set_file(&file);
+            this.state.applied_up_to(this.applied_index().unwrap_or(0));
+            *this.place.current.lock() = Some((meta, file));
+        }
+        Ok(this)
+    }
+
+    /// The last index that the loaded snapshot contains.
+    pub(crate) fn applied_index(&self) -> Option<u64> {
+        self.applied.map(|id| id.index)
+    }
+
+    fn report_applied(&self) {
+        if let Some(index) = self.applied_index() {
+            self.state.applied_up_to(index);
+        }
+    }
+
+    fn apply_entry(&mut self, entry: LogEntry) -> Result<(), StorageError> {
+        let log_id = entry.log_id;
+        match entry.payload {
+            EntryPayload::Blank => {}
+            EntryPayload::Normal(command) => self.apply_command(log_id, &command)?,
+            EntryPayload::Membership(membership) => {
+                self.membership = StoredMembership::new(Some(log_id), membership);
+            }
+        }
+        self.applied = Some(log_id);
+        Ok(())
+    }
+
+    fn apply_command(&self, log_id: LogId, command: &Command) -> Result<(), StorageError> {
+        if command.only_in_term != 0 && command.only_in_term != log_id.leader_id.term {
+            return Ok(());
+        }
+        let applied = self.state.apply(log_id.index, command.entry.clone());
+        applied.map_err(|error| self.fatal_apply(log_id, &error))
+    }
+
+    /// Stops the node because of an entry that this version cannot decode.
+    fn fatal_apply(
+        &self,
+        log_id: LogId,
+        error: &(impl std::error::Error + 'static),
+    ) -> StorageError {
+        self.failure
+            .set(&format!("log entry {log_id} cannot be applied: {error}"));
+        StorageIOError::apply(log_id, AnyError::new(error)).into()
+    }
+
+    fn fatal_snapshot(
+        &self,
+        what: &str,
+        error: &(impl std::error::Error + 'static),
+    ) -> StorageError {
+        self.failure.set(&format!("{what}: {error}"));
+        StorageIOError::write_snapshot(None, AnyError::new(error)).into()
+    }
+}
+
+impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
+    type SnapshotBuilder = SnapshotBuilder<M>;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+        Ok((self.applied, self.membership.clone()))
+    }
+
+    async fn apply<I>(
+        &mut self,
+        entries: I,
+    ) -> Result<Vec<<TypeConfig as RaftTypeConfig>::R>, StorageError>
+    where
+        I: IntoIterator<Item = LogEntry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let mut answers = Vec::new();
+        let mut working_since = Instant::now();
+        for entry in entries {
+            if working_since.elapsed() > APPLY_SLICE {
+                self.report_applied();
+                tokio::task::yield_now().await;
+                working_since = Instant::now();
+            }
+            self.apply_entry(entry)?;
+            answers.push(());
+        }
+        self.report_applied();
+        Ok(answers)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<M> {
+        SnapshotBuilder {
+            place: self.place.clone(),
+            applied: self.applied,
+            membership: self.membership.clone(),
+            frozen: Some(self.state.freeze()),
+            failure: self.failure.clone(),
+        }
+    }
+
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, StorageError> {
+        let file = SnapshotFile::incoming(&self.place.dir);
+        file.map(Box::new)
+            .map_err(|error| self.fatal_snapshot("a snapshot cannot be received", &error))
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &openraft::SnapshotMeta<u64, Member>,
+        snapshot: Box<SnapshotFile>,
+    ) -> Result<(), StorageError> {
+        let _alone = INSTALLING.lock().await;
+        let path = snapshot.path.clone();
+        let read = tokio::task::spawn_blocking(move || snapshot::read::<M>(&path)).await;
+        let (_, state) = read
+            .map_err(|error| self.fatal_snapshot("a received snapshot cannot be read", &error))?
+            .map_err(|error| self.fatal_snapshot("a received snapshot cannot be read", &error))?;
+        let kept = self.place.keep(meta, &snapshot).await;
+        kept.map_err(|error| self.fatal_snapshot("a received snapshot cannot be kept", &error))?;
+        self.state.replace(state, false);
+        self.applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        if let Some(applied) = self.applied {
+            self.state.applied_up_to(applied.index);
+        }
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+        let current = self.place.current.lock().clone();
+        Ok(current.map(|(meta, file)| Snapshot {
+            meta,
+            snapshot: Box::new(file),
+        }))
+    }
+}
+
+/// Writes a frozen state to a file while the live state keeps changing.
+pub(crate) struct SnapshotBuilder<M: Replicated> {
+    place: Place,
+    applied: Option<LogId>,
+    membership: StoredMembership,
+    frozen: Option<M::Frozen>,
+    failure: Failure,
+}
+
+impl<M: Replicated> SnapshotBuilder<M> {
+    fn fatal(&self, error: &(impl std::error::Error + 'static)) -> StorageError {
+        self.failure
+            .set(&format!("a snapshot cannot be written: {error}"));
+        StorageIOError::write_snapshot(None, AnyError::new(error)).into()
+    }
+}
+
+impl<M: Replicated> RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder<M> {
+    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+        let meta = SnapshotMeta {
+            last_log_id: self.applied,
+            last_membership: self.membership.clone(),
+            snapshot_id: self
+                .applied
+                .map_or_else(|| "empty".into(), |id| id.to_string()),
+        };
+        let used = std::io::Error::other("this builder has built its snapshot");
+        let frozen = self.frozen.take().ok_or_else(|| self.fatal(&used))?;
+        let (dir, described) = (self.place.dir.clone(), meta.clone());
+        let write = move || snapshot::write::<M>(&dir, &described, &frozen);
+        let written = tokio::task::spawn_blocking(write).await;
+        let file = written
+            .map_err(|error| self.fatal(&error))?
+            .map_err(|error| self.fatal(&error))?;
+        let kept = self.place.keep(&meta, &file).await;
+        kept.map_err(|error| self.fatal(&error))?;
+        Ok(Snapshot {
+            meta,
+            snapshot: Box::new(file),
+        })
+    }
+}
+
+impl Place {
+    /// Runs [`Place::keep_latest`] on another thread, because flushing or removing a large file takes long.
+    async fn keep(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
+        let (place, meta, file) = (self.clone(), meta.clone(), file.clone());
+        tokio::task::spawn_blocking(move || place.keep_latest(&meta, &file)).await?
+    }
+
+    /// Makes a finished file the current snapshot, unless the current one is newer: a snapshot may be received while
+    /// another is being built.
+    fn keep_latest(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
+        let mut current = self.current.lock();
+        if current
+            .as_ref()
+            .is_some_and(|(known, _)| known.last_log_id > meta.last_log_id)
+        {
+            return std::fs::remove_file(&file.path);
+        }
+        let kept = file.keep(&self.dir, self.group, meta)?;
+        self.durable.reaches(meta.last_log_id.map(|id| id.index));
+        self.durable.set_file(&kept);
+        snapshot::remove_others(&self.dir, self.group, Some(&kept.path))?;
+        *current = Some((meta.clone(), kept));
+        Ok(())
+    }
+}

@@ -1,0 +1,317 @@
+//! The one thread that writes the logs of all groups: votes and entries reach the disk in the order in which Raft
+//! gave them, and no task of the runtime ever waits inside a flush.
+//!
+//! Queued jobs are written together, with one flush.
+//!
+//! After the first error the thread no longer touches the disk, and answers every job with that error ([`Failure`]).
+//!
+//! Entries are purged only when a snapshot on the disk contains them. Until then everything that changes the entries of
+//! that group waits behind the purge, so that the log on the disk never has a gap. Votes do not wait.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use openraft::storage::LogFlushed;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::oneshot;
+
+use super::disk::LogDisk;
+use super::flush_times::FlushTimes;
+use super::memory::Memory;
+use super::reader::Reader;
+use crate::raft::types::{LogEntry, LogId, TypeConfig, Vote};
+use crate::storage::failure::Failure;
+use crate::storage::reserve::Reserve;
+use crate::storage::snapshot::DurableSnapshot;
+
+/// A committed index that no later batch has carried to the disk is written after this time.
+const COMMITTED_FLUSH: Duration = Duration::from_millis(500);
+/// Polling interval while a purge waits for its snapshot.
+const SNAPSHOT_LOOK: Duration = Duration::from_millis(10);
+
+type Done = oneshot::Sender<io::Result<()>>;
+
+/// A job for the writer thread. Raft waits for every job except a purge, so the queue holds only a few jobs.
+pub(super) enum Job {
+    Append {
+        entries: Vec<LogEntry>,
+        done: LogFlushed<TypeConfig>,
+    },
+    Vote {
+        vote: Vote,
+        done: Done,
+    },
+    Truncate {
+        since: u64,
+        before: Option<LogId>,
+        done: Done,
+    },
+    Purge {
+        upto: LogId,
+    },
+    BeginSegment {
+        done: oneshot::Sender<io::Result<u64>>,
+    },
+}
+
+/// A group and its job; `None` stops the thread.
+pub(super) type Request = Option<(u32, Job)>;
+
+/// The writer's state for one group.
+pub(super) struct Group {
+    pub(super) memory: Arc<RwLock<Memory>>,
+    pub(super) snapshot: DurableSnapshot,
+    /// A purge that waits for its snapshot, and the jobs queued after it.
+    pub(super) held: VecDeque<Job>,
+    /// The committed index on disk.
+    pub(super) committed: Option<LogId>,
+}
+
+pub(super) struct Writer {
+    pub(super) disk: LogDisk,
+    pub(super) groups: BTreeMap<u32, Group>,
+    pub(super) reader: Arc<Reader>,
+    pub(super) flush_times: Arc<Mutex<FlushTimes>>,
+    pub(super) disk_bytes: Arc<AtomicU64>,
+    pub(super) reserve: Reserve,
+    pub(super) failure: Failure,
+    /// Jobs to answer when the next batch is written.
+    pub(super) waiting: Vec<Waiting>,
+}
+
+/// The reply channel of a job in the next batch.
+pub(super) enum Waiting {
+    Append(LogFlushed<TypeConfig>),
+    Truncate(Done),
+}
+
+impl Writer {
+    pub(super) fn start(self) -> io::Result<(Sender<Request>, JoinHandle<()>)> {
+        let (jobs, queue) = std::sync::mpsc::channel();
+        let thread = std::thread::Builder::new()
+            .name("raft-log".into())
+            .spawn(move || self.run(&queue))?;
+        Ok((jobs, thread))
+    }
+
+    fn run(mut self, queue: &Receiver<Request>) {
+        while let Some(first) = self.next(queue) {
+            let mut is_over = false;
+            for request in std::iter::once(first).chain(queue.try_iter()) {
+                match request {
+                    Some((group, job)) => self.take(group, job),
+                    None => is_over = true,
+                }
+            }
+            self.write();
+            if is_over {
+                break;
+            }
+        }
+        // No held job was acknowledged. The next start finds the log as it was before the purge.
+        for group in self.groups.values_mut() {
+            for job in std::mem::take(&mut group.held) {
+                job.fail(&io::Error::other("the log is being closed"));
+            }
+        }
+        self.write_committed();
+        if self.failure.reason().is_none() {
+            let _ = self.guarded(|writer| writer.disk.flush_votes());
+        }
+    }
+
+    /// Waits for the next request. Meanwhile runs purges that become due and writes any new committed index.
+    fn next(&mut self, queue: &Receiver<Request>) -> Option<Request> {
+        let mut is_idle = false;
+        loop {
+            let is_held = self.groups.values().any(|group| !group.held.is_empty());
+            let patience = match (is_held, is_idle) {
+                (true, _) => SNAPSHOT_LOOK,
+                (false, false) => COMMITTED_FLUSH,
+                (false, true) => return queue.recv().ok(),
+            };
+            match queue.recv_timeout(patience) {
+                Ok(request) => return Some(request),
+                Err(RecvTimeoutError::Disconnected) => return None,
+                Err(RecvTimeoutError::Timeout) if is_held => {
+                    let groups: Vec<u32> = self.groups.keys().copied().collect();
+                    groups.into_iter().for_each(|group| self.do_due(group));
+                    self.write();
+                }
+                Err(RecvTimeoutError::Timeout) => {
+                    self.write_committed();
+                    is_idle = true;
+                }
+            }
+        }
+    }
+
+    fn take(&mut self, group: u32, job: Job) {
+        if matches!(job, Job::Vote { .. }) {
+            return self.work(group, job);
+        }
+        let Some(known) = self.groups.get_mut(&group) else {
+            return job.fail(&io::Error::other("the log does not know this group"));
+        };
+        known.held.push_back(job);
+        self.do_due(group);
+    }
+
+    fn do_due(&mut self, group: u32) {
+        while let Some(known) = self.groups.get_mut(&group)
+            && let Some(job) = known.held.pop_front()
+        {
+            let is_early =
+                matches!(job, Job::Purge { upto } if !known.snapshot.contains(upto.index));
+            if is_early && self.failure.reason().is_none() {
+                known.held.push_front(job);
+                return;
+            }
+            self.work(group, job);
+        }
+    }
+
+    fn work(&mut self, group: u32, job: Job) {
+        match job {
+            Job::Append { entries, done } => {
+                for entry in &entries {
+                    self.disk.stage_entry(group, entry);
+                }
+                self.waiting.push(Waiting::Append(done));
+            }
+            Job::Truncate {
+                since,
+                before,
+                done,
+            } => {
+                let staged =
+                    self.guarded(|writer| writer.disk.stage_truncation(group, since, before));
+                match staged {
+                    Ok(()) => self.waiting.push(Waiting::Truncate(done)),
+                    Err(error) => answer(done, Err(error)),
+                }
+            }
+            Job::Vote { vote, done } => {
+                self.write();
+                let saved = self.guarded(|writer| writer.disk.save_vote(group, vote));
+                answer(done, saved);
+            }
+            Job::BeginSegment { done } => {
+                self.write();
+                let begun = self.guarded(|writer| {
+                    let segment = writer.disk.begin_segment()?;
+                    writer.tidy().map(|()| segment)
+                });
+                answer(done, begun);
+            }
+            Job::Purge { upto } => {
+                self.write();
+                let _ = self.guarded(|writer| {
+                    writer.disk.purge(group, upto)?;
+                    writer.tidy()
+                });
+            }
+        }
+    }
+
+    /// Writes the batch and answers its jobs.
+    fn write(&mut self) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        self.stage_committed();
+        let written = self.guarded(|writer| {
+            let space = writer.reserve.check_often(Instant::now());
+            space.map_err(io::Error::other)?;
+            let begun = Instant::now();
+            writer.commit()?;
+            let now = Instant::now();
+            writer.flush_times.lock().add(now, now - begun);
+            Ok(())
+        });
+        for waiting in self.waiting.drain(..) {
+            let result = match &written {
+                Ok(()) => Ok(()),
+                Err(error) => Err(io::Error::other(error.to_string())),
+            };
+            match waiting {
+                Waiting::Append(done) => done.log_io_completed(result),
+                Waiting::Truncate(done) => answer(done, result),
+            }
+        }
+        if written.is_ok() {
+            let _ = self.guarded(Self::tidy);
+        }
+    }
+
+    fn commit(&mut self) -> io::Result<()> {
+        for (group, log_id, place) in self.disk.commit()? {
+            if let Some(group) = self.groups.get(&group) {
+                group.memory.write().written(log_id, place);
+            }
+        }
+        Ok(())
+    }
+
+    fn tidy(&mut self) -> io::Result<()> {
+        self.disk.tidy()?;
+        self.disk_bytes.store(self.disk.bytes(), Ordering::Relaxed);
+        self.reader.forget_before(self.disk.first_segment());
+        Ok(())
+    }
+
+    /// Adds the committed indexes that have advanced to the next batch. Returns whether there were any.
+    fn stage_committed(&mut self) -> bool {
+        let mut is_news = false;
+        for (id, group) in &mut self.groups {
+            let committed = group.memory.read().committed;
+            if let Some(news) = committed.filter(|_| committed > group.committed) {
+                self.disk.stage_committed(*id, news);
+                group.committed = committed;
+                is_news = true;
+            }
+        }
+        is_news
+    }
+
+    fn write_committed(&mut self) {
+        if self.failure.reason().is_none() && self.stage_committed() {
+            let _ = self.guarded(Self::commit);
+        }
+    }
+
+    /// Runs one step on the disk, unless an earlier one failed. An error is final.
+    fn guarded<T>(&mut self, step: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        if let Some(reason) = self.failure.reason() {
+            return Err(io::Error::other(&*reason));
+        }
+        let result = step(self);
+        if let Err(error) = &result {
+            self.failure
+                .set(&format!("the Raft log cannot be written: {error}"));
+        }
+        result
+    }
+}
+
+impl Job {
+    fn fail(self, error: &io::Error) {
+        let error = io::Error::other(error.to_string());
+        match self {
+            Job::Append { done, .. } => done.log_io_completed(Err(error)),
+            Job::Vote { done, .. } | Job::Truncate { done, .. } => answer(done, Err(error)),
+            Job::BeginSegment { done } => answer(done, Err(error)),
+            Job::Purge { .. } => {}
+        }
+    }
+}
+
+fn answer<T>(done: oneshot::Sender<io::Result<T>>, result: io::Result<T>) {
+    // The receiver is gone when Raft was stopped meanwhile.
+    let _ = done.send(result);
+}

@@ -1,0 +1,16 @@
+//! The data directory of a node. Both Raft groups share it.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `identity` | the lock of the directory, and the node and cluster that it belongs to |
+//! | `log`, `segments` | the Raft logs; the files that hold them |
+//! | `snapshot`, `compaction` | snapshots as files; when to take one and purge the log |
+//! | `reserve`, `failure` | free disk space; the terminal state after a failed write |
+
+pub(crate) mod compaction;
+pub(crate) mod failure;
+pub(crate) mod identity;
+pub(crate) mod log;
+pub(crate) mod reserve;
+pub mod segments;
+pub(crate) mod snapshot;
