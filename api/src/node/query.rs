@@ -55,8 +55,7 @@ impl ClientQuery {
         after.map(|place| place.client_id.as_str())
     }
 
-    /// Whether the page is complete as soon as a row is left out of it, for a reader who offers rows in the order
-    /// of the table.
+    /// Whether a scan in the order of the table can stop at a full page.
     pub(super) fn ends_early(&self) -> bool {
         self.order.is_of_table() && !self.count_all
     }

@@ -29,7 +29,7 @@ pub enum Step {
     /// The node is transferring leadership.
     HandingOver,
     /// The node disconnects its clients, a few at a time.
-    SendingAway,
+    Disconnecting,
     /// Connected clients stay; only new ones are redirected.
     Holding,
     /// The drain is blocked for this reason.
@@ -42,7 +42,7 @@ pub enum Step {
 pub struct Draining {
     order: watch::Receiver<Option<Drain>>,
     step: Mutex<Step>,
-    sent_away: AtomicU64,
+    disconnected: AtomicU64,
     /// Round-robin counter for the Server Reference.
     turn: AtomicUsize,
 }
@@ -53,7 +53,7 @@ impl Draining {
         Draining {
             order: store.own_drain(),
             step: Mutex::default(),
-            sent_away: AtomicU64::new(0),
+            disconnected: AtomicU64::new(0),
             turn: AtomicUsize::new(0),
         }
     }
@@ -69,8 +69,8 @@ impl Draining {
     }
 
     /// The number of clients disconnected under this order since the process started.
-    pub fn sent_away(&self) -> u64 {
-        self.sent_away.load(Relaxed)
+    pub fn disconnected(&self) -> u64 {
+        self.disconnected.load(Relaxed)
     }
 
     fn set_step(&self, step: Step) {

@@ -20,9 +20,9 @@ pub async fn run(engine: Arc<Engine>) {
     let forever = async {
         while order.wait_for(Option::is_some).await.is_ok() {
             tracing::info!("draining: new clients are sent to other nodes");
-            Pace::new().carry_out(&engine).await;
+            Pace::new().run(&engine).await;
             engine.draining.set_step(Step::Serving);
-            engine.draining.sent_away.store(0, Relaxed);
+            engine.draining.disconnected.store(0, Relaxed);
             tracing::info!("not draining any more");
         }
     };
@@ -49,20 +49,20 @@ impl Pace {
         }
     }
 
-    async fn carry_out(mut self, engine: &Engine) {
+    async fn run(mut self, engine: &Engine) {
         let mut order = engine.store.own_drain();
         loop {
             let Some(drain) = *order.borrow_and_update() else {
                 return;
             };
             if !*engine.stopping.borrow() {
-                self.go_on(engine, drain).await;
+                self.tick(engine, drain).await;
             }
             let _ = tokio::time::timeout(TICK, order.changed()).await;
         }
     }
 
-    async fn go_on(&mut self, engine: &Engine, drain: Drain) {
+    async fn tick(&mut self, engine: &Engine, drain: Drain) {
         if let Some(why) = obstacle(engine) {
             engine.draining.set_step(Step::Waiting(why));
             return self.pause();
@@ -82,7 +82,7 @@ impl Pace {
         engine.draining.set_step(match left {
             0 if engine.store.leads() => Step::HandingOver,
             0 => Step::Drained,
-            _ => Step::SendingAway,
+            _ => Step::Disconnecting,
         });
     }
 
@@ -136,7 +136,7 @@ async fn disconnect_for_drain(engine: &Engine, count: usize) -> usize {
         sent += gone;
         left += still_there;
     }
-    engine.draining.sent_away.fetch_add(sent as u64, Relaxed);
+    engine.draining.disconnected.fetch_add(sent as u64, Relaxed);
     left
 }
 

@@ -51,14 +51,14 @@ pub(super) fn progress(engine: &Engine, clients: u64) -> Option<DrainProgress> {
         step: name(step).to_owned(),
         reason,
         clients,
-        sent_away: engine.draining.sent_away(),
+        sent_away: engine.draining.disconnected(),
     })
 }
 
 fn name(step: Step) -> &'static str {
     match step {
         // `Serving` here means that the drain task has not seen the order yet.
-        Step::Serving | Step::SendingAway => "sending_away",
+        Step::Serving | Step::Disconnecting => "sending_away",
         Step::HandingOver => "handing_over",
         Step::Holding => "holding",
         Step::Waiting(_) => "waiting",

@@ -234,7 +234,7 @@ impl QueueObserver for Observer {
         for (mailbox, news) in self.mailboxes.iter().zip(&mut self.news) {
             if let Some(mut news) = news.take() {
                 news.detach_frames();
-                mailbox.tell(news, &mut budget);
+                mailbox.notify(news, &mut budget);
             }
         }
     }

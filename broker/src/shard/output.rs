@@ -7,7 +7,7 @@ use super::{
     connection::state::Connection,
     event_loop::{
         mailbox::Mailbox,
-        visit::{Budget, Handing},
+        visit::{Budget, PlaceInTurn},
     },
     sessions::{SessionKey, Sessions},
 };
@@ -77,7 +77,7 @@ struct Staged {
 struct ForShard {
     frames: Frames,
     /// Publications before the frames are in the shard's out-buffers already, and wait for the end of a turn.
-    has_handed: bool,
+    has_delivered: bool,
 }
 
 /// Publications back to back. If the buffer leaves the shard, the next one gets the size of the last.
@@ -230,20 +230,20 @@ impl Output {
         }
         self.begin_staging(routed_at);
         let staged = &mut self.shards[shard.index()];
-        let handing = match staged.has_handed {
-            true => Handing::Further,
-            false => Handing::First,
+        let place = match staged.has_delivered {
+            true => PlaceInTurn::Further,
+            false => PlaceInTurn::First,
         };
-        let is_handed = publication.payload.len() >= VISITING_PAYLOAD_BYTES
+        let is_delivered = publication.payload.len() >= VISITING_PAYLOAD_BYTES
             && staged.frames.bytes.is_empty()
-            && self.mailboxes[shard.index()].hand(
+            && self.mailboxes[shard.index()].try_deliver(
                 publication,
                 routed_at,
-                handing,
+                place,
                 &mut self.budget,
             );
-        match is_handed {
-            true => staged.has_handed = true,
+        match is_delivered {
+            true => staged.has_delivered = true,
             false => staged.frames.append(publication),
         }
         Ok(())
@@ -349,10 +349,10 @@ impl Output {
     pub fn hand_over_to_shards(&mut self) {
         let (mut budget, routed_at) = (std::mem::take(&mut self.budget), self.routed_at);
         for (mailbox, staged) in self.mailboxes.iter().zip(&mut self.shards) {
-            let has_handed = std::mem::take(&mut staged.has_handed);
+            let has_delivered = std::mem::take(&mut staged.has_delivered);
             match staged.frames.filled() {
                 Some(frames) => mailbox.deliver(frames, routed_at, None, &mut budget),
-                None if has_handed => mailbox.end_turn(&mut budget),
+                None if has_delivered => mailbox.end_turn(&mut budget),
                 None => {}
             }
         }
@@ -409,7 +409,7 @@ mod tests {
     #[test]
     fn a_shard_that_has_woken_since_it_was_handed_a_message_is_asked_once_to_write_it() {
         let (mut output, mailboxes) = three_shards();
-        output.shards[1].has_handed = true;
+        output.shards[1].has_delivered = true;
         for expected in [1, 0] {
             output.begin_staging(0);
             output.hand_over();

@@ -23,8 +23,8 @@ pub(super) fn finding(evidence: &Evidence) -> Option<(&NodeEvidence, Finding)> {
     // All other queried nodes are members, so a node that the leader does not know is the asked node.
     let is_member = |id: u64| members(nodes).iter().any(|member| member.node_id == id);
     let has_leader = leadership(nodes).leader.is_some() && !members(nodes).is_empty();
-    let mut strangers = answered(nodes).filter(|(node, _)| has_leader && !is_member(node.id));
-    let (node, answer) = strangers.next()?;
+    let mut non_members = answered(nodes).filter(|(node, _)| has_leader && !is_member(node.id));
+    let (node, answer) = non_members.next()?;
     Some((node, removed(node, answer).at(node.id)))
 }
 

@@ -15,10 +15,10 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     if members == FEW_MEMBERS {
         return Vec::new();
     }
-    let mut by_strangers: BTreeMap<&[String], Vec<u64>> = BTreeMap::new();
+    let mut by_non_members: BTreeMap<&[String], Vec<u64>> = BTreeMap::new();
     for (node, answer) in answered(&evidence.nodes) {
         if !answer.peers_outside.is_empty() {
-            let named = by_strangers.entry(&answer.peers_outside).or_default();
+            let named = by_non_members.entry(&answer.peers_outside).or_default();
             named.push(node.id);
         }
     }
@@ -26,33 +26,33 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         true => Severity::Warning,
         false => Severity::Notice,
     };
-    let found = by_strangers.into_iter();
+    let found = by_non_members.into_iter();
     found
-        .map(|(strangers, named_by)| finding(severity, strangers, &named_by))
+        .map(|(non_members, named_by)| finding(severity, non_members, &named_by))
         .collect()
 }
 
 /// Nodes that a list names and that are not members, as "ID@HOST:PORT".
-pub(super) fn strangers(evidence: &Evidence) -> impl Iterator<Item = &str> {
+pub(super) fn non_members(evidence: &Evidence) -> impl Iterator<Item = &str> {
     let answers = answered(&evidence.nodes);
     answers.flat_map(|(_, answer)| answer.peers_outside.iter().map(String::as_str))
 }
 
 /// Instructions for adding these nodes to the cluster.
-pub(super) fn joining(strangers: &[&str]) -> String {
-    let joins = strangers.iter().filter_map(|name| name.split_once('@'));
+pub(super) fn join_advice(non_members: &[&str]) -> String {
+    let joins = non_members.iter().filter_map(|name| name.split_once('@'));
     let joins: Vec<_> = joins
         .map(|(id, address)| format!("raftmq ctl join {id} {address}"))
         .collect();
-    let start = match strangers.len() {
+    let start = match non_members.len() {
         1 => "start it with an empty data directory",
         _ => "start them with empty data directories",
     };
     format!("{start}, then {}", list(&joins))
 }
 
-fn finding(severity: Severity, strangers: &[String], named_by: &[u64]) -> Finding {
-    let ids = strangers
+fn finding(severity: Severity, non_members: &[String], named_by: &[u64]) -> Finding {
+    let ids = non_members
         .iter()
         .filter_map(|name| name.split('@').next()?.parse().ok());
     let ids: Vec<u64> = ids.collect();
@@ -65,13 +65,13 @@ fn finding(severity: Severity, strangers: &[String], named_by: &[u64]) -> Findin
         nodes(named_by),
         nodes(&ids)
     );
-    let names: Vec<_> = strangers.iter().map(String::as_str).collect();
+    let names: Vec<_> = non_members.iter().map(String::as_str).collect();
     let finding = Finding::new(severity, "peers_not_members", message)
-        .shown_by("peers", strangers)
+        .shown_by("peers", non_members)
         .shown_by("named_by", named_by)
         .fixed_by(format!(
             "To add {them}, {}. Otherwise take {them} out of cluster.peers.",
-            joining(&names)
+            join_advice(&names)
         ));
     match named_by {
         [one] => finding.at(*one),

@@ -159,15 +159,17 @@ fn too_few_members(evidence: &Evidence, service: &Service) -> Option<Finding> {
          member, then raftmq ctl join N HOST:5363";
     let finding = match service.members {
         // Nodes that were meant to be members are a finding of their own.
-        1 if peers::strangers(evidence).next().is_none() => {
+        1 if peers::non_members(evidence).next().is_none() => {
             let message = "The cluster has one node: it survives no failure.";
             Finding::new(Severity::Notice, "single_node", message)
                 .fixed_by(format!("Add a second and a third node. For each: {join}."))
         }
         2 if service.serving == 2 => {
             let message = "The cluster has only 2 nodes: the failure of one stops the service.";
-            let fix = match peers::strangers(evidence).next() {
-                Some(stranger) => format!("Add a third node: {}.", peers::joining(&[stranger])),
+            let fix = match peers::non_members(evidence).next() {
+                Some(non_member) => {
+                    format!("Add a third node: {}.", peers::join_advice(&[non_member]))
+                }
                 None => format!("Add a third node: {join}."),
             };
             Finding::new(Severity::Critical, "no_spare_node", message).fixed_by(fix)

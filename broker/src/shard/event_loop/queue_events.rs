@@ -33,7 +33,7 @@ pub(super) async fn await_outcomes(shard: ShardRef) {
 impl Shard {
     fn proposal_applied(&mut self, stale: &[Claim]) {
         if !stale.is_empty() {
-            self.silence(stale);
+            self.close_stale(stale);
         }
         self.records.advance();
         let mut publishing = self.publishing();
@@ -50,7 +50,7 @@ impl Shard {
     }
 
     /// Closes connections whose records did not count, before their acknowledgements are sent.
-    fn silence(&mut self, stale: &[Claim]) {
+    fn close_stale(&mut self, stale: &[Claim]) {
         let affected = self.sessions.iter().filter(|(_, entry)| {
             let epoch = entry.ownership.epoch();
             stale.contains(&Claim {

@@ -68,7 +68,7 @@ async fn begin(id: ShardId, engine: Arc<Engine>, tasks: Tasks, listen_sockets: L
     let (listeners, stopping) = (engine.listeners.clone(), engine.stopping.clone());
     let shard: ShardRef =
         Arc::new_cyclic(|me| Mutex::new(Shard::new(id, engine, Handle::new(me.clone()))));
-    mailbox.door.lead_to(&shard, tasks);
+    mailbox.door.attach(&shard, tasks);
     for (place, listen_socket) in listen_sockets {
         if let Err(error) = accept::start(&shard, listen_socket, listeners[place].clone()) {
             fatal::end(&format!(

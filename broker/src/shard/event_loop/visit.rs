@@ -62,9 +62,10 @@ impl Budget {
         self.writes == usize::MAX
     }
 
-    /// Pays for one message of `bytes` to `subscribers`, if `dirty` connections and these can all be written, too.
+    /// Charges one fan-out of `bytes` to `subscribers`. Returns `false`, and charges nothing, if the copies exceed the
+    /// budget, or the writes to these subscribers and to the `dirty` connections would.
     #[inline]
-    pub(in crate::shard) fn pays(
+    pub(in crate::shard) fn try_charge(
         &mut self,
         subscribers: usize,
         bytes: usize,
@@ -79,9 +80,9 @@ fn take(left: &mut usize, amount: usize) -> bool {
     left.checked_sub(amount).map(|rest| *left = rest).is_some()
 }
 
-/// Whether the sender has handed the shard another publication in its current turn.
+/// Whether a publication is the first that the sender delivers to this shard in its current turn.
 #[derive(Clone, Copy)]
-pub(in crate::shard) enum Handing {
+pub(in crate::shard) enum PlaceInTurn {
     First,
     /// The shard's clock is as recent as the sender's.
     Further,
@@ -92,7 +93,7 @@ pub(in crate::shard) enum Handing {
 pub(super) struct Door(OnceLock<(Weak<Mutex<Shard>>, Tasks)>);
 
 impl Door {
-    pub fn lead_to(&self, shard: &ShardRef, tasks: Tasks) {
+    pub fn attach(&self, shard: &ShardRef, tasks: Tasks) {
         let _ = self.0.set((Arc::downgrade(shard), tasks));
     }
 
@@ -131,21 +132,21 @@ impl Mailbox {
 
     /// Brings one publication to the out-buffers of the shard's subscribers, without a frame. Returns whether that was
     /// possible. The caller must then [end the turn](Mailbox::end_turn), so several publications can share a write.
-    pub(in crate::shard) fn hand(
+    pub(in crate::shard) fn try_deliver(
         &self,
         publication: &Publication<'_>,
         routed_at: u64,
-        handing: Handing,
+        place: PlaceInTurn,
         budget: &mut Budget,
     ) -> bool {
-        let begin = match handing {
-            Handing::First => Shard::begin_turn,
-            Handing::Further => Shard::continue_turn,
+        let begin = match place {
+            PlaceInTurn::First => Shard::begin_turn,
+            PlaceInTurn::Further => Shard::continue_turn,
         };
         let delivered = self.enter(begin, |turn, flusher| {
-            let is_delivered = turn
-                .forwarded()
-                .deliver_paid(publication, routed_at, budget);
+            let is_delivered =
+                turn.forwarded()
+                    .deliver_within_budget(publication, routed_at, budget);
             if let Some(flusher) = flusher {
                 turn.output.set_flusher(&flusher);
             }
@@ -173,7 +174,7 @@ impl Mailbox {
     }
 
     /// Passes on the effects of log entries, by a visit or by mail. The queues must be unlocked.
-    pub(crate) fn tell(&self, news: Box<News>, budget: &mut Budget) {
+    pub(crate) fn notify(&self, news: Box<News>, budget: &mut Budget) {
         let (count, bytes) = news.queued;
         let has_only_deliveries =
             news.passed.is_empty() && news.lost.is_empty() && news.offline.is_empty();
@@ -244,24 +245,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_pays_for_no_message_whose_subscribers_it_cannot_write() {
+    fn a_budget_covers_no_message_whose_subscribers_it_cannot_write() {
         let mut budget = Budget::default();
-        assert!(!budget.pays(WRITES_MAX + 1, 10, 0));
-        assert!(!budget.pays(2, 10, WRITES_MAX - 1));
-        assert!(budget.pays(1, 10, WRITES_MAX - 1));
+        assert!(!budget.try_charge(WRITES_MAX + 1, 10, 0));
+        assert!(!budget.try_charge(2, 10, WRITES_MAX - 1));
+        assert!(budget.try_charge(1, 10, WRITES_MAX - 1));
     }
 
     #[test]
-    fn a_budget_pays_for_many_small_messages_or_a_few_large_ones() {
-        let paid = |subscribers, bytes| {
+    fn a_budget_covers_many_small_messages_or_a_few_large_ones() {
+        let covered = |subscribers, bytes| {
             let mut budget = Budget::default();
             (0..10_000)
-                .take_while(|_| budget.pays(subscribers, bytes, 0))
+                .take_while(|_| budget.try_charge(subscribers, bytes, 0))
                 .count()
         };
-        assert_eq!(paid(0, 100), 4096);
-        assert_eq!(paid(1, 100), 2048);
-        assert_eq!(paid(1, 256 << 10), 3);
-        assert_eq!(paid(4, 256 << 10), 0);
+        assert_eq!(covered(0, 100), 4096);
+        assert_eq!(covered(1, 100), 2048);
+        assert_eq!(covered(1, 256 << 10), 3);
+        assert_eq!(covered(4, 256 << 10), 0);
     }
 }

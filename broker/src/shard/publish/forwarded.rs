@@ -38,7 +38,7 @@ impl Forwarded<'_> {
                     return frames.len();
                 }
             };
-            if !self.deliver_paid(&publication, routed_at, budget) {
+            if !self.deliver_within_budget(&publication, routed_at, budget) {
                 break;
             }
             left = rest;
@@ -48,7 +48,7 @@ impl Forwarded<'_> {
 
     /// Delivers one publication of another shard or node. Returns `false` if `budget` does not allow that.
     #[inline(always)]
-    pub(in crate::shard) fn deliver_paid(
+    pub(in crate::shard) fn deliver_within_budget(
         &mut self,
         publication: &Publication<'_>,
         routed_at: u64,
@@ -57,7 +57,7 @@ impl Forwarded<'_> {
         let bytes = publication.payload.len() + publication.properties.len();
         let dirty = self.deliverer.output.dirty_count();
         if publication.target.is_some() {
-            if !budget.pays(1, bytes, dirty) {
+            if !budget.try_charge(1, bytes, dirty) {
                 return false;
             }
             self.deliverer.deliver_directed(publication);
@@ -72,7 +72,7 @@ impl Forwarded<'_> {
                 &resolved
             }
         };
-        if !budget.pays(route.own.len(), bytes, dirty) {
+        if !budget.try_charge(route.own.len(), bytes, dirty) {
             return false;
         }
         let from = route.publisher_session(publication, self.deliverer.sessions);

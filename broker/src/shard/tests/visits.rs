@@ -9,7 +9,7 @@ use crate::{
         Turn,
         event_loop::{
             mailbox::Mail,
-            visit::{Budget, Handing},
+            visit::{Budget, PlaceInTurn},
         },
         testing::publication,
     },
@@ -78,7 +78,12 @@ fn handed_messages_are_written_when_the_visitor_ends_the_turn_or_asks_for_that()
             payload,
             ..publication(QoS::AtMostOnce)
         };
-        while !mailbox.hand(&message, ROUTED_AT, Handing::First, &mut Budget::default()) {
+        while !mailbox.try_deliver(
+            &message,
+            ROUTED_AT,
+            PlaceInTurn::First,
+            &mut Budget::default(),
+        ) {
             visit(&rig, |_, _| ());
         }
     };
