@@ -1,4 +1,4 @@
-//! Checks that the table of versions and formats in ARCHITECTURE.md matches the code.
+//! Checks that the record of versions and formats in `formats.toml` matches the code.
 
 use std::path::Path;
 
@@ -7,27 +7,25 @@ use regex::Regex;
 
 use crate::tree::read;
 
-const TABLE: &str = "| since | protocol between nodes |";
-
-/// Each column of the table, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 9] = [
+/// The key of each format, the source file that defines its version, and the pattern that precedes the number.
+const FORMATS: [(&str, &str, &str); 10] = [
     (
-        "protocol between nodes",
+        "protocol",
         "proto/src/versions.rs",
         r"pub const OWN: Self = Self \{\s+oldest: \d+,\s+newest: ",
     ),
     (
-        "Raft log",
+        "raft_log",
         "raft-store/src/storage/log/disk.rs",
         r"const FORMAT: Format = Format \{[^}]+version: ",
     ),
     (
-        "journal of sessions (read only since 0.2.0)",
+        "journal",
         "broker/src/upgrade/journal.rs",
         r"const FORMAT: Format = Format \{[^}]+version: ",
     ),
     (
-        "snapshot of the table",
+        "table_snapshot",
         "raft-store/src/table/snapshot_format.rs",
         r"const FORMAT_VERSION: u32 = ",
     ),
@@ -37,7 +35,7 @@ const FORMATS: [(&str, &str, &str); 9] = [
         r"const QUEUES_FORMAT: u16 = ",
     ),
     (
-        "frame of a publication",
+        "frame",
         "broker/mqtt/src/publication.rs",
         r"const FRAME_VERSION: u32 = ",
     ),
@@ -47,60 +45,61 @@ const FORMATS: [(&str, &str, &str); 9] = [
         r"\nconst FORMAT_VERSION: u32 = ",
     ),
     (
-        "plugins' commands",
+        "plugin_commands",
         "broker/src/plugin/host/commands.rs",
         r"const FORMAT_VERSION: u32 = ",
     ),
     (
-        "history of counters",
+        "counter_history",
         "broker/src/node/history/file.rs",
         "raftmq history ",
     ),
+    (
+        "backup",
+        "broker/src/backup/file.rs",
+        r"const FORMAT_VERSION: u32 = ",
+    ),
 ];
 
-fn cells(row: &str) -> Vec<&str> {
-    row.trim_matches('|').split('|').map(str::trim).collect()
+/// The recorded versions of the program, the oldest first.
+fn recorded() -> Vec<toml::Value> {
+    let text = read(Path::new("broker/tests/tidy/formats.toml"));
+    let file: toml::Table = text.parse().expect("a TOML file");
+    file["version"].as_array().expect("a list").clone()
 }
 
-fn number(file: &str, before: &str) -> String {
+fn number(file: &str, before: &str) -> i64 {
     let pattern = Regex::new(&format!(r"{before}(\d+)")).expect("a pattern");
     let source = read(Path::new(file));
     let found = pattern.captures(&source);
     let found = found.unwrap_or_else(|| panic!("{file} has no number after {before:?}"));
-    found[1].to_owned()
+    found[1].parse().expect("a number")
 }
 
 #[test]
-fn the_last_row_of_the_table_of_formats_has_the_numbers_of_the_code() {
-    let text = read(Path::new("ARCHITECTURE.md"));
-    let mut rows = text.lines().skip_while(|line| !line.starts_with(TABLE));
-    let titles = cells(rows.next().expect("the table of formats"));
-    let last = rows.take_while(|line| line.starts_with('|')).last();
-    let last = cells(last.expect("a row"));
-    let mut expected = vec![env!("CARGO_PKG_VERSION").to_owned()];
-    for title in &titles[1..] {
-        let known = FORMATS.iter().find(|(column, ..)| column == title);
-        let (_, file, before) =
-            known.unwrap_or_else(|| panic!("where is the number of {title:?}?"));
-        expected.push(number(file, before));
-    }
-    assert_eq!(titles.len(), FORMATS.len() + 1, "a column for each format");
+fn the_last_recorded_version_has_the_numbers_of_the_code() {
+    let last = recorded().pop().expect("a version");
     assert_eq!(
-        last, expected,
-        "{titles:?}: write a row for a new version of the program"
+        last["program"].as_str(),
+        Some(env!("CARGO_PKG_VERSION")),
+        "add this version of the program to formats.toml"
     );
+    let mut in_code = toml::Table::new();
+    for (key, file, before) in FORMATS {
+        in_code.insert(key.to_owned(), toml::Value::Integer(number(file, before)));
+    }
+    assert_eq!(last["formats"].as_table(), Some(&in_code));
 }
 
 #[test]
-fn the_table_has_a_row_for_each_version_of_the_protocol() {
-    let text = read(Path::new("ARCHITECTURE.md"));
-    let rows = text.lines().skip_while(|line| !line.starts_with(TABLE));
-    let rows: Vec<_> = rows.take_while(|line| line.starts_with('|')).collect();
+fn each_protocol_version_names_the_first_program_that_reaches_it() {
+    let recorded = recorded();
     for version in VERSIONS {
-        let is_its_row = |row: &&str| {
-            let cells = cells(row);
-            cells[0].starts_with(version.since) && cells[1] == version.number.to_string()
-        };
-        assert!(rows.iter().any(is_its_row), "{version:?}");
+        let number = Some(i64::from(version.number));
+        let first = recorded
+            .iter()
+            .find(|entry| entry["formats"]["protocol"].as_integer() >= number);
+        let program = first.and_then(|entry| entry["program"].as_str());
+        assert_eq!(program, Some(version.since), "{version:?}");
     }
 }
