@@ -2,6 +2,8 @@
 //! and conventions for source files. The tests read manifests and sources as text. Exceptions are listed here, with
 //! their reasons.
 
+#[path = "tidy/architecture.rs"]
+mod architecture;
 #[path = "tidy/formats.rs"]
 mod formats;
 #[path = "tidy/links.rs"]
