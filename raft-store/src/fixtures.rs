@@ -24,9 +24,9 @@ use crate::storage::snapshot::DurableSnapshot;
 use crate::table::{SharedTable, TableEvent};
 
 /// An observer that ignores everything.
-pub(crate) struct Deaf;
+pub(crate) struct NoObserver;
 
-impl Observer for Deaf {
+impl Observer for NoObserver {
     fn applied(&mut self, _index: u64, _events: &[TableEvent], _phase: Phase) {}
     fn table_replaced(&mut self) {}
     fn lost_life(&mut self) {}
@@ -73,7 +73,7 @@ pub(crate) fn state_machine(dir: &Path) -> Result<StateMachine<Followers>, Box<d
         lease: Lease::new(),
         lives: LivesView::new(),
         own_drain: tokio::sync::watch::Sender::new(None),
-        observer: Mutex::new(Box::new(Deaf)),
+        observer: Mutex::new(Box::new(NoObserver)),
         replaying: AtomicBool::new(false),
     };
     Ok(StateMachine::open(

@@ -158,7 +158,7 @@ fn data_directory(config: &Config) -> Result<Vec<Note>, StartError> {
         config.rpc_listen_addr(),
         Dialer::default(),
     ))?;
-    match Identity::look(data_dir, config.node.id).map_err(OpenError::from)? {
+    match Identity::inspect(data_dir, config.node.id).map_err(OpenError::from)? {
         Some(identity) => Ok(upgrade::check(data_dir, &identity, config.members().len())?),
         None => Ok(Vec::new()),
     }

@@ -81,19 +81,19 @@ impl Settled {
     pub(crate) fn applied(&self, index: u64) {
         let mut open = self.open.lock();
         open.applied = index.max(open.applied);
-        self.tell(&open);
+        self.publish(&open);
     }
 
-    fn tell(&self, open: &Open) {
+    fn publish(&self, open: &Open) {
         let reach = Reach {
             applied: open.applied,
             settled: open.settled(),
             large: open.large.values().cloned().collect(),
         };
-        self.own.send_if_modified(|told| {
-            let is_news = *told != reach;
-            told.clone_from(&reach);
-            is_news
+        self.own.send_if_modified(|published| {
+            let has_changed = *published != reach;
+            published.clone_from(&reach);
+            has_changed
         });
         self.set(self.node_id, reach);
     }
@@ -107,9 +107,9 @@ impl Settled {
     pub(crate) fn set(&self, node_id: u64, reach: Reach) {
         self.nodes.send_if_modified(|nodes| {
             let known = nodes.entry(node_id).or_default();
-            let is_news = *known != reach;
+            let has_changed = *known != reach;
             *known = reach;
-            is_news
+            has_changed
         });
     }
 
@@ -198,7 +198,7 @@ impl Drop for Pledge {
         if open.pledges.remove(&self.number).is_none() {
             open.large.remove(&self.number);
         }
-        self.settled.tell(&open);
+        self.settled.publish(&open);
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct LeaderDuties {
 
 impl LeaderDuties {
     /// Grants a lease to a life of a node. The error is the reason for a refusal.
-    pub(crate) fn lend(&self, life: LifeId, applied: u64) -> Result<Duration, String> {
+    pub(crate) fn grant(&self, life: LifeId, applied: u64) -> Result<Duration, String> {
         let now = Moment::now();
         let leadership = self
             .leader
@@ -69,7 +69,7 @@ impl LeaderDuties {
         let grantor = grantor.ok_or("the leader is new")?;
         let (own, voters) = (self.local.raft_id, &leadership.voters);
         let quorum = self.contact.rely(own, leadership.term, voters, now);
-        let span = grantor.lend(
+        let span = grantor.grant(
             life,
             applied,
             self.progress.own(),
@@ -120,7 +120,7 @@ impl LeaderDuties {
     /// Call this before passing a vote request for `term` to Raft. `None` means that the vote must be refused, because
     /// this node recently supported a leader, possibly itself. openraft enforces this for followers, but lets a leader
     /// or candidate vote for any node with an up-to-date log. Leases need the rule on every voter.
-    pub(crate) fn judge(&self, term: u64) -> Option<Closed> {
+    pub(crate) fn check_vote(&self, term: u64) -> Option<Closed> {
         // Close first, so that no lease is based on a later contact than the one checked below.
         let closed = self.contact.close(term);
         let now = Moment::now();
@@ -160,12 +160,12 @@ impl LeaderDuties {
                 () = tokio::time::sleep(due.min(LOOK)) => {}
                 changed = metrics.changed() => if changed.is_err() { return },
             }
-            next = self.look();
+            next = self.run_due();
         }
     }
 
     /// Runs the duties that are due. Returns the next lease deadline.
-    fn look(&self) -> Option<Moment> {
+    fn run_due(&self) -> Option<Moment> {
         let now = Moment::now();
         let Some(leadership) = self.leader.leadership() else {
             *self.grantor.lock() = None;
@@ -201,13 +201,13 @@ impl LeaderDuties {
             );
             self.command(node_down(life), leadership.term);
         }
-        self.let_time_pass();
+        self.propose_tick();
         silence.next
     }
 
     /// One `Tick` is under way at a time, and shares its entry with other commands. On a slow disk, more would come
     /// faster than they are committed, and hold up all other commands.
-    fn let_time_pass(&self) {
+    fn propose_tick(&self) {
         let now_ms = unix_ms();
         let Some(due_ms) = self.table.next_due_ms().filter(|due| *due <= now_ms) else {
             return;

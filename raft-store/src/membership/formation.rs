@@ -81,7 +81,7 @@ impl Forming {
             if self.is_member() {
                 break;
             }
-            match self.look_around().await {
+            match self.probe_peers().await {
                 Finding::Ready(members) if self.forms() => self.initialize(members).await,
                 Finding::Ready(_) if self.joins => self.set(Formation::Waiting(
                     "waiting for a cluster to join (cluster.join): none of the listed nodes is part of one".into(),
@@ -140,7 +140,7 @@ impl Forming {
         }
     }
 
-    async fn look_around(&self) -> Finding {
+    async fn probe_peers(&self) -> Finding {
         let others: Vec<&Peer> = self
             .peers
             .iter()
@@ -150,7 +150,7 @@ impl Forming {
         let mut members = BTreeMap::from([(self.local.raft_id, self.local.member())]);
         let (mut waiting, mut silent) = (None, Vec::new());
         for (peer, answer) in others.into_iter().zip(answers) {
-            match answer.and_then(|reply| self.judge(peer, reply)) {
+            match answer.and_then(|reply| self.check_peer(peer, reply)) {
                 Ok((raft_id, member)) => drop(members.insert(raft_id, member)),
                 Err(finding @ Finding::Refused(_)) => return finding,
                 Err(Finding::Silent(reason)) => silent.push(reason),
@@ -207,7 +207,7 @@ impl Forming {
     }
 
     /// Returns the peer as an initial member, or the reason why the cluster cannot be formed with it now.
-    fn judge(&self, peer: &Peer, reply: proto::HelloReply) -> Result<(u64, Member), Finding> {
+    fn check_peer(&self, peer: &Peer, reply: proto::HelloReply) -> Result<(u64, Member), Finding> {
         let local = &self.local;
         if reply.node_id != peer.id {
             return Err(Finding::Waiting(format!(

@@ -44,7 +44,7 @@ pub(crate) struct LocalNode {
     /// The cluster is about to remove the node, or has removed it.
     dismissed: AtomicU8,
     /// Why the node has excluded itself, with the remedy. It then counts as removed until it restarts.
-    kept_out: OnceLock<String>,
+    exclusion: OnceLock<String>,
     /// The node that has last called an earlier directory of this node, and when.
     last_caller: Mutex<Option<(u64, Moment)>>,
     dir: Mutex<DataDir>,
@@ -74,7 +74,7 @@ impl LocalNode {
             incarnation: AtomicU64::new(identity.incarnation),
             announced: AtomicU64::new(0),
             doubt: Doubt::default(),
-            kept_out: OnceLock::new(),
+            exclusion: OnceLock::new(),
             up: AtomicBool::new(false),
             given_up: AtomicU64::new(0),
             leaving: AtomicBool::new(false),
@@ -182,15 +182,15 @@ impl LocalNode {
     }
 
     /// Ends the node's part in the cluster, and leaves its data as it is.
-    pub(crate) fn keep_out(&self, reason: &str) {
-        if self.kept_out.set(reason.to_owned()).is_ok() {
+    pub(crate) fn exclude(&self, reason: &str) {
+        if self.exclusion.set(reason.to_owned()).is_ok() {
             self.dismissed.store(REMOVED, Ordering::Release);
             tracing::error!(reason, "this node stays out of the cluster");
         }
     }
 
-    pub(crate) fn kept_out(&self) -> Option<&str> {
-        self.kept_out.get().map(String::as_str)
+    pub(crate) fn exclusion(&self) -> Option<&str> {
+        self.exclusion.get().map(String::as_str)
     }
 
     /// A candidate in `group` needs a log that ends here or later, whatever this node's own log holds.

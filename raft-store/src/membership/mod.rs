@@ -89,7 +89,7 @@ pub enum MembershipError {
 
 /// A requested membership change.
 #[derive(Clone, Debug)]
-pub(crate) enum Wish {
+pub(crate) enum ChangeRequest {
     Admit { node_id: u64, address: String },
     Remove { node_id: u64 },
 }
@@ -173,9 +173,9 @@ async fn confirmed<T, E: std::fmt::Display>(
 
 impl Members {
     /// Executes a request as the leader. `None` if this node is not the leader of a majority.
-    pub(crate) async fn fulfil(
+    pub(crate) async fn execute(
         &self,
-        wish: &Wish,
+        change: &ChangeRequest,
         mode: Mode,
     ) -> Option<Result<MembershipChange, MembershipError>> {
         let alone = self.changing.lock().await;
@@ -184,8 +184,8 @@ impl Members {
         let (own, contact) = (self.local.raft_id, &self.hand_over.contact);
         let contact = contact.last(own, leadership.term, &leadership.voters, now);
         contact.filter(|at| now.since(*at) < self.hand_over.timing.answer() * 2)?;
-        Some(match wish {
-            Wish::Admit { node_id, address } => {
+        Some(match change {
+            ChangeRequest::Admit { node_id, address } => {
                 let admitted = self.admit(*node_id, address, mode).await;
                 if admitted.is_ok() && mode == Mode::Do {
                     self.follow_with_queues().await;
@@ -195,16 +195,18 @@ impl Members {
                 admitted
             }
             // A leader does not remove itself: it transfers leadership, and its successor removes it.
-            Wish::Remove { node_id } if *node_id == self.local.node_id && mode == Mode::Do => {
+            ChangeRequest::Remove { node_id }
+                if *node_id == self.local.node_id && mode == Mode::Do =>
+            {
                 match self.remove(*node_id, Mode::Forecast).await {
-                    Ok(_) if self.hand_over.and_stay(HAND_OVER_LIMIT).await => return None,
+                    Ok(_) if self.hand_over.transfer(HAND_OVER_LIMIT).await => return None,
                     Ok(_) => Err(MembershipError::Unavailable(
                         "the node leads and could not hand over; try again".into(),
                     )),
                     refused => refused,
                 }
             }
-            Wish::Remove { node_id } => self.remove(*node_id, mode).await,
+            ChangeRequest::Remove { node_id } => self.remove(*node_id, mode).await,
         })
     }
 

@@ -34,12 +34,12 @@ impl Members {
                     self.rescue_queues().await;
                     queues_were_led = Moment::now();
                 }
-                self.look().await;
+                self.tick().await;
             }
         }
     }
 
-    async fn look(&self) {
+    async fn tick(&self) {
         let metrics = self.metrics();
         if !is_committed(&metrics) {
             return;
@@ -47,16 +47,16 @@ impl Members {
         let membership = metrics.membership_config.membership();
         if let Some(voters) = self.due(membership, &metrics) {
             tracing::info!(?voters, "the membership goes on");
-            if let Err(error) = self.go_on(membership, voters).await {
+            if let Err(error) = self.finish_change(membership, voters).await {
                 tracing::warn!(%error, "a step of the membership was not made");
             }
             return;
         }
         self.follow_with_queues().await;
-        self.forget_strangers();
+        self.forget_non_members();
     }
 
-    async fn go_on(
+    async fn finish_change(
         &self,
         membership: &Membership,
         voters: BTreeSet<u64>,
@@ -76,7 +76,7 @@ impl Members {
         }
         let mut learners = membership.nodes().filter(|(id, _)| !voters.contains(id));
         let (id, member) = learners.find(|(id, member)| {
-            has_caught_up(**id, metrics) && self.lives_in(**id, member.node_id)
+            has_caught_up(**id, metrics) && self.is_up_with(**id, member.node_id)
         })?;
         // The learner replaces any earlier directories with its node id.
         let before: BTreeSet<u64> = of_node(membership, member.node_id).into_keys().collect();
@@ -89,19 +89,19 @@ impl Members {
     }
 
     /// Whether the table shows the node as up with the directory `raft_id`.
-    fn lives_in(&self, raft_id: u64, node_id: u64) -> bool {
+    fn is_up_with(&self, raft_id: u64, node_id: u64) -> bool {
         let table = self.table.read();
         let mut nodes = table.nodes();
         nodes.any(|(id, node)| u64::from(id) == node_id && node.is_up && node.raft_id == raft_id)
     }
 
     /// Proposes `ForgetNode` for nodes that are down and no longer members.
-    pub(super) fn forget_strangers(&self) {
+    pub(super) fn forget_non_members(&self) {
         let Some(leadership) = self.leader.leadership() else {
             return;
         };
         let membership = self.membership();
-        let strangers: Vec<ForgetNode> = {
+        let non_members: Vec<ForgetNode> = {
             let table = self.table.read();
             let nodes = table.nodes();
             let down = nodes
@@ -112,9 +112,9 @@ impl Members {
             })
             .collect()
         };
-        for stranger in strangers {
+        for non_member in non_members {
             let op = Op {
-                kind: Some(Kind::ForgetNode(stranger)),
+                kind: Some(Kind::ForgetNode(non_member)),
             };
             let incarnation = self.local.incarnation();
             drop(self.queue.propose_in_term(op, incarnation, leadership.term));

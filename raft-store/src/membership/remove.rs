@@ -52,7 +52,7 @@ impl Members {
         }
         tracing::info!(node = node_id, "a node has been removed from the cluster");
         self.follow_with_queues().await;
-        self.forget_strangers();
+        self.forget_non_members();
         Ok(told)
     }
 

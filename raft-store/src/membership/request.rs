@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_proto::v1::{self as proto, membership_reply::Result as Reply, membership_request};
 
-use super::{MembershipChange, MembershipError, Mode, Wish};
+use super::{ChangeRequest, MembershipChange, MembershipError, Mode};
 use crate::raft::leader::Leader;
 use crate::raft::types::Member;
 use crate::store::Store;
@@ -31,7 +31,8 @@ impl Store {
         mode: Mode,
     ) -> Result<MembershipChange, MembershipError> {
         let address = address.to_owned();
-        self.wish(&Wish::Admit { node_id, address }, mode).await
+        self.request_change(&ChangeRequest::Admit { node_id, address }, mode)
+            .await
     }
 
     /// Removes a node permanently; its data directory can never rejoin. A node that is up stops serving first, and a
@@ -44,19 +45,24 @@ impl Store {
         node_id: u64,
         mode: Mode,
     ) -> Result<MembershipChange, MembershipError> {
-        self.wish(&Wish::Remove { node_id }, mode).await
+        self.request_change(&ChangeRequest::Remove { node_id }, mode)
+            .await
     }
 
-    async fn wish(&self, wish: &Wish, mode: Mode) -> Result<MembershipChange, MembershipError> {
+    async fn request_change(
+        &self,
+        change: &ChangeRequest,
+        mode: Mode,
+    ) -> Result<MembershipChange, MembershipError> {
         let end = Instant::now() + FIND_TIMEOUT;
         let mut may_be_done = false;
         loop {
-            let again = match self.ask_leader(wish, mode).await {
-                Ok(answer) if may_be_done => return done_before(wish, answer),
+            let retry = match self.ask_leader(change, mode).await {
+                Ok(answer) if may_be_done => return accept_repeated_removal(change, answer),
                 Ok(answer) => return answer,
-                Err(again) => again,
+                Err(retry) => retry,
             };
-            may_be_done |= again == Again::LeaderLost;
+            may_be_done |= retry == RetryReason::LeaderLost;
             if Instant::now() > end {
                 return Err(MembershipError::Unavailable(NO_LEADER.into()));
             }
@@ -64,13 +70,13 @@ impl Store {
         }
     }
 
-    async fn ask_leader(&self, wish: &Wish, mode: Mode) -> Result<Answer, Again> {
-        match self.inner.leader.current().ok_or(Again::NotLeader)? {
+    async fn ask_leader(&self, change: &ChangeRequest, mode: Mode) -> Result<Answer, RetryReason> {
+        match self.inner.leader.current().ok_or(RetryReason::NotLeader)? {
             Leader::ThisNode => {
-                let answer = self.inner.members.fulfil(wish, mode).await;
-                answer.ok_or(Again::NotLeader)
+                let answer = self.inner.members.execute(change, mode).await;
+                answer.ok_or(RetryReason::NotLeader)
             }
-            Leader::Other(id, member) => self.forward(id, &member, wish, mode).await,
+            Leader::Other(id, member) => self.forward(id, &member, change, mode).await,
         }
     }
 
@@ -78,28 +84,28 @@ impl Store {
         &self,
         id: u64,
         member: &Member,
-        wish: &Wish,
+        change: &ChangeRequest,
         mode: Mode,
-    ) -> Result<Answer, Again> {
+    ) -> Result<Answer, RetryReason> {
         let client = self.inner.leader.client(id, member);
-        let (mut client, header) = client.map_err(|_| Again::NotLeader)?;
+        let (mut client, header) = client.map_err(|_| RetryReason::NotLeader)?;
         let request = proto::MembershipRequest {
             header: Some(header),
-            change: Some(wish.clone().into()),
+            change: Some(change.clone().into()),
             dry_run: mode == Mode::Forecast,
         };
         let asked = client.change_membership(request);
         let reply = match tokio::time::timeout(ANSWER_TIMEOUT, asked).await {
             Ok(Ok(reply)) => reply.into_inner().result,
             // The leader may have died during the request. Ask its successor.
-            Ok(Err(_)) => return Err(Again::LeaderLost),
+            Ok(Err(_)) => return Err(RetryReason::LeaderLost),
             Err(_) => {
                 let why = "the leader did not answer in time".to_owned();
                 return Ok(Err(MembershipError::Unavailable(why)));
             }
         };
-        match reply.ok_or(Again::NotLeader)? {
-            Reply::NotLeader(_) => Err(Again::NotLeader),
+        match reply.ok_or(RetryReason::NotLeader)? {
+            Reply::NotLeader(_) => Err(RetryReason::NotLeader),
             Reply::Done(done) => Ok(Ok(done.into())),
             Reply::Refused(proto::MembershipRefusal { code, reason }) => {
                 Ok(Err(MembershipError::Refused { code, reason }))
@@ -113,7 +119,7 @@ type Answer = Result<MembershipChange, MembershipError>;
 
 /// Why the leader has to be asked again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Again {
+enum RetryReason {
     /// Another node is the leader, or there is none.
     NotLeader,
     /// The leader did not answer, but may have made the change.
@@ -121,9 +127,9 @@ enum Again {
 }
 
 /// Treats `unknown_node` as success for a retried removal, which the previous leader may have completed.
-fn done_before(wish: &Wish, answer: Answer) -> Answer {
-    match (wish, answer) {
-        (Wish::Remove { .. }, Err(MembershipError::Refused { code, .. }))
+fn accept_repeated_removal(change: &ChangeRequest, answer: Answer) -> Answer {
+    match (change, answer) {
+        (ChangeRequest::Remove { .. }, Err(MembershipError::Refused { code, .. }))
             if code == "unknown_node" =>
         {
             Ok(MembershipChange {
@@ -135,16 +141,18 @@ fn done_before(wish: &Wish, answer: Answer) -> Answer {
     }
 }
 
-impl From<Wish> for membership_request::Change {
-    fn from(wish: Wish) -> Self {
-        match wish {
-            Wish::Admit { node_id, address } => Self::Admit(proto::AdmitNode { node_id, address }),
-            Wish::Remove { node_id } => Self::Remove(proto::RemoveNode { node_id }),
+impl From<ChangeRequest> for membership_request::Change {
+    fn from(change: ChangeRequest) -> Self {
+        match change {
+            ChangeRequest::Admit { node_id, address } => {
+                Self::Admit(proto::AdmitNode { node_id, address })
+            }
+            ChangeRequest::Remove { node_id } => Self::Remove(proto::RemoveNode { node_id }),
         }
     }
 }
 
-impl From<membership_request::Change> for Wish {
+impl From<membership_request::Change> for ChangeRequest {
     fn from(change: membership_request::Change) -> Self {
         match change {
             membership_request::Change::Admit(proto::AdmitNode { node_id, address }) => {

@@ -43,7 +43,7 @@ impl Admission {
     /// can have learned the directory's id only from this node.
     pub(crate) fn raft(&self, header: Option<RaftHeader>) -> Result<RaftHeader, Status> {
         let header = self.intelligible(header)?;
-        if let Some(reason) = self.local.kept_out() {
+        if let Some(reason) = self.local.exclusion() {
             return Err(Status::failed_precondition(reason));
         }
         self.yield_to_older_cluster(&header);
@@ -99,7 +99,7 @@ impl Admission {
             && is_alone()
             && !self.is_removed(header.from)
         {
-            local.keep_out(&format!(
+            local.exclude(&format!(
                 "this node has formed a cluster of its own, but node {} is part of another cluster in which node {id} is a \
                  member. To return to that one, start this node with an empty data directory and cluster.join = true, then: \
                  raftmq ctl join {id} {address}. To keep this one, stop the other cluster and restart this node",

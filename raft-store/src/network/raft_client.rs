@@ -283,7 +283,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
     ) -> Result<VoteResponse<u64>, ClientError> {
         // Raft has counted this node's own vote already, so it must not get any other.
         if rpc.last_log_id < self.network.local.votes_from(self.network.group) {
-            self.network.leader_seen.stands_no_more();
+            self.network.leader_seen.note_rejection();
             return Err(unreachable(tonic::Status::aborted(
                 "this node doubts its log",
             )));
@@ -306,7 +306,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let vote: Vote = reply.vote.ok_or_else(|| incomplete("vote"))?.to_raft();
         match reply.granted {
             true => self.network.leader_seen.stands_now(),
-            false => self.network.leader_seen.stands_no_more(),
+            false => self.network.leader_seen.note_rejection(),
         }
         Ok(VoteResponse {
             vote,

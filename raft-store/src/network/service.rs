@@ -146,18 +146,18 @@ impl ServiceParts {
                 .map(vote_reply)
                 .map_err(|error| unavailable(&error));
         }
-        let Some(closed) = self.leases.judge(vote.leader_id.term) else {
+        let Some(closed) = self.leases.check_vote(vote.leader_id.term) else {
             return Ok(refusal());
         };
         let response = match group.leader.raft.vote(rpc).await {
             Ok(response) => response,
             Err(error) => {
-                closed.for_good();
+                closed.make_permanent();
                 return Err(unavailable(&error));
             }
         };
         if response.vote_granted {
-            closed.for_good();
+            closed.make_permanent();
         }
         Ok(vote_reply(response))
     }
@@ -245,7 +245,7 @@ impl ServiceParts {
             self.served
                 .note(header.from, request.flush_us.map(Duration::from_micros));
         }
-        let granted = self.leases.lend(
+        let granted = self.leases.grant(
             (request.node_id, request.incarnation),
             request.applied_index,
         );
@@ -323,12 +323,12 @@ impl ServiceParts {
     ) -> Result<proto::MembershipReply, Status> {
         self.working()?;
         self.admission.member(request.header)?;
-        let wish = required(request.change, "change")?.into();
+        let change = required(request.change, "change")?.into();
         let mode = match request.dry_run {
             true => Mode::Forecast,
             false => Mode::Do,
         };
-        Ok(request::reply(self.members.fulfil(&wish, mode).await))
+        Ok(request::reply(self.members.execute(&change, mode).await))
     }
 
     /// Stops serving and proposes `NodeDown`. The node resumes if the removal fails.

@@ -34,7 +34,7 @@ pub trait QueueObserver: Effects + Send + 'static {
 
 /// The work that the applied entries leave for [`Replicated::applied_up_to`].
 #[derive(Default)]
-struct Untold {
+struct PendingEffects {
     has_effects: bool,
     /// The last batch of this node, its index, and its stale claims. An earlier one cannot be in flight.
     own: Option<(BatchId, u64, Vec<Vec<Claim>>)>,
@@ -47,7 +47,7 @@ pub(crate) struct Replica {
     local: Arc<LocalNode>,
     lease: Lease,
     state: RwLock<State>,
-    untold: Mutex<Untold>,
+    pending: Mutex<PendingEffects>,
     applied: watch::Sender<u64>,
     bytes: AtomicU64,
     sessions: AtomicU64,
@@ -64,7 +64,7 @@ impl Replica {
             local: Arc::clone(&table.local),
             lease: table.lease.clone(),
             state: RwLock::default(),
-            untold: Mutex::default(),
+            pending: Mutex::default(),
             applied: watch::Sender::new(0),
             bytes: AtomicU64::new(0),
             sessions: AtomicU64::new(0),
@@ -120,8 +120,8 @@ impl Replicated for Replica {
         let (mut observer, mut state) = (self.observer.lock(), self.state.write());
         let is_up = self.proposals.is_up();
         let mut observer = observer.as_deref_mut().filter(|_| is_up);
-        let mut untold = self.untold.lock();
-        untold.has_effects |= observer.is_some();
+        let mut pending = self.pending.lock();
+        pending.has_effects |= observer.is_some();
         for batch in batches {
             let id = id_of(&batch);
             let applied = match observer.as_deref_mut() {
@@ -131,7 +131,7 @@ impl Replicated for Replica {
             if let Some(stale) = applied.map_err(io::Error::other)?
                 && id.node == self.local.node_id
             {
-                untold.own = Some((id, index, stale));
+                pending.own = Some((id, index, stale));
             }
         }
         self.measure(&state.queues);
@@ -144,7 +144,7 @@ impl Replicated for Replica {
     }
 
     fn applied_up_to(&self, index: u64) {
-        let Untold { has_effects, own } = std::mem::take(&mut *self.untold.lock());
+        let PendingEffects { has_effects, own } = std::mem::take(&mut *self.pending.lock());
         if has_effects && let Some(observer) = &mut *self.observer.lock() {
             observer.applied();
         }

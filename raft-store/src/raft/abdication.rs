@@ -81,7 +81,7 @@ impl Abdication {
                         "this node leads, but cannot serve, and gives way to another one; check its disk, its firewall and the MTU"
                     );
                     self.transfer
-                        .give_way(|id| self.is_faster(id, &served))
+                        .abdicate(|id| self.is_faster(id, &served))
                         .await;
                     // If all disks are slow, no leader does better, and each needs more time.
                     (due.0, grace) = (0, (grace * 2).min(first_grace * 16));

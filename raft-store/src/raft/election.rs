@@ -13,7 +13,7 @@
 //! - A node does not compete with a candidate that answers, and a candidate waits for its voters, whose disks may be
 //!   slow to save a vote. This avoids split votes.
 //!
-//! Safety does not depend on these rules: each voter decides for itself (`LeaderDuties::judge`).
+//! Safety does not depend on these rules: each voter decides for itself (`LeaderDuties::check_vote`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -188,20 +188,20 @@ impl Election {
     pub(crate) async fn run(self) {
         let mut wait = Wait::new(self.leader.vote(), self.leases.started);
         while !self.leader.local.is_removed() {
-            let pause = self.look(&mut wait).await;
+            let pause = self.tick(&mut wait).await;
             tokio::time::sleep(pause).await;
         }
     }
 
     /// Stands for election if that is due. Returns the time until the next check.
-    async fn look(&self, wait: &mut Wait) -> Duration {
+    async fn tick(&self, wait: &mut Wait) -> Duration {
         let (since, silence) = self.silence(wait);
         let left = self.patience().saturating_sub(silence);
         if !left.is_zero() || self.stands() {
             return left.clamp(LOOK_MIN, LOOK);
         }
         let patience = since.max(wait.reassured) + self.timing.election_max;
-        let is_first = match self.ask_around(patience, wait).await {
+        let is_first = match self.probe_members(patience, wait).await {
             Finding::CanWin { is_first } => is_first,
             Finding::AskAgainIn(pause) => return pause,
         };
@@ -264,7 +264,7 @@ impl Election {
 
     /// Probes all members, and stops once this node can win. Waits until `patience` for a leader whose process may
     /// still be running.
-    async fn ask_around(&self, mut patience: Moment, wait: &mut Wait) -> Finding {
+    async fn probe_members(&self, mut patience: Moment, wait: &mut Wait) -> Finding {
         let (mut round, members, leads) = self.begin_round();
         let may_stand = !leads && round.log_end >= self.leader.local.votes_from(TABLE_GROUP);
         // After a start, all answers count: a later log may hold entries that an older copy of another one has lost.
@@ -369,7 +369,7 @@ impl Election {
                 },
             };
             return match reply.raft_id == id {
-                true => self.understand(reply),
+                true => self.interpret(reply),
                 false => Answer::Replaced,
             };
         }
@@ -386,7 +386,7 @@ impl Election {
         client.hello(request).await.map(tonic::Response::into_inner)
     }
 
-    fn understand(&self, reply: proto::HelloReply) -> Answer {
+    fn interpret(&self, reply: proto::HelloReply) -> Answer {
         if reply.removed {
             // The member has applied the removal of this data directory.
             self.leader.local.set_removed();

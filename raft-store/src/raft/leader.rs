@@ -105,7 +105,7 @@ impl LeaderSeen {
     }
 
     /// Records that a voter has rejected this node.
-    pub(crate) fn stands_no_more(&self) {
+    pub(crate) fn note_rejection(&self) {
         self.stood.store(0, Ordering::Relaxed);
     }
 

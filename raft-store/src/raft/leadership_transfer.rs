@@ -32,7 +32,7 @@ pub(crate) struct LeadershipTransfer {
 impl LeadershipTransfer {
     /// If this node leads, transfers leadership to a node that accepts clients and continues as a follower. Waits at
     /// most `limit`. Returns `true` if this node is not the leader afterwards.
-    pub(crate) async fn and_stay(&self, limit: Duration) -> bool {
+    pub(crate) async fn transfer(&self, limit: Duration) -> bool {
         let _alone = self.lock.lock().await;
         if !self.leads() {
             return true;
@@ -48,25 +48,26 @@ impl LeadershipTransfer {
         }
         let _back = ResumeService(self);
         let end = Instant::now() + limit;
-        let _ = tokio::time::timeout(limit, self.fall_silent_for(successor, end)).await;
+        let _ = tokio::time::timeout(limit, self.pause_heartbeats_for(successor, end)).await;
         !self.leads()
     }
 
-    /// Like [`LeadershipTransfer::and_stay`], but for shutdown: any voter that is up qualifies, and commands stay refused.
-    pub(crate) async fn for_good(&self, end: Instant) {
+    /// Like [`LeadershipTransfer::transfer`], but for shutdown: any voter that is up qualifies, and commands stay
+    /// refused.
+    pub(crate) async fn transfer_for_shutdown(&self, end: Instant) {
         let _alone = self.lock.lock().await;
         if !self.leads() {
             return;
         }
         // A successor that is down is usually stopping, too. Otherwise a normal election follows.
         if let Some(successor) = self.successor().filter(|(_, member)| self.is_up(member)) {
-            self.fall_silent_for(successor, end).await;
+            self.pause_heartbeats_for(successor, end).await;
         }
     }
 
     /// Lets any other voter take over, also one that is down because of this leader, but first one that
     /// `is_preferred`. If the successor cannot be asked, the silence leads to a normal election.
-    pub(crate) async fn give_way(&self, is_preferred: impl Fn(u64) -> bool) {
+    pub(crate) async fn abdicate(&self, is_preferred: impl Fn(u64) -> bool) {
         let _alone = self.lock.lock().await;
         let Some(successor) = self.best_successor(is_preferred) else {
             return;
@@ -74,7 +75,7 @@ impl LeadershipTransfer {
         let _back = ResumeService(self);
         let limit = self.timing.answer() * 2;
         let deposed = async {
-            self.fall_silent_for(successor, Instant::now() + limit)
+            self.pause_heartbeats_for(successor, Instant::now() + limit)
                 .await;
             while self.leads() {
                 self.leader.changed_within(self.timing.heartbeat).await;
@@ -88,7 +89,7 @@ impl LeadershipTransfer {
         matches!(self.leader.current(), Some(Leader::ThisNode))
     }
 
-    async fn fall_silent_for(&self, (id, successor): (u64, Member), end: Instant) {
+    async fn pause_heartbeats_for(&self, (id, successor): (u64, Member), end: Instant) {
         // Closing the merger also stops the heartbeats.
         self.leader.merger.close();
         self.silence(end).await;

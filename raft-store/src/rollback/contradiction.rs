@@ -28,7 +28,7 @@ pub(crate) fn check(
          --data-dir DIR. To give it up, start this node with an empty data directory, then: raftmq ctl join {} {}",
         local.node_id, local.address
     );
-    local.keep_out(&reason);
+    local.exclude(&reason);
     Err(Status::failed_precondition(reason))
 }
 

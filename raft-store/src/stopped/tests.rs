@@ -292,7 +292,7 @@ fn a_crash_after_any_step_leaves_the_old_directory_or_one_that_no_node_opens() -
             has_more = exchange::step(path)?;
         }
         drop(locked);
-        match Identity::look(path, 1) {
+        match Identity::inspect(path, 1) {
             Err(IdentityError::RecoveryInterrupted(_)) => assert!(read(path).is_err()),
             looked => {
                 let is_old = looked?.and_then(|it| it.cluster_id).as_deref() == Some("old");

@@ -74,12 +74,12 @@ impl Compaction {
                 self.failure.set(&full);
                 return;
             }
-            pause = self.look(&mut horizon).await;
+            pause = self.tick(&mut horizon).await;
         }
     }
 
     /// Returns the time until the next call. Both groups vacate the segments before `horizon`.
-    async fn look(&self, horizon: &mut u64) -> Duration {
+    async fn tick(&self, horizon: &mut u64) -> Duration {
         let (table, queues) = (&self.table, &self.queues);
         let (table_bytes, queue_bytes) = (table.snapshot.bytes(), self.replica.snapshot_bytes());
         // The table has grown by no more than its log.

@@ -119,7 +119,7 @@ impl Identity {
     ///
     /// # Errors
     /// This node cannot use the directory.
-    pub fn look(path: &Path, node_id: u64) -> Result<Option<Self>, IdentityError> {
+    pub fn inspect(path: &Path, node_id: u64) -> Result<Option<Self>, IdentityError> {
         let io_error = |source| IdentityError::Io {
             path: path.to_owned(),
             source,
@@ -386,17 +386,17 @@ mod tests {
     fn the_read_only_check_refuses_the_same_directories_as_opening() -> TestResult {
         let dir = tempfile::tempdir()?;
         let (own, new) = (dir.path().join("own"), dir.path().join("new/data"));
-        assert!(Identity::look(&new, 1)?.is_none());
+        assert!(Identity::inspect(&new, 1)?.is_none());
         assert!(!new.exists() && !dir.path().join("new").exists());
         let held = DataDir::open(&own, 1, "one")?;
         let before = fs::read(own.join("identity"))?;
-        assert_eq!(Identity::look(&own, 1)?.as_ref(), Some(held.identity()));
+        assert_eq!(Identity::inspect(&own, 1)?.as_ref(), Some(held.identity()));
         assert_eq!(fs::read(own.join("identity"))?, before);
-        let other = Identity::look(&own, 2);
+        let other = Identity::inspect(&own, 2);
         assert!(matches!(other, Err(IdentityError::OtherNode { .. })));
-        let foreign = Identity::look(dir.path(), 1);
+        let foreign = Identity::inspect(dir.path(), 1);
         assert!(matches!(foreign, Err(IdentityError::Foreign(_))));
-        let file = Identity::look(&own.join("identity"), 1);
+        let file = Identity::inspect(&own.join("identity"), 1);
         assert!(matches!(file, Err(IdentityError::Io { .. })));
         Ok(())
     }
@@ -414,9 +414,9 @@ mod tests {
         ] {
             fs::create_dir(dir.path().join(name))?;
         }
-        assert!(Identity::look(dir.path(), 1)?.is_none());
+        assert!(Identity::inspect(dir.path(), 1)?.is_none());
         fs::write(dir.path().join(".profile"), "")?;
-        let home = Identity::look(dir.path(), 1);
+        let home = Identity::inspect(dir.path(), 1);
         assert!(matches!(home, Err(IdentityError::Foreign(_))));
         Ok(())
     }

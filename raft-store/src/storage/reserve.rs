@@ -53,11 +53,11 @@ impl Reserve {
     /// Fails with a message for the operator if less than the reserve is free. Succeeds if the free space is unknown:
     /// the write itself will then report a full disk.
     pub(crate) fn check(&self) -> Result<(), String> {
-        self.judge(self.free_bytes())
+        self.check_free(self.free_bytes())
     }
 
     /// Like [`Reserve::check`], for a caller that checks before each flush.
-    pub(crate) fn check_often(&mut self, now: Instant) -> Result<(), String> {
+    pub(crate) fn check_cached(&mut self, now: Instant) -> Result<(), String> {
         self.check_with(now, Self::free_bytes)
     }
 
@@ -68,10 +68,10 @@ impl Reserve {
         let free = measure(self);
         let is_ample = free.saturating_sub(self.bytes) >= AMPLE_BYTES;
         self.ample_until = is_ample.then(|| now + AMPLE_TIME);
-        self.judge(free)
+        self.check_free(free)
     }
 
-    fn judge(&self, free: u64) -> Result<(), String> {
+    fn check_free(&self, free: u64) -> Result<(), String> {
         if free >= self.bytes {
             return Ok(());
         }

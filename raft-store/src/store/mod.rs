@@ -153,7 +153,7 @@ impl Store {
     /// If this node leads, transfers leadership to a node that accepts clients and continues as a follower. Waits at
     /// most `limit`. Returns `true` if this node is not the leader afterwards.
     pub async fn hand_over_leadership(&self, limit: Duration) -> bool {
-        self.inner.hand_over.and_stay(limit).await
+        self.inner.hand_over.transfer(limit).await
     }
 
     /// Whether this node's Raft considers itself the leader.

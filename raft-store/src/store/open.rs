@@ -49,7 +49,7 @@ impl Store {
     /// The error that `open` would return.
     pub fn check(config: &StoreConfig) -> Result<(), OpenError> {
         let config = with_peers(config.clone())?;
-        Identity::look(&config.data_dir, config.node_id)?;
+        Identity::inspect(&config.data_dir, config.node_id)?;
         let mut folders = config.data_dir.ancestors();
         let existing = folders.find(|folder| folder.exists());
         let disk = existing.unwrap_or(Path::new("."));

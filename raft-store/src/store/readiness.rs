@@ -36,7 +36,7 @@ impl Store {
         if local.is_leaving() {
             return "this node is shutting down".into();
         }
-        if let Some(reason) = local.kept_out() {
+        if let Some(reason) = local.exclusion() {
             return reason.to_owned();
         }
         if local.is_removed() {

@@ -29,7 +29,8 @@ impl Store {
             let patience = remaining(end).min(inner.hand_over.timing.lease);
             let _ = tokio::time::timeout(patience, left).await;
         }
-        let _ = tokio::time::timeout(remaining(end), inner.hand_over.for_good(end)).await;
+        let _ =
+            tokio::time::timeout(remaining(end), inner.hand_over.transfer_for_shutdown(end)).await;
         if !inner.hand_over.leads() {
             // The successor takes over the queues by itself, and may need this node's last entries or its vote.
             let mut metrics = inner.queues.group.leader.raft.server_metrics();

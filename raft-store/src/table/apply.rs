@@ -451,7 +451,7 @@ impl Run<'_> {
         }
         self.table.retained.expire(now_ms);
         self.expire_bans(now_ms);
-        self.delayed_come_due(now_ms);
+        self.assign_due_delayed(now_ms);
         Outcome::Ticked
     }
 }

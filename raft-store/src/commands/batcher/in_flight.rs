@@ -13,7 +13,7 @@ use crate::table::Outcome;
 /// Holds the batch in flight until this node applies it or it fails.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
-    slot: Mutex<Option<UnderWay>>,
+    slot: Mutex<Option<Pending>>,
 }
 
 /// The proposers that wait for the outcomes of a batch.
@@ -32,7 +32,7 @@ impl Waiting {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct Pending {
     id: BatchId,
     /// The encoded batch, as sent to the leader.
     entry: Bytes,
@@ -52,7 +52,7 @@ impl InFlight {
         waiting: Waiting,
     ) -> oneshot::Receiver<Result<(), ProposeError>> {
         let (done, left) = oneshot::channel();
-        *self.slot.lock() = Some(UnderWay {
+        *self.slot.lock() = Some(Pending {
             id,
             entry,
             ops: Some(ops),
@@ -84,7 +84,7 @@ impl InFlight {
         outcomes: Vec<Outcome>,
     ) -> Vec<(Answer, Vec<Outcome>)> {
         let mut slot = self.slot.lock();
-        let matches = |batch: &UnderWay| {
+        let matches = |batch: &Pending| {
             let is_taken = batch.ops.is_none() && batch.id == id;
             is_taken && batch.waiting.count() == outcomes.len()
         };

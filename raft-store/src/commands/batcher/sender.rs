@@ -85,7 +85,7 @@ impl Sender {
             let (ops, begun) = (batch.ops.len(), Instant::now());
             if ops > 0 {
                 let load = batch.load();
-                self.carry_out(batch).await;
+                self.commit_batch(batch).await;
                 self.pace.sent(load);
             }
             if self.waiting.is_empty() {
@@ -157,7 +157,7 @@ impl Sender {
         batch
     }
 
-    async fn carry_out(&mut self, batch: Batch) {
+    async fn commit_batch(&mut self, batch: Batch) {
         let id = BatchId {
             node_id: self.local.node_id,
             incarnation: self.incarnation,
@@ -182,7 +182,7 @@ impl Sender {
                 }
                 return;
             }
-            () = self.bring_through(encoded, only_in_term) => ProposeError::Unknown,
+            () = self.submit_until_cancelled(encoded, only_in_term) => ProposeError::Unknown,
             () = tokio::time::sleep_until(deadline.into()) => ProposeError::TimedOut,
         };
         self.in_flight.fail(&error);
@@ -193,7 +193,7 @@ impl Sender {
     }
 
     /// Resends the batch until cancelled. A batch that is bound to a term is submitted once, to this node's Raft.
-    async fn bring_through(&self, batch: EncodedBatch, only_in_term: u64) {
+    async fn submit_until_cancelled(&self, batch: EncodedBatch, only_in_term: u64) {
         if only_in_term != 0 {
             if let Err(error) = self.leader.merger.submit(batch, only_in_term).await {
                 tracing::debug!(?error, "a command of the leader was not committed");
@@ -268,7 +268,7 @@ mod tests {
     async fn a_sender_pauses_between_attempts_after_raft_has_stopped()
     -> Result<(), Box<dyn std::error::Error>> {
         let dir = tempfile::tempdir()?;
-        let store = Store::open(fixtures::config(dir.path()), fixtures::Deaf).await?;
+        let store = Store::open(fixtures::config(dir.path()), fixtures::NoObserver).await?;
         store.shutdown(Duration::ZERO).await;
         let pause = store.inner.leader.changed_within(Duration::from_secs(600));
         assert!(pause.now_or_never().is_none());

@@ -113,7 +113,7 @@ impl Grantor {
     }
 
     /// Grants a lease to a life that the table shows as up. `quorum` is the latest quorum contact.
-    pub(crate) fn lend(
+    pub(crate) fn grant(
         &mut self,
         life: LifeId,
         applied: u64,

@@ -115,7 +115,7 @@ pub(crate) struct Closed {
 
 impl Closed {
     /// Makes the block permanent, because this node has voted for the candidate, or may have.
-    pub(crate) fn for_good(self) {
+    pub(crate) fn make_permanent(self) {
         let mut state = self.contact.state.lock();
         state.voted_in = state.voted_in.max(self.term);
     }
@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(contact.relied_on(), Some(at(50)));
         drop(refused);
         assert_eq!(contact.rely(1, 4, &voters, at(90)), Some(at(70)));
-        contact.close(5).for_good();
+        contact.close(5).make_permanent();
         contact.acknowledged(2, 4, at(80));
         assert_eq!(contact.rely(1, 4, &voters, at(90)), Some(at(70)));
         contact.acknowledged(2, 6, at(85));

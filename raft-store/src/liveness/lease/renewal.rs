@@ -84,7 +84,7 @@ impl Renewal {
             None => return false,
             Some(Leader::ThisNode) => {
                 let (node_id, health) = (self.local.node_id, &self.queue_health);
-                let granted = self.leases.lend((node_id, incarnation), applied);
+                let granted = self.leases.grant((node_id, incarnation), applied);
                 granted.inspect(|_| {
                     health.heard(health.report_to(node_id, spare_bytes, Some(health.shares())))
                 })

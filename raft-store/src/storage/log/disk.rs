@@ -202,7 +202,7 @@ impl LogDisk {
     }
 
     /// Starts a new segment if the last one is full, and removes obsolete segments.
-    pub(super) fn tidy(&mut self) -> io::Result<()> {
+    pub(super) fn roll_and_trim(&mut self) -> io::Result<()> {
         self.segments.begin_segment_when_full()?;
         let needed = self.spans.first_needed(self.segments.last_segment());
         self.segments.remove_before(needed)
@@ -254,7 +254,7 @@ impl LogDisk {
         }
     }
 
-    /// Notes that entries up to `upto` are not needed any more; [`LogDisk::tidy`] removes them.
+    /// Notes that entries up to `upto` are not needed any more; [`LogDisk::roll_and_trim`] removes them.
     pub(super) fn purge(&mut self, group: u32, upto: LogId) -> io::Result<()> {
         self.state.write(group, PURGED, &upto.to_wire())?;
         self.spans.purged(group, upto.index);

@@ -154,7 +154,7 @@ pub(crate) fn open(
         reserve,
         failure,
     } = config;
-    sled_import::take_over(dir, &owner, raise_format)?;
+    sled_import::migrate(dir, &owner, raise_format)?;
     let path = dir.join(RAFT_DIR);
     let io_error = |source| LogOpenError::Io {
         path: path.clone(),

@@ -29,7 +29,7 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// Migrates the old log in `dir`, if there is one that is not migrated yet. `raise_format` must durably mark the
 /// directory so that the old version refuses it.
-pub(super) fn take_over(
+pub(super) fn migrate(
     dir: &Path,
     owner: &Owner,
     raise_format: impl FnOnce() -> io::Result<()>,
@@ -214,7 +214,7 @@ mod tests {
         let dir = tempfile::tempdir()?;
         write_old_log(dir.path(), 10)?;
         let crash = || Err(io::Error::other("interrupted"));
-        assert!(take_over(dir.path(), &owner(), crash).is_err());
+        assert!(migrate(dir.path(), &owner(), crash).is_err());
         assert!(dir.path().join(NEW_DIR).exists());
         // The format is not raised yet, so the old version may run again.
         write_old_log(dir.path(), 15)?;
@@ -225,7 +225,7 @@ mod tests {
     async fn an_import_interrupted_after_the_rename_keeps_the_new_log() -> TestResult {
         let dir = tempfile::tempdir()?;
         write_old_log(dir.path(), 10)?;
-        take_over(dir.path(), &owner(), || Ok(()))?;
+        migrate(dir.path(), &owner(), || Ok(()))?;
         // The remains of the old log.
         write_old_log(dir.path(), 3)?;
         opens_with_entries(dir.path(), 10).await

@@ -455,11 +455,11 @@ async fn a_flipped_bit_is_refused() -> TestResult {
     drop(log);
     let segment = path_of(&dir.path().join(RAFT_DIR), 1);
     let whole = std::fs::read(&segment)?;
-    let mut dice = StdRng::seed_from_u64(1);
+    let mut rng = StdRng::seed_from_u64(1);
     for _ in 0..40 {
         let mut damaged = whole.clone();
-        let at = dice.random_range(0..whole.len());
-        damaged[at] ^= 1 << dice.random_range(0..8);
+        let at = rng.random_range(0..whole.len());
+        damaged[at] ^= 1 << rng.random_range(0..8);
         std::fs::write(&segment, &damaged)?;
         let refused = open(dir.path()).err();
         let refused = refused.ok_or_else(|| format!("byte {at} was not missed"))?;
@@ -512,7 +512,7 @@ fn acknowledged_entries_survive_a_power_cut_at_any_moment() -> TestResult {
     let mut promises: Vec<Vec<u64>> = Vec::new();
     let (result, changes) = power_cut::recorded(|| -> TestResult {
         let (mut disk, _) = LogDisk::open(&raft, dir.path(), owner(), &[0])?;
-        let mut dice = StdRng::seed_from_u64(7);
+        let mut rng = StdRng::seed_from_u64(7);
         let mut terms: Vec<u64> = Vec::new();
         let mut acknowledge = |terms: &[u64]| {
             power_cut::record(|| power_cut::Change::Acknowledged(terms.len() as u64 - 1));
@@ -521,15 +521,15 @@ fn acknowledged_entries_survive_a_power_cut_at_any_moment() -> TestResult {
         for round in 0..60 {
             if round % 7 == 6 {
                 // Truncate the tail, as after a leader change.
-                terms.truncate(terms.len() - dice.random_range(0..3));
+                terms.truncate(terms.len() - rng.random_range(0..3));
                 let next = terms.len() as u64;
                 let before = terms.last().map(|term| id(*term, next - 1));
                 disk.stage_truncation(0, next, before)?;
                 acknowledge(&terms);
             }
-            for _ in 0..dice.random_range(1..5) {
+            for _ in 0..rng.random_range(1..5) {
                 let (term, index) = (round + 1, terms.len() as u64);
-                disk.stage_entry(0, &entry(term, index, dice.random_range(0..2000)));
+                disk.stage_entry(0, &entry(term, index, rng.random_range(0..2000)));
                 terms.push(term);
             }
             disk.commit()?;
@@ -539,10 +539,10 @@ fn acknowledged_entries_survive_a_power_cut_at_any_moment() -> TestResult {
     });
     result?;
     for seed in 0..300 {
-        let mut dice = StdRng::seed_from_u64(seed);
-        let cut = &changes[..dice.random_range(0..=changes.len())];
+        let mut rng = StdRng::seed_from_u64(seed);
+        let cut = &changes[..rng.random_range(0..=changes.len())];
         let left = tempfile::tempdir()?;
-        power_cut::leave(cut, dir.path(), left.path(), &mut dice)?;
+        power_cut::write_crash_state(cut, dir.path(), left.path(), &mut rng)?;
         let opened = LogDisk::open(&left.path().join(RAFT_DIR), left.path(), owner(), &[0]);
         let (_, memories) = opened.map_err(|error| format!("seed {seed}: {error}"))?;
         let is_promise = |change: &&_| matches!(change, power_cut::Change::Acknowledged(_));

@@ -140,7 +140,9 @@ impl Writer {
                 Err(RecvTimeoutError::Disconnected) => return None,
                 Err(RecvTimeoutError::Timeout) if is_held => {
                     let groups: Vec<u32> = self.groups.keys().copied().collect();
-                    groups.into_iter().for_each(|group| self.do_due(group));
+                    groups
+                        .into_iter()
+                        .for_each(|group| self.run_held_jobs(group));
                     self.write();
                 }
                 Err(RecvTimeoutError::Timeout) => {
@@ -159,10 +161,10 @@ impl Writer {
             return job.fail(&io::Error::other("the log does not know this group"));
         };
         known.held.push_back(job);
-        self.do_due(group);
+        self.run_held_jobs(group);
     }
 
-    fn do_due(&mut self, group: u32) {
+    fn run_held_jobs(&mut self, group: u32) {
         while let Some(known) = self.groups.get_mut(&group)
             && let Some(job) = known.held.pop_front()
         {
@@ -205,7 +207,7 @@ impl Writer {
                 self.write();
                 let begun = self.guarded(|writer| {
                     let segment = writer.disk.begin_segment()?;
-                    writer.tidy().map(|()| segment)
+                    writer.roll_and_trim().map(|()| segment)
                 });
                 answer(done, begun);
             }
@@ -213,7 +215,7 @@ impl Writer {
                 self.write();
                 let _ = self.guarded(|writer| {
                     writer.disk.purge(group, upto)?;
-                    writer.tidy()
+                    writer.roll_and_trim()
                 });
             }
         }
@@ -226,7 +228,7 @@ impl Writer {
         }
         self.stage_committed();
         let written = self.guarded(|writer| {
-            let space = writer.reserve.check_often(Instant::now());
+            let space = writer.reserve.check_cached(Instant::now());
             space.map_err(io::Error::other)?;
             let begun = Instant::now();
             writer.commit()?;
@@ -245,7 +247,7 @@ impl Writer {
             }
         }
         if written.is_ok() {
-            let _ = self.guarded(Self::tidy);
+            let _ = self.guarded(Self::roll_and_trim);
         }
     }
 
@@ -258,8 +260,8 @@ impl Writer {
         Ok(())
     }
 
-    fn tidy(&mut self) -> io::Result<()> {
-        self.disk.tidy()?;
+    fn roll_and_trim(&mut self) -> io::Result<()> {
+        self.disk.roll_and_trim()?;
         self.disk_bytes.store(self.disk.bytes(), Ordering::Relaxed);
         self.reader.forget_before(self.disk.first_segment());
         Ok(())

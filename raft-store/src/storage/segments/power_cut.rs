@@ -68,11 +68,11 @@ struct Content {
 }
 
 /// Writes to `to` a random state that the files in `from` could have if the power failed after `changes`.
-pub(crate) fn leave(
+pub(crate) fn write_crash_state(
     changes: &[Change],
     from: &Path,
     to: &Path,
-    dice: &mut StdRng,
+    rng: &mut StdRng,
 ) -> io::Result<()> {
     let mut files: BTreeMap<PathBuf, Content> = BTreeMap::new();
     let mut dirs = BTreeSet::new();
@@ -115,33 +115,33 @@ pub(crate) fn leave(
     for (path, file) in files {
         let is_there = match (file.is_durably_named, file.is_removed) {
             (true, false) => true,
-            _ => dice.random_bool(0.5),
+            _ => rng.random_bool(0.5),
         };
         if is_there {
             let place = to.join(path.strip_prefix(from).map_err(io::Error::other)?);
             std::fs::create_dir_all(place.parent().unwrap_or(to))?;
-            std::fs::write(place, file.after_cut(dice))?;
+            std::fs::write(place, file.after_cut(rng))?;
         }
     }
     Ok(())
 }
 
 impl Content {
-    fn after_cut(self, dice: &mut StdRng) -> Vec<u8> {
+    fn after_cut(self, rng: &mut StdRng) -> Vec<u8> {
         let mut content = self.durable;
-        let share = [0.0, 0.5, 0.9, 1.0][dice.random_range(0..4)];
+        let share = [0.0, 0.5, 0.9, 1.0][rng.random_range(0..4)];
         for (at, bytes) in self.pending {
             let first = SECTOR_BYTES - at as usize % SECTOR_BYTES;
             let (head, rest) = bytes.split_at(first.min(bytes.len()));
             let mut at = at;
             for sector in std::iter::once(head).chain(rest.chunks(SECTOR_BYTES)) {
-                if dice.random_bool(share) {
+                if rng.random_bool(share) {
                     put(&mut content, at, sector);
                 }
                 at += sector.len() as u64;
             }
         }
-        if let Some(length) = self.new_length.filter(|_| dice.random_bool(0.5)) {
+        if let Some(length) = self.new_length.filter(|_| rng.random_bool(0.5)) {
             content.truncate(length);
         }
         content

@@ -157,10 +157,10 @@ fn acknowledged_batches_survive_a_power_cut_at_any_moment() {
         }
     });
     for seed in 0..400 {
-        let mut dice = StdRng::seed_from_u64(seed);
-        let cut = &changes[..dice.random_range(0..=changes.len())];
+        let mut rng = StdRng::seed_from_u64(seed);
+        let cut = &changes[..rng.random_range(0..=changes.len())];
         let left = folder();
-        power_cut::leave(cut, dir.path(), left.path(), &mut dice).expect("written");
+        power_cut::write_crash_state(cut, dir.path(), left.path(), &mut rng).expect("written");
         let (found, _) = read(left.path()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let last = found
             .last()

@@ -33,7 +33,7 @@ impl Run<'_> {
             return Outcome::Refused(refusal);
         }
         for client_id in self.connected_of(&ban) {
-            self.send_away(&client_id, ban.at_ms);
+            self.disconnect_banned(&client_id, ban.at_ms);
         }
         Outcome::BanSet
     }
@@ -84,7 +84,7 @@ impl Run<'_> {
     }
 
     /// Disconnects a banned client. Its session behaves as after a lost connection.
-    pub(super) fn send_away(&mut self, client_id: &str, now_ms: u64) {
+    pub(super) fn disconnect_banned(&mut self, client_id: &str, now_ms: u64) {
         let Some(session) = self.table.sessions.get(client_id) else {
             return;
         };

@@ -44,7 +44,7 @@ impl Run<'_> {
     }
 
     /// Stores a will as a delayed message that is already due. `claim` is the epoch of its session.
-    pub(super) fn leave_to_one_node(&mut self, claim: Epoch, will: Arc<Message>, now_ms: u64) {
+    pub(super) fn store_will_as_delayed(&mut self, claim: Epoch, will: Arc<Message>, now_ms: u64) {
         self.table.delayed.insert(DelayedMessage {
             id: claim.0,
             due_ms: now_ms,
@@ -53,7 +53,7 @@ impl Run<'_> {
             is_will: true,
             due: Due::Now(None),
         });
-        self.send_out_delayed(&[claim.0]);
+        self.put_delayed_into_outbox(&[claim.0]);
     }
 
     pub(super) fn end_delayed(&mut self, proposer: NodeId, op: &v1::EndDelayed) -> Outcome {
@@ -74,9 +74,9 @@ impl Run<'_> {
     }
 
     /// Assigns a node to each message that has become due.
-    pub(super) fn delayed_come_due(&mut self, now_ms: u64) {
+    pub(super) fn assign_due_delayed(&mut self, now_ms: u64) {
         let due = self.table.delayed.waiting_until(now_ms);
-        self.send_out_delayed(&due);
+        self.put_delayed_into_outbox(&due);
         self.assign(&due);
     }
 

@@ -13,7 +13,7 @@ impl Run<'_> {
             self.table.queues_formed = Some(QueuesFormed { epoch, membership });
             // These became due while there was no outbox. They include the wills of restarted nodes.
             let due = self.table.delayed.due_where(|_| true);
-            self.send_out_delayed(&due);
+            self.put_delayed_into_outbox(&due);
             self.applied.changed.everything = true;
         }
         Outcome::QueuesFormed
@@ -25,14 +25,14 @@ impl Run<'_> {
     }
 
     /// Puts a will into the outbox, for its persistent subscribers and its chosen persistent members.
-    pub(super) fn send_out_will(&mut self, will: &mut DueWill) {
+    pub(super) fn put_will_into_outbox(&mut self, will: &mut DueWill) {
         let targets = self.table.queue_targets(&will.message, &mut will.chosen);
         let outbox = &mut self.table.outbox;
         outbox.push(will.message.clone(), OutgoingKind::Will, &targets);
     }
 
     /// Puts delayed messages into the outbox when they become due. Their assigned nodes serve the share groups.
-    pub(super) fn send_out_delayed(&mut self, ids: &[u64]) {
+    pub(super) fn put_delayed_into_outbox(&mut self, ids: &[u64]) {
         for id in ids {
             let Some(delayed) = self.table.delayed.get(*id) else {
                 continue;

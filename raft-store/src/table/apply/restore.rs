@@ -54,7 +54,7 @@ impl Run<'_> {
         }
         Arc::make_mut(&mut self.table.bans).set(ban.clone())?;
         for client_id in self.connected_of(&ban) {
-            self.send_away(&client_id, now_ms);
+            self.disconnect_banned(&client_id, now_ms);
         }
         Ok(Restored::Added)
     }

@@ -24,7 +24,7 @@ impl Run<'_> {
         });
         // The tables of members with an older protocol do this, and all tables must stay equal.
         if self.is_restart && self.table.protocol_in_use < WITH_PUBLISHER_EPOCHS {
-            self.leave_to_one_node(claim, message, now_ms);
+            self.store_will_as_delayed(claim, message, now_ms);
             return;
         }
         if message.retain {
@@ -34,7 +34,7 @@ impl Run<'_> {
         // The number of earlier events distinguishes the wills of one entry.
         let turn = self.index.wrapping_add(self.applied.events.len() as u64);
         let mut due = self.table.due_will(message.clone(), turn);
-        self.send_out_will(&mut due);
+        self.put_will_into_outbox(&mut due);
         self.applied.events.push(TableEvent::WillDue(due));
         let what = Countable::WillPublished(message);
         match self.is_restart {

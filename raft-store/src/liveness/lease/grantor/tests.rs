@@ -36,9 +36,9 @@ fn no_lease_is_granted_before_the_log_of_earlier_terms_is_applied() {
     let timing = timing();
     let mut grantor = grantor(&timing);
     let now = ms(ELECTED);
-    assert!(grantor.lend(X, 9, 9, Some(now), now, &timing).is_err());
+    assert!(grantor.grant(X, 9, 9, Some(now), now, &timing).is_err());
     assert_eq!(
-        grantor.lend(X, 10, 10, Some(now), now, &timing),
+        grantor.grant(X, 10, 10, Some(now), now, &timing),
         Ok(timing.lease)
     );
 }
@@ -47,11 +47,15 @@ fn no_lease_is_granted_before_the_log_of_earlier_terms_is_applied() {
 fn a_lease_shrinks_with_the_age_of_the_quorum_contact() {
     let timing = timing();
     let mut grantor = grantor(&timing);
-    let lent = grantor.lend(X, 10, 10, Some(ms(100_000)), ms(100_400), &timing);
-    assert_eq!(lent, Ok(Duration::from_millis(500)));
-    let late = grantor.lend(X, 10, 10, Some(ms(100_000)), ms(100_900), &timing);
+    let granted = grantor.grant(X, 10, 10, Some(ms(100_000)), ms(100_400), &timing);
+    assert_eq!(granted, Ok(Duration::from_millis(500)));
+    let late = grantor.grant(X, 10, 10, Some(ms(100_000)), ms(100_900), &timing);
     assert!(late.is_err());
-    assert!(grantor.lend(X, 10, 10, None, ms(100_400), &timing).is_err());
+    assert!(
+        grantor
+            .grant(X, 10, 10, None, ms(100_400), &timing)
+            .is_err()
+    );
 }
 
 /// An earlier leader's last quorum contact was at least 250 ms before the election, and its leases last 900 ms.
@@ -96,7 +100,7 @@ fn silence_before_the_election_shortens_no_lease_and_no_later_grace_period() {
     assert_eq!(given_up, ELECTED - 250 + 900 + 60);
     let (timing, now) = (timing(), ms(ELECTED));
     let mut grantor = after_failover(&timing);
-    assert!(grantor.lend(X, 10, 10, Some(now), now, &timing).is_ok());
+    assert!(grantor.grant(X, 10, 10, Some(now), now, &timing).is_ok());
     let given_up = given_up_at(&mut grantor, ELECTED, false, &timing);
     assert_eq!(given_up, ELECTED + 1_500 + 60);
 }
@@ -128,17 +132,17 @@ fn a_life_is_declared_down_after_its_lease_and_the_margin() {
     let timing = timing();
     let mut grantor = grantor(&timing);
     let now = ms(101_000);
-    assert!(grantor.lend(X, 10, 10, Some(now), now, &timing).is_ok());
+    assert!(grantor.grant(X, 10, 10, Some(now), now, &timing).is_ok());
     let given_up = given_up_at(&mut grantor, 101_000, true, &timing);
     assert_eq!(given_up, 101_000 + 900 + 60);
     let now = ms(given_up + 2);
     assert!(
-        grantor.lend(X, 10, 10, Some(now), now, &timing).is_err(),
+        grantor.grant(X, 10, 10, Some(now), now, &timing).is_err(),
         "what is given up stays given up"
     );
     assert!(
         grantor
-            .lend((3, 8), 10, 10, Some(now), now, &timing)
+            .grant((3, 8), 10, 10, Some(now), now, &timing)
             .is_ok(),
         "the next life is another one"
     );
@@ -150,7 +154,7 @@ fn the_next_check_is_due_when_the_first_lease_expires() {
     let mut grantor = grantor(&timing);
     let (early, late) = (ms(101_000), ms(101_100));
     for (life, at) in [((4, 1), late), (X, early)] {
-        assert!(grantor.lend(life, 10, 10, Some(at), at, &timing).is_ok());
+        assert!(grantor.grant(life, 10, 10, Some(at), at, &timing).is_ok());
     }
     let lives = [(4, 1), X];
     let mut look = |at| grantor.give_up_silent(lives, |_| false, ms(at), &timing);
@@ -167,7 +171,7 @@ fn a_leader_that_was_frozen_or_partitioned_declares_no_node_down() {
         let mut now = 102_000;
         grantor.note_quorum(Some(ms(now)), ms(now), &timing);
         grantor
-            .lend(X, 10, 10, Some(ms(now)), ms(now), &timing)
+            .grant(X, 10, 10, Some(ms(now)), ms(now), &timing)
             .expect("a lease");
         let silent = |grantor: &mut Grantor, at| {
             let silence = grantor.give_up_silent([X], |_| has_ended, ms(at), &timing);
@@ -222,12 +226,12 @@ fn a_node_that_lags_in_applying_gets_no_lease() {
     grantor.note_applied(ms(100_100), 20, &timing);
     let now = ms(101_550);
     assert!(
-        grantor.lend(X, 10, 20, Some(now), now, &timing).is_ok(),
+        grantor.grant(X, 10, 20, Some(now), now, &timing).is_ok(),
         "it is less than the limit behind"
     );
     let now = ms(101_600);
-    assert!(grantor.lend(X, 10, 20, Some(now), now, &timing).is_err());
-    assert!(grantor.lend(X, 20, 20, Some(now), now, &timing).is_ok());
+    assert!(grantor.grant(X, 10, 20, Some(now), now, &timing).is_err());
+    assert!(grantor.grant(X, 20, 20, Some(now), now, &timing).is_ok());
 }
 
 #[test]
@@ -236,7 +240,7 @@ fn a_node_that_joins_anew_may_use_the_number_of_an_ended_life() {
     let mut grantor = grantor(&timing);
     let now = ms(given_up_at(&mut grantor, ELECTED, true, &timing));
     grantor.forget_all_but(&[X]);
-    assert!(grantor.lend(X, 10, 10, Some(now), now, &timing).is_err());
+    assert!(grantor.grant(X, 10, 10, Some(now), now, &timing).is_err());
     grantor.forget_all_but(&[]);
-    assert!(grantor.lend(X, 10, 10, Some(now), now, &timing).is_ok());
+    assert!(grantor.grant(X, 10, 10, Some(now), now, &timing).is_ok());
 }

@@ -57,7 +57,7 @@ impl History {
         let disk = self.disk.as_mut().ok_or("the log is closed")?;
         change(disk, &mut self.groups[group as usize])?;
         disk.commit()?;
-        Ok(disk.tidy()?)
+        Ok(disk.roll_and_trim()?)
     }
 
     fn append(&mut self, group: u32, count: u64) -> TestResult {
@@ -112,16 +112,16 @@ impl History {
         Ok(())
     }
 
-    fn step(&mut self, dice: &mut StdRng) -> TestResult {
-        let group = dice.random_range(0..2);
+    fn step(&mut self, rng: &mut StdRng) -> TestResult {
+        let group = rng.random_range(0..2);
         let log = &self.groups[group as usize];
         let (first, next) = (log.purged, log.next());
-        match dice.random_range(0..16) {
-            0..=2 if first < next => self.truncate(group, dice.random_range(first..next)),
-            3..=6 => self.purge(group, dice.random_range(first..=next)),
+        match rng.random_range(0..16) {
+            0..=2 if first < next => self.truncate(group, rng.random_range(first..next)),
+            3..=6 => self.purge(group, rng.random_range(first..=next)),
             7..=9 => self.begin_segment(),
             10 => self.reopen(),
-            _ => self.append(group, dice.random_range(1..4)),
+            _ => self.append(group, rng.random_range(1..4)),
         }
     }
 
@@ -174,9 +174,9 @@ fn a_log_that_lacks_its_first_entries_is_refused_with_the_file() -> TestResult {
 #[test]
 fn after_any_history_an_intact_log_opens_and_one_without_a_needed_segment_does_not() -> TestResult {
     for seed in 0..60 {
-        let (mut history, mut dice) = (History::new()?, StdRng::seed_from_u64(seed));
+        let (mut history, mut rng) = (History::new()?, StdRng::seed_from_u64(seed));
         let mut run = || -> TestResult {
-            (0..60).try_for_each(|_| history.step(&mut dice))?;
+            (0..60).try_for_each(|_| history.step(&mut rng))?;
             history.reopen()?;
             match history.lose_needed_segment()? && history.open().is_ok() {
                 true => Err("a lost segment was not missed".into()),
