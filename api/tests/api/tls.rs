@@ -164,16 +164,13 @@ async fn changed_files_are_reloaded_automatically() {
     let files = Files::new("localhost");
     let world = world(files.open()).await;
     files.exchange("localhost");
-    let began = std::time::Instant::now();
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
     let new = files.certificate();
     while connect(&world, &new, &rustls::version::TLS13)
         .await
         .is_err()
     {
-        assert!(
-            began.elapsed() < Duration::from_secs(60),
-            "still the old one"
-        );
+        assert!(std::time::Instant::now() < deadline, "still the old one");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

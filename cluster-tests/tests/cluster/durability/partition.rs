@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use raftmq_cluster_tests::{Cluster, FAILOVER, Filter, LinkState, START, Seed, eventually};
+use raftmq_cluster_tests::{Cluster, Filter, LinkState, START, Seed, eventually};
 
 use super::load::{Load, setup};
 use super::{is_offline, kills_or};
@@ -12,6 +12,8 @@ use super::{is_offline, kills_or};
 const BROKEN: [LinkState; 2] = [LinkState::Cut, LinkState::BlackHole];
 /// The length of a fault before service is tried. Leases have expired by then, and elections have begun.
 const FAULT_MIN: Duration = Duration::from_secs(2);
+/// How long one probe waits before the next one starts.
+const PROBE: Duration = Duration::from_secs(3);
 
 /// Sends a QoS 2 message through a new persistent session.
 async fn round_trip(cluster: &Cluster, node: u64) -> Option<u64> {
@@ -24,12 +26,12 @@ async fn round_trip(cluster: &Cluster, node: u64) -> Option<u64> {
         .ok()?;
     client.subscribe(&[Filter::new(&id, 2)]).await.ok()?;
     client.publish(&id, 2, "x").await.ok()?;
-    client.message_within(FAILOVER).await.map(|_| node)
+    client.message_within(PROBE).await.map(|_| node)
 }
 
 async fn two_nodes_serve(cluster: &Cluster) {
     eventually("two nodes serve persistent sessions", START, async || {
-        let probe = |node| tokio::time::timeout(FAILOVER, round_trip(cluster, node));
+        let probe = |node| tokio::time::timeout(PROBE, round_trip(cluster, node));
         let mut probes: FuturesUnordered<_> = cluster.ids().into_iter().map(probe).collect();
         let mut serving: Vec<u64> = Vec::new();
         while serving.len() < 2 {

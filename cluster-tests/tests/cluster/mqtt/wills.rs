@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Client, Cluster, FAILOVER, SOON, Will, eventually};
+use raftmq_cluster_tests::{Client, Cluster, SOON, Will, eventually};
 
 async fn watcher(cluster: &Cluster, node: u64) -> Client {
     let watcher = cluster
@@ -215,10 +215,7 @@ async fn a_will_from_a_dead_node_reaches_a_share_group_and_that_nodes_offline_se
     let _dies = cluster.connect(3, "dies").will(will).open().await;
 
     cluster.node_mut(3).kill9();
-    assert_eq!(
-        member.next_message(FAILOVER + SOON).await.topic,
-        "will/dies"
-    );
+    assert_eq!(member.next_message(SOON * 2).await.topic, "will/dies");
     let will = Will::new("will/later", "lost");
     let later = cluster.connect(1, "later").will(will).open().await;
     later.abort();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Client, Cluster, FAILOVER, eventually};
+use raftmq_cluster_tests::{Client, Cluster, SOON, eventually};
 
 use super::{next, publish, sleeping, subscriber, waiting};
 
@@ -37,7 +37,7 @@ async fn a_delayed_message_survives_the_death_of_the_node_that_accepted_it() {
     for subscriber in [&mut one, &mut two] {
         let mut topics = Vec::new();
         for _ in 0..9 {
-            topics.push(subscriber.next_message(FAILOVER * 3).await.topic);
+            topics.push(subscriber.next_message(DUE).await.topic);
         }
         topics.sort();
         let expected: Vec<_> = (0..9).map(|number| format!("later/{number}")).collect();
@@ -101,7 +101,7 @@ async fn a_session_whose_node_is_down_gets_the_message_on_another_node() {
     let _mortal = cluster.connect(3, "mortal").open().await;
     let publisher = cluster.connect(1, "publisher").open().await;
     cluster.node_mut(3).kill9();
-    eventually("node 3 is given up", FAILOVER * 2, async || {
+    eventually("node 3 is given up", SOON, async || {
         match cluster.clients_like(1, "mortal").await?.len() {
             0 => Ok(()),
             left => Err(format!("{left} left")),
