@@ -81,5 +81,6 @@ pub const SOON: std::time::Duration = std::time::Duration::from_secs(10);
 /// The deadline for a start, a restart or healing.
 pub const START: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// How long writes may stall after the leader was killed.
+/// How long writes may stall after the leader was killed. A test with such a bound belongs in a module `timed`, whose
+/// tests run alone.
 pub const FAILOVER: std::time::Duration = std::time::Duration::from_secs(3);

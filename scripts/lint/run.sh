@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Linters for everything that is not Rust:
+# Linters beside clippy:
 #
 #   scripts/lint/run.sh javascript    eslint, and the types of files that begin with // @ts-check
 #   scripts/lint/run.sh python        ruff, and the types of all files but tests
 #   scripts/lint/run.sh shell         shellcheck
+#   scripts/lint/run.sh timed         Rust tests with an upper bound on time are in a module `timed`
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -45,7 +46,21 @@ shell() {
     shellcheck --severity=warning "${files[@]}"
 }
 
+# Finds the usual forms of a bound. The module is a folder, or comes last in its file. Loops and deadlines that only
+# guard against hangs are no bounds.
+timed() {
+    local files
+    mapfile -t files < <(sources rs | grep -E '/tests(/|\.rs)' | grep -v /timed/)
+    awk 'FNR == 1 {is_timed = 0}
+         /^mod timed \{/ {is_timed = 1}
+         !is_timed && /FAILOVER|elapsed\(\) <|< Duration::/ && !/while |DEADLINE/ {
+             print FILENAME ":" FNR ": an upper bound on time belongs in `mod timed`"
+             found = 1
+         }
+         END {exit found}' "${files[@]}"
+}
+
 case "${1:-}" in
-    javascript | python | shell) "$1" ;;
-    *) sed -n '2,6s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+    javascript | python | shell | timed) "$1" ;;
+    *) sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac

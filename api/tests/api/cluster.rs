@@ -179,25 +179,6 @@ async fn a_different_table_is_shown() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_hash_is_named_and_nothing_is_called_consistent() {
-    let world = world([Some(1), None], silent_peer().await).await;
-    let begun = Instant::now();
-    let answer = world.get("/api/v1/cluster/consistency").await.json();
-    assert_eq!(answer["consistent"], false);
-    assert_eq!(answer["nodes"][0]["hash"], "0000000000000001");
-    assert_eq!(
-        answer["nodes"][1],
-        json!({"node_id": 2, "error": "no hash"})
-    );
-    assert_eq!(answer["nodes"][2]["node_id"], 3);
-    assert!(answer["nodes"][2]["error"].is_string());
-    assert!(
-        begun.elapsed() < Duration::from_secs(10),
-        "each question has its deadline"
-    );
-}
-
-#[tokio::test]
 async fn without_a_leader_tables_cannot_be_compared_and_the_doctor_still_answers() {
     let setup = Setup {
         view: Arc::new(View {
@@ -242,49 +223,6 @@ async fn the_doctor_names_a_node_that_does_not_answer_first() {
     for finding in findings {
         assert!(finding["evidence"].is_object() && !finding["fix"].as_str().unwrap().is_empty());
     }
-}
-
-/// The last of three nodes, without a majority. The others take connections and never answer, as a host does that
-/// has just lost its power.
-#[tokio::test]
-async fn in_an_outage_the_answer_comes_soon() {
-    let mut last = TestNode {
-        inspection: inspection(1),
-        clock: Clock::Running,
-        ..Default::default()
-    };
-    last.inspection.not_ready = "there is no contact with a majority".into();
-    let mut setup = Setup {
-        view: Arc::new(View {
-            no_leader: true,
-            not_ready: Some("there is no contact with a majority"),
-            ..View::default()
-        }),
-        local: Arc::new(last),
-        peers: vec![(2, silent_peer().await), (3, silent_peer().await)],
-        ..Setup::default()
-    };
-    setup.config.peer_timeout = Duration::from_secs(30);
-    let world = setup.start().await;
-    let begun = Instant::now();
-    let doctor = world.get("/api/v1/cluster/doctor").await.json();
-    assert!(
-        begun.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        begun.elapsed()
-    );
-    let findings = doctor["findings"].as_array().unwrap();
-    assert_eq!(
-        (findings.len(), &findings[0]["code"]),
-        (1, &json!("no_quorum"))
-    );
-    let message = findings[0]["message"].as_str().unwrap();
-    assert!(
-        message.starts_with("Out of service: 1 of 3 nodes runs, 2 are needed."),
-        "{message}"
-    );
-    let cluster = world.get("/api/v1/cluster").await.json();
-    assert_eq!(cluster["service"]["available"], false);
 }
 
 /// Node 3 came back with an empty disk: it runs, and is not a member.
@@ -361,4 +299,70 @@ async fn a_clock_that_differs_is_found() {
     let findings = doctor["findings"].as_array().unwrap();
     let skew = findings.iter().find(|f| f["code"] == "clock_skew").unwrap();
     assert!(skew["evidence"]["offset_ms"].as_i64().unwrap() < -60_000);
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_node_without_a_hash_is_named_and_nothing_is_called_consistent() {
+        let world = world([Some(1), None], silent_peer().await).await;
+        let begun = Instant::now();
+        let answer = world.get("/api/v1/cluster/consistency").await.json();
+        assert_eq!(answer["consistent"], false);
+        assert_eq!(answer["nodes"][0]["hash"], "0000000000000001");
+        assert_eq!(
+            answer["nodes"][1],
+            json!({"node_id": 2, "error": "no hash"})
+        );
+        assert_eq!(answer["nodes"][2]["node_id"], 3);
+        assert!(answer["nodes"][2]["error"].is_string());
+        assert!(
+            begun.elapsed() < Duration::from_secs(10),
+            "each question has its deadline"
+        );
+    }
+
+    /// The last of three nodes, without a majority. The others take connections and never answer, as a host does that
+    /// has just lost its power.
+    #[tokio::test]
+    async fn in_an_outage_the_answer_comes_soon() {
+        let mut last = TestNode {
+            inspection: inspection(1),
+            clock: Clock::Running,
+            ..Default::default()
+        };
+        last.inspection.not_ready = "there is no contact with a majority".into();
+        let mut setup = Setup {
+            view: Arc::new(View {
+                no_leader: true,
+                not_ready: Some("there is no contact with a majority"),
+                ..View::default()
+            }),
+            local: Arc::new(last),
+            peers: vec![(2, silent_peer().await), (3, silent_peer().await)],
+            ..Setup::default()
+        };
+        setup.config.peer_timeout = Duration::from_secs(30);
+        let world = setup.start().await;
+        let begun = Instant::now();
+        let doctor = world.get("/api/v1/cluster/doctor").await.json();
+        assert!(
+            begun.elapsed() < Duration::from_secs(5),
+            "{:?}",
+            begun.elapsed()
+        );
+        let findings = doctor["findings"].as_array().unwrap();
+        assert_eq!(
+            (findings.len(), &findings[0]["code"]),
+            (1, &json!("no_quorum"))
+        );
+        let message = findings[0]["message"].as_str().unwrap();
+        assert!(
+            message.starts_with("Out of service: 1 of 3 nodes runs, 2 are needed."),
+            "{message}"
+        );
+        let cluster = world.get("/api/v1/cluster").await.json();
+        assert_eq!(cluster["service"]["available"], false);
+    }
 }

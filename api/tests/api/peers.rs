@@ -66,30 +66,6 @@ async fn an_array_names_each_node_that_does_not_answer() {
 }
 
 #[tokio::test]
-async fn nodes_are_asked_at_the_same_time_each_with_a_deadline() {
-    let mut setup = setup().await;
-    setup.peers.push((5, silent_peer().await));
-    setup.peers.push((6, silent_peer().await));
-    let world = setup.start().await;
-    let start = Instant::now();
-    assert_eq!(
-        world
-            .get("/api/v1/brokers")
-            .await
-            .json()
-            .as_array()
-            .unwrap()
-            .len(),
-        6
-    );
-    assert!(
-        start.elapsed() < Duration::from_secs(4),
-        "{:?}",
-        start.elapsed()
-    );
-}
-
-#[tokio::test]
 async fn sums_cover_reachable_nodes_and_name_the_others() {
     let world = setup().await.start().await;
     let metrics = world.get("/api/v1/metrics/sum").await;
@@ -286,4 +262,32 @@ async fn a_list_larger_than_one_message_arrives_whole() {
     let reply = setup.start().await.get("/api/v1/clients").await;
     assert_eq!(reply.json().as_array().unwrap().len(), 300);
     assert_eq!(reply.header("x-unreachable-nodes"), None);
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn nodes_are_asked_at_the_same_time_each_with_a_deadline() {
+        let mut setup = setup().await;
+        setup.peers.push((5, silent_peer().await));
+        setup.peers.push((6, silent_peer().await));
+        let world = setup.start().await;
+        let start = Instant::now();
+        assert_eq!(
+            world
+                .get("/api/v1/brokers")
+                .await
+                .json()
+                .as_array()
+                .unwrap()
+                .len(),
+            6
+        );
+        assert!(
+            start.elapsed() < Duration::from_secs(4),
+            "{:?}",
+            start.elapsed()
+        );
+    }
 }

@@ -2,4 +2,7 @@
 
 mod full;
 mod nearly_full;
-mod slow;
+
+mod timed {
+    mod slow;
+}

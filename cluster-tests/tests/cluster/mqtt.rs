@@ -5,7 +5,6 @@ mod before_suback;
 mod conformance;
 mod delayed;
 mod fence;
-mod large_values;
 mod limited_subscriptions;
 mod protocol_rules;
 mod publish;
@@ -14,3 +13,7 @@ mod share_groups;
 mod subscriptions;
 mod version_5;
 mod wills;
+
+mod timed {
+    mod large_values;
+}

@@ -5,32 +5,6 @@ use raftmq_store::Readiness;
 
 use crate::harness::{Cluster, TestResult, note, noted, propose_until_done, until};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killing_the_leader_stops_proposals_for_less_than_three_seconds() -> TestResult {
-    let mut cluster = Cluster::serving(3).await?;
-    let mut took = Vec::new();
-    for round in 0..3 {
-        let leader = cluster.leader().await?;
-        cluster.kill(leader).await?;
-        let start = Instant::now();
-        let survivor = cluster.running()[0];
-        let text = round.to_string();
-        propose_until_done(cluster.store(survivor), &note("t", &text)).await?;
-        took.push(start.elapsed());
-        for id in cluster.running() {
-            assert_eq!(noted(cluster.store(id), "t").as_ref(), Some(&text));
-        }
-        cluster.start(leader).await?;
-        cluster.all_serve().await?;
-    }
-    println!("kill of the leader to the next resolved proposal: {took:?}");
-    assert!(
-        took.iter().all(|took| *took < Duration::from_secs(3)),
-        "{took:?}"
-    );
-    cluster.tables_agree().await
-}
-
 /// Guarantee G8, and the order that G2 depends on: the lease expires before the other nodes proceed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_node_loses_its_lease_before_the_others_go_on_without_it() -> TestResult {
@@ -110,56 +84,6 @@ async fn followers_that_do_not_reach_each_other_still_serve() -> TestResult {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_graceful_shutdown_does_not_delay_the_other_nodes() -> TestResult {
-    let mut cluster = Cluster::serving(3).await?;
-    for leads in [false, true] {
-        let leader = cluster.leader().await?;
-        let leaving = if leads { leader } else { 1 + leader % 3 };
-        let stopping = Instant::now();
-        cluster.stop(leaving).await?;
-        let (stopped, start) = (stopping.elapsed(), Instant::now());
-        let rest = cluster.running()[0];
-        propose_until_done(cluster.store(rest), &note("t", "x")).await?;
-        println!(
-            "leaves as leader {leads}: stop {stopped:?}, next proposal {:?}",
-            start.elapsed()
-        );
-        assert!(
-            start.elapsed() < Duration::from_millis(1500),
-            "nobody has to find out"
-        );
-        cluster.start(leaving).await?;
-        cluster.all_serve().await?;
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_cluster_keeps_its_leader_when_a_partitioned_node_returns() -> TestResult {
-    let cluster = Cluster::serving(3).await?;
-    let leader = cluster.leader().await?;
-    let term = cluster.store(leader).status().term;
-    let isolated = 1 + leader % 3;
-    cluster.isolate(isolated);
-    until(
-        "it is declared down, long after it could have stood for election",
-        || async {
-            let members = cluster.store(leader).status().members;
-            members
-                .iter()
-                .any(|member| member.node_id == isolated && !member.is_up)
-                .then_some(())
-        },
-    )
-    .await?;
-    cluster.heal_all();
-    cluster.all_serve().await?;
-    assert_eq!(cluster.leader().await?, leader);
-    assert_eq!(cluster.store(isolated).status().term, term);
-    Ok(())
-}
-
 /// For a running node a full disk is a storage failure; `cluster-tests` checks that on a real disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_is_full_is_not_opened_and_says_why() -> TestResult {
@@ -183,4 +107,84 @@ async fn a_node_whose_disk_is_full_is_not_opened_and_says_why() -> TestResult {
     cluster.start(3).await?;
     cluster.all_serve().await?;
     Ok(())
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn killing_the_leader_stops_proposals_for_less_than_three_seconds() -> TestResult {
+        let mut cluster = Cluster::serving(3).await?;
+        let mut took = Vec::new();
+        for round in 0..3 {
+            let leader = cluster.leader().await?;
+            cluster.kill(leader).await?;
+            let start = Instant::now();
+            let survivor = cluster.running()[0];
+            let text = round.to_string();
+            propose_until_done(cluster.store(survivor), &note("t", &text)).await?;
+            took.push(start.elapsed());
+            for id in cluster.running() {
+                assert_eq!(noted(cluster.store(id), "t").as_ref(), Some(&text));
+            }
+            cluster.start(leader).await?;
+            cluster.all_serve().await?;
+        }
+        println!("kill of the leader to the next resolved proposal: {took:?}");
+        assert!(
+            took.iter().all(|took| *took < Duration::from_secs(3)),
+            "{took:?}"
+        );
+        cluster.tables_agree().await
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_graceful_shutdown_does_not_delay_the_other_nodes() -> TestResult {
+        let mut cluster = Cluster::serving(3).await?;
+        for leads in [false, true] {
+            let leader = cluster.leader().await?;
+            let leaving = if leads { leader } else { 1 + leader % 3 };
+            let stopping = Instant::now();
+            cluster.stop(leaving).await?;
+            let (stopped, start) = (stopping.elapsed(), Instant::now());
+            let rest = cluster.running()[0];
+            propose_until_done(cluster.store(rest), &note("t", "x")).await?;
+            println!(
+                "leaves as leader {leads}: stop {stopped:?}, next proposal {:?}",
+                start.elapsed()
+            );
+            assert!(
+                start.elapsed() < Duration::from_millis(1500),
+                "nobody has to find out"
+            );
+            cluster.start(leaving).await?;
+            cluster.all_serve().await?;
+        }
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_cluster_keeps_its_leader_when_a_partitioned_node_returns() -> TestResult {
+        let cluster = Cluster::serving(3).await?;
+        let leader = cluster.leader().await?;
+        let term = cluster.store(leader).status().term;
+        let isolated = 1 + leader % 3;
+        cluster.isolate(isolated);
+        until(
+            "it is declared down, long after it could have stood for election",
+            || async {
+                let members = cluster.store(leader).status().members;
+                members
+                    .iter()
+                    .any(|member| member.node_id == isolated && !member.is_up)
+                    .then_some(())
+            },
+        )
+        .await?;
+        cluster.heal_all();
+        cluster.all_serve().await?;
+        assert_eq!(cluster.leader().await?, leader);
+        assert_eq!(cluster.store(isolated).status().term, term);
+        Ok(())
+    }
 }

@@ -1,6 +1,5 @@
 //! Clusters of three stores in one process, over real connections that a test can cut and slow down.
 
-mod failover;
 mod fence;
 mod formation;
 mod harness;
@@ -15,6 +14,10 @@ mod queues;
 mod recovery;
 mod restart;
 mod rollback;
-mod slow_links;
 mod snapshots;
 mod versions;
+
+mod timed {
+    mod failover;
+    mod slow_links;
+}

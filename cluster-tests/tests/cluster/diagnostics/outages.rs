@@ -46,56 +46,6 @@ async fn service(cluster: &Cluster, asked: u64) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_total_outage_is_one_finding_with_the_nodes_to_start() {
-    let mut cluster = Cluster::start(3).await;
-    let whole = service(&cluster, 1).await;
-    assert_eq!(
-        (&whole["available"], &whole["serving"]),
-        (&json!(true), &json!(3))
-    );
-    cluster.node_mut(2).kill9();
-    cluster.node_mut(3).kill9();
-    let ready = eventually("the reason", SOON, async || {
-        let why = cluster.not_ready(1, SOON).await;
-        why.contains("1 of 3 nodes run")
-            .then_some(why.clone())
-            .ok_or(why)
-    })
-    .await;
-    for missing in [2, 3] {
-        assert!(ready.contains(&format!("node {missing} (")), "{ready}");
-    }
-    let begun = Instant::now();
-    let found = only_finding(&cluster, 1, "no_quorum").await;
-    assert!(
-        begun.elapsed() < Duration::from_secs(4),
-        "{:?}",
-        begun.elapsed()
-    );
-    let message = text(&found, "message");
-    assert!(
-        message.starts_with("Out of service: 1 of 3 nodes runs, 2 are needed."),
-        "{message}"
-    );
-    let fix = text(&found, "fix");
-    assert!(fix.starts_with("Start nodes 2 and 3"), "{fix}");
-    assert!(
-        !fix.contains("restart"),
-        "the last node has to go on: {fix}"
-    );
-    let service = service(&cluster, 1).await;
-    assert_eq!(service["available"], false);
-    assert_eq!(
-        service["text"],
-        "Out of service: 1 of 3 nodes runs, 2 are needed."
-    );
-    cluster.node_mut(2).start();
-    cluster.ready(&[1, 2]).await;
-    let found = only_finding(&cluster, 1, "node_unreachable").await;
-    assert_eq!(found["node_id"], 3);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_starts_at_another_address_names_the_command() {
     let mut cluster = Cluster::start(3).await;
     let old = cluster.node(2).rpc();
@@ -300,4 +250,58 @@ async fn a_single_node_with_a_damaged_log_does_not_advise_rejoining_a_cluster() 
         !last.contains("ctl join") && !last.contains("The other nodes go on"),
         "{last}"
     );
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_total_outage_is_one_finding_with_the_nodes_to_start() {
+        let mut cluster = Cluster::start(3).await;
+        let whole = service(&cluster, 1).await;
+        assert_eq!(
+            (&whole["available"], &whole["serving"]),
+            (&json!(true), &json!(3))
+        );
+        cluster.node_mut(2).kill9();
+        cluster.node_mut(3).kill9();
+        let ready = eventually("the reason", SOON, async || {
+            let why = cluster.not_ready(1, SOON).await;
+            why.contains("1 of 3 nodes run")
+                .then_some(why.clone())
+                .ok_or(why)
+        })
+        .await;
+        for missing in [2, 3] {
+            assert!(ready.contains(&format!("node {missing} (")), "{ready}");
+        }
+        let begun = Instant::now();
+        let found = only_finding(&cluster, 1, "no_quorum").await;
+        assert!(
+            begun.elapsed() < Duration::from_secs(4),
+            "{:?}",
+            begun.elapsed()
+        );
+        let message = text(&found, "message");
+        assert!(
+            message.starts_with("Out of service: 1 of 3 nodes runs, 2 are needed."),
+            "{message}"
+        );
+        let fix = text(&found, "fix");
+        assert!(fix.starts_with("Start nodes 2 and 3"), "{fix}");
+        assert!(
+            !fix.contains("restart"),
+            "the last node has to go on: {fix}"
+        );
+        let service = service(&cluster, 1).await;
+        assert_eq!(service["available"], false);
+        assert_eq!(
+            service["text"],
+            "Out of service: 1 of 3 nodes runs, 2 are needed."
+        );
+        cluster.node_mut(2).start();
+        cluster.ready(&[1, 2]).await;
+        let found = only_finding(&cluster, 1, "node_unreachable").await;
+        assert_eq!(found["node_id"], 3);
+    }
 }

@@ -265,34 +265,38 @@ async fn read_until(stream: &mut TcpStream, is_enough: impl Fn(&str) -> bool) {
     within("the beginning of the stream", START, reading).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_that_never_read_lose_events_and_do_not_burden_the_node() {
-    const READERS: usize = 50;
-    const ROUNDS: usize = 30;
-    let cluster = Cluster::start(3).await;
-    let mut readers = Vec::new();
-    for _ in 0..READERS {
-        readers.push(lazy_reader(&cluster).await);
-    }
-    // Five hundred events with one packet.
-    let filters: Vec<_> = (0..500)
-        .map(|n| Filter::new(&format!("flood/{}/{n}", "x".repeat(100)), 0))
-        .collect();
-    let client = cluster.connect(1, "flood").open().await;
-    client.subscribe(&filters).await.unwrap();
-    let before = cluster.node(1).resident_bytes();
-    for _ in 0..ROUNDS {
-        let sent = Instant::now();
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn readers_that_never_read_lose_events_and_do_not_burden_the_node() {
+        const READERS: usize = 50;
+        const ROUNDS: usize = 30;
+        let cluster = Cluster::start(3).await;
+        let mut readers = Vec::new();
+        for _ in 0..READERS {
+            readers.push(lazy_reader(&cluster).await);
+        }
+        // Five hundred events with one packet.
+        let filters: Vec<_> = (0..500)
+            .map(|n| Filter::new(&format!("flood/{}/{n}", "x".repeat(100)), 0))
+            .collect();
+        let client = cluster.connect(1, "flood").open().await;
         client.subscribe(&filters).await.unwrap();
-        assert!(
-            sent.elapsed() < Duration::from_secs(5),
-            "slowed to {:?}",
-            sent.elapsed()
-        );
+        let before = cluster.node(1).resident_bytes();
+        for _ in 0..ROUNDS {
+            let sent = Instant::now();
+            client.subscribe(&filters).await.unwrap();
+            assert!(
+                sent.elapsed() < Duration::from_secs(5),
+                "slowed to {:?}",
+                sent.elapsed()
+            );
+        }
+        // Buffering all events for all readers would take 200 MiB.
+        let grown = cluster.node(1).resident_bytes().saturating_sub(before);
+        assert!(grown < 96 << 20, "{} MiB more", grown >> 20);
+        let mut late = readers.swap_remove(0);
+        read_until(&mut late, |text| text.contains("\"event\":\"skipped\"")).await;
     }
-    // Buffering all events for all readers would take 200 MiB.
-    let grown = cluster.node(1).resident_bytes().saturating_sub(before);
-    assert!(grown < 96 << 20, "{} MiB more", grown >> 20);
-    let mut late = readers.swap_remove(0);
-    read_until(&mut late, |text| text.contains("\"event\":\"skipped\"")).await;
 }

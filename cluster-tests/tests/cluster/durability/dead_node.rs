@@ -31,54 +31,6 @@ async fn with_messages_in_flight(cluster: &Cluster, node: u64, id: &str) -> RawC
     client
 }
 
-/// The first CONNECT is accepted. Returns the time from `since` to its CONNACK.
-async fn time_to_resume(cluster: &Cluster, node: u64, id: &str, since: Instant) -> Duration {
-    let mut client = cluster.connect(node, id).persistent().open().await;
-    let took = since.elapsed();
-    println!("{id}: CONNACK after {took:?}");
-    assert!(client.session_present());
-    NumberedStream::receive(&mut client, COUNT - 1, SOON)
-        .await
-        .assert_exactly(COUNT);
-    took
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connack_comes_within_two_seconds_of_the_death_of_a_follower_or_the_leader() {
-    let mut cluster = Cluster::start(3).await;
-    for id in ["follower", "leader"] {
-        cluster.start_all();
-        cluster.all_ready().await;
-        let roles = cluster.roles().await;
-        let dies = if id == "leader" {
-            roles.leader
-        } else {
-            roles.followers[0]
-        };
-        let _client = with_messages_in_flight(&cluster, dies, id).await;
-        cluster.node_mut(dies).kill9();
-        let took = time_to_resume(&cluster, roles.followers[1], id, Instant::now()).await;
-        assert!(took < CONNACK_MAX, "{id}: {took:?}");
-    }
-}
-
-/// A lost host refuses no connection. CONNACK waits for `cluster.down_after`, and for no request to that host.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connack_comes_within_two_seconds_after_a_follower_or_the_leader_falls_silent() {
-    for id in ["follower", "leader"] {
-        let cluster = Cluster::start(3).await;
-        let roles = cluster.roles().await;
-        let silent = match id {
-            "leader" => roles.leader,
-            _ => roles.followers[0],
-        };
-        let _client = with_messages_in_flight(&cluster, silent, id).await;
-        cluster.node(silent).sigstop().await;
-        let took = time_to_resume(&cluster, roles.followers[1], id, Instant::now()).await;
-        assert!(took < CONNACK_MAX, "{id}: {took:?}");
-    }
-}
-
 /// [MQTT-4.6.0-6]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_from_before_during_and_after_the_death_come_once_and_in_order() {
@@ -188,4 +140,56 @@ async fn a_session_that_has_moved_twice_is_whole_without_its_last_node() {
     }
     cluster.ready(&[1, 2]).await;
     resumes_with(cluster.connect(1, "moves"), COUNT).await;
+}
+
+mod timed {
+    use super::*;
+
+    /// The first CONNECT is accepted. Returns the time from `since` to its CONNACK.
+    async fn time_to_resume(cluster: &Cluster, node: u64, id: &str, since: Instant) -> Duration {
+        let mut client = cluster.connect(node, id).persistent().open().await;
+        let took = since.elapsed();
+        println!("{id}: CONNACK after {took:?}");
+        assert!(client.session_present());
+        NumberedStream::receive(&mut client, COUNT - 1, SOON)
+            .await
+            .assert_exactly(COUNT);
+        took
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn connack_comes_within_two_seconds_of_the_death_of_a_follower_or_the_leader() {
+        let mut cluster = Cluster::start(3).await;
+        for id in ["follower", "leader"] {
+            cluster.start_all();
+            cluster.all_ready().await;
+            let roles = cluster.roles().await;
+            let dies = if id == "leader" {
+                roles.leader
+            } else {
+                roles.followers[0]
+            };
+            let _client = with_messages_in_flight(&cluster, dies, id).await;
+            cluster.node_mut(dies).kill9();
+            let took = time_to_resume(&cluster, roles.followers[1], id, Instant::now()).await;
+            assert!(took < CONNACK_MAX, "{id}: {took:?}");
+        }
+    }
+
+    /// A lost host refuses no connection. CONNACK waits for `cluster.down_after`, and for no request to that host.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn connack_comes_within_two_seconds_after_a_follower_or_the_leader_falls_silent() {
+        for id in ["follower", "leader"] {
+            let cluster = Cluster::start(3).await;
+            let roles = cluster.roles().await;
+            let silent = match id {
+                "leader" => roles.leader,
+                _ => roles.followers[0],
+            };
+            let _client = with_messages_in_flight(&cluster, silent, id).await;
+            cluster.node(silent).sigstop().await;
+            let took = time_to_resume(&cluster, roles.followers[1], id, Instant::now()).await;
+            assert!(took < CONNACK_MAX, "{id}: {took:?}");
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Client, Cluster, FAILOVER, SOON, Will, eventually, within};
+use raftmq_cluster_tests::{Client, Cluster, SOON, Will, eventually, within};
 use tokio::sync::watch;
 
 const CLIENTS: u64 = 10;
@@ -184,34 +184,40 @@ async fn publishes_until(end: watch::Receiver<bool>, publisher: Client, topic: &
     count
 }
 
-/// This includes messages that are being routed at the moment when the node is declared down.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn publishers_are_answered_though_the_node_of_a_subscriber_dies_and_stays_dead() {
-    let mut cluster = Cluster::start(3).await;
-    let kept = cluster.connect(3, "kept").persistent().open().await;
-    kept.subscribed("stream", 1).await;
-    let mortal = cluster.connect(3, "mortal").open().await;
-    mortal.subscribed("stream", 1).await;
-    let (end, ended) = watch::channel(false);
-    let mut publishing = Vec::new();
-    for number in 0..8 {
-        let publisher = cluster.connect(1 + number % 2, &format!("publisher-{number}"));
-        let publisher = publisher.inflight(1_000).open().await;
-        let ended = ended.clone();
-        publishing.push(tokio::spawn(async move {
-            publishes_until(ended, publisher, "stream").await
-        }));
-    }
-    cluster.node_mut(3).kill9();
-    eventually("node 3 is given up", FAILOVER * 2, async || {
-        match cluster.clients_like(1, "mortal").await?.len() {
-            0 => Ok(()),
-            left => Err(format!("{left} left")),
+mod timed {
+    use raftmq_cluster_tests::FAILOVER;
+
+    use super::*;
+
+    /// This includes messages that are being routed at the moment when the node is declared down.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn publishers_are_answered_though_the_node_of_a_subscriber_dies_and_stays_dead() {
+        let mut cluster = Cluster::start(3).await;
+        let kept = cluster.connect(3, "kept").persistent().open().await;
+        kept.subscribed("stream", 1).await;
+        let mortal = cluster.connect(3, "mortal").open().await;
+        mortal.subscribed("stream", 1).await;
+        let (end, ended) = watch::channel(false);
+        let mut publishing = Vec::new();
+        for number in 0..8 {
+            let publisher = cluster.connect(1 + number % 2, &format!("publisher-{number}"));
+            let publisher = publisher.inflight(1_000).open().await;
+            let ended = ended.clone();
+            publishing.push(tokio::spawn(async move {
+                publishes_until(ended, publisher, "stream").await
+            }));
         }
-    })
-    .await;
-    end.send_replace(true);
-    for publisher in publishing {
-        assert!(publisher.await.expect("all are acknowledged") > 0);
+        cluster.node_mut(3).kill9();
+        eventually("node 3 is given up", FAILOVER * 2, async || {
+            match cluster.clients_like(1, "mortal").await?.len() {
+                0 => Ok(()),
+                left => Err(format!("{left} left")),
+            }
+        })
+        .await;
+        end.send_replace(true);
+        for publisher in publishing {
+            assert!(publisher.await.expect("all are acknowledged") > 0);
+        }
     }
 }

@@ -3,59 +3,8 @@
 use std::time::{Duration, Instant};
 
 use raftmq_cluster_tests::{
-    Client, Cluster, FAILOVER, NumberedStream, SOON, START, Seed, eventually, numbered, within,
+    Client, Cluster, NumberedStream, SOON, START, Seed, eventually, numbered, within,
 };
-
-/// Publishes numbers until `stop`. Returns the acknowledged numbers and the longest pause between two acknowledgements.
-async fn publish_until(publisher: &Client, stop: Instant) -> (Vec<u64>, Duration) {
-    let (mut acknowledged, mut longest, mut number) = (Vec::new(), Duration::ZERO, 0);
-    while Instant::now() < stop {
-        let sent = Instant::now();
-        let code = publisher
-            .publish("load", 1, numbered(number))
-            .await
-            .expect("a survivor's client");
-        assert!(code < 0x80, "acknowledged with {code:#04x}");
-        longest = longest.max(sent.elapsed());
-        acknowledged.push(number);
-        number += 1;
-    }
-    (acknowledged, longest)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn service_resumes_within_three_seconds_when_the_leader_is_killed_under_load() {
-    let mut cluster = Cluster::start(3).await;
-    let roles = cluster.roles().await;
-    let (one, other) = (roles.followers[0], roles.followers[1]);
-    let mut subscriber = cluster.connect(other, "subscriber").open().await;
-    subscriber.subscribed("load", 1).await;
-    let on_leader = cluster.connect(roles.leader, "on-leader").open().await;
-    on_leader.subscribed("load", 1).await;
-    let publisher = cluster.connect(one, "publisher").open().await;
-    let fresh = cluster.connect(one, "fresh").open().await;
-
-    let stop = Instant::now() + Duration::from_secs(8);
-    let killing = async {
-        on_leader.publish("before", 1, "x").await.unwrap();
-        cluster.node_mut(roles.leader).kill9();
-        let killed = Instant::now();
-        within("SUBACK after the kill", FAILOVER, fresh.subscribed("a", 1)).await;
-        println!("next SUBACK after {:?}", killed.elapsed());
-        let connect = cluster.connect(other, "newcomer").open();
-        within("CONNACK after the kill", FAILOVER, connect).await;
-    };
-    let ((acknowledged, longest), ()) = tokio::join!(publish_until(&publisher, stop), killing);
-    println!(
-        "{} acknowledged, longest pause {longest:?}",
-        acknowledged.len()
-    );
-    assert!(longest < FAILOVER, "QoS 1 stood still for {longest:?}");
-    let last = *acknowledged.last().expect("some were acknowledged");
-    let stream = NumberedStream::receive(&mut subscriber, last, SOON).await;
-    stream.assert_contains(&acknowledged);
-    stream.assert_ascending();
-}
 
 async fn served_between(cluster: &Cluster, ids: &[u64], round: u64) {
     for &at in ids {
@@ -175,5 +124,62 @@ async fn acknowledged_changes_survive_repeated_kills_of_all_nodes() {
             20 * (round + 1),
             "every acknowledged subscription"
         );
+    }
+}
+
+mod timed {
+    use raftmq_cluster_tests::FAILOVER;
+
+    use super::*;
+
+    /// Publishes numbers until `stop`. Returns the acknowledged numbers and the longest pause between two acknowledgements.
+    async fn publish_until(publisher: &Client, stop: Instant) -> (Vec<u64>, Duration) {
+        let (mut acknowledged, mut longest, mut number) = (Vec::new(), Duration::ZERO, 0);
+        while Instant::now() < stop {
+            let sent = Instant::now();
+            let code = publisher
+                .publish("load", 1, numbered(number))
+                .await
+                .expect("a survivor's client");
+            assert!(code < 0x80, "acknowledged with {code:#04x}");
+            longest = longest.max(sent.elapsed());
+            acknowledged.push(number);
+            number += 1;
+        }
+        (acknowledged, longest)
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn service_resumes_within_three_seconds_when_the_leader_is_killed_under_load() {
+        let mut cluster = Cluster::start(3).await;
+        let roles = cluster.roles().await;
+        let (one, other) = (roles.followers[0], roles.followers[1]);
+        let mut subscriber = cluster.connect(other, "subscriber").open().await;
+        subscriber.subscribed("load", 1).await;
+        let on_leader = cluster.connect(roles.leader, "on-leader").open().await;
+        on_leader.subscribed("load", 1).await;
+        let publisher = cluster.connect(one, "publisher").open().await;
+        let fresh = cluster.connect(one, "fresh").open().await;
+
+        let stop = Instant::now() + Duration::from_secs(8);
+        let killing = async {
+            on_leader.publish("before", 1, "x").await.unwrap();
+            cluster.node_mut(roles.leader).kill9();
+            let killed = Instant::now();
+            within("SUBACK after the kill", FAILOVER, fresh.subscribed("a", 1)).await;
+            println!("next SUBACK after {:?}", killed.elapsed());
+            let connect = cluster.connect(other, "newcomer").open();
+            within("CONNACK after the kill", FAILOVER, connect).await;
+        };
+        let ((acknowledged, longest), ()) = tokio::join!(publish_until(&publisher, stop), killing);
+        println!(
+            "{} acknowledged, longest pause {longest:?}",
+            acknowledged.len()
+        );
+        assert!(longest < FAILOVER, "QoS 1 stood still for {longest:?}");
+        let last = *acknowledged.last().expect("some were acknowledged");
+        let stream = NumberedStream::receive(&mut subscriber, last, SOON).await;
+        stream.assert_contains(&acknowledged);
+        stream.assert_ascending();
     }
 }

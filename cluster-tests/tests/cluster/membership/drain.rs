@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use raftmq_cluster_tests::{
-    Client, Cluster, Connect, FAILOVER, Message, RawClient, SOON, START, Setup, eventually,
-    number_of, numbered, packet,
+    Client, Cluster, Connect, Message, RawClient, SOON, START, Setup, eventually, number_of,
+    numbered, packet,
 };
 use serde_json::{Value, json};
 use tokio::sync::watch::{self, Receiver};
@@ -277,45 +277,6 @@ async fn clients_get_a_server_reference_and_are_accepted_again_after_the_drain()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_transfers_leadership_while_its_clients_stay_without_long_delays() {
-    let cluster = Cluster::start(3).await;
-    cluster.links_up().await;
-    let leader = cluster.roles().await.leader;
-    let other = cluster.others(leader)[0];
-    let staying = cluster.connect(leader, "staying").open().await;
-    staying.subscribed("staying", 1).await;
-    let busy = cluster.connect(other, "busy").open().await;
-    let forecast = drain(&cluster, other, leader, "dry_run=true").await;
-    assert_eq!(
-        (&forecast["leads"], &forecast["clients"]),
-        (&json!(true), &json!(1))
-    );
-    drain(&cluster, other, leader, "clients_per_second=0").await;
-    let handed_over = async {
-        becomes(&cluster, other, leader, "holding").await;
-        let roles = cluster.roles().await;
-        assert_ne!(roles.leader, leader);
-    };
-    let slowest = std::sync::Mutex::new(Duration::ZERO);
-    let working = async {
-        for number in 0.. {
-            let began = Instant::now();
-            busy.subscribed(&format!("busy/{number}"), 1).await;
-            let mut slowest = slowest.lock().expect("no panic");
-            *slowest = (*slowest).max(began.elapsed());
-        }
-    };
-    tokio::select! {
-        () = handed_over => {}
-        () = working => {}
-    }
-    let slowest = *slowest.lock().expect("no panic");
-    assert!(slowest < FAILOVER, "SUBACK took {slowest:?}");
-    assert_eq!(staying.closed(), None, "clients stay at that pace");
-    staying.subscribed("still/served", 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_starts_again_is_still_draining() {
     let mut cluster = Cluster::start(3).await;
     drain(&cluster, 1, 2, "clients_per_second=7").await;
@@ -363,4 +324,49 @@ async fn a_single_node_cannot_drain() {
     let refused = cluster.node(1).http().put(&path(1)).await;
     assert_eq!(refused.status, 409, "{}", refused.body);
     cluster.ready(&[1]).await;
+}
+
+mod timed {
+    use raftmq_cluster_tests::FAILOVER;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_leader_transfers_leadership_while_its_clients_stay_without_long_delays() {
+        let cluster = Cluster::start(3).await;
+        cluster.links_up().await;
+        let leader = cluster.roles().await.leader;
+        let other = cluster.others(leader)[0];
+        let staying = cluster.connect(leader, "staying").open().await;
+        staying.subscribed("staying", 1).await;
+        let busy = cluster.connect(other, "busy").open().await;
+        let forecast = drain(&cluster, other, leader, "dry_run=true").await;
+        assert_eq!(
+            (&forecast["leads"], &forecast["clients"]),
+            (&json!(true), &json!(1))
+        );
+        drain(&cluster, other, leader, "clients_per_second=0").await;
+        let handed_over = async {
+            becomes(&cluster, other, leader, "holding").await;
+            let roles = cluster.roles().await;
+            assert_ne!(roles.leader, leader);
+        };
+        let slowest = std::sync::Mutex::new(Duration::ZERO);
+        let working = async {
+            for number in 0.. {
+                let began = Instant::now();
+                busy.subscribed(&format!("busy/{number}"), 1).await;
+                let mut slowest = slowest.lock().expect("no panic");
+                *slowest = (*slowest).max(began.elapsed());
+            }
+        };
+        tokio::select! {
+            () = handed_over => {}
+            () = working => {}
+        }
+        let slowest = *slowest.lock().expect("no panic");
+        assert!(slowest < FAILOVER, "SUBACK took {slowest:?}");
+        assert_eq!(staying.closed(), None, "clients stay at that pace");
+        staying.subscribed("still/served", 1).await;
+    }
 }

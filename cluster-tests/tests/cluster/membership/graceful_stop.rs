@@ -7,111 +7,6 @@ use raftmq_cluster_tests::{Cluster, SOON, START, Setup, Version, Will, eventuall
 /// The default of `node.stop_timeout` with a margin.
 const STOPS: Duration = Duration::from_secs(12);
 
-async fn stops_gracefully(leads: bool) {
-    let mut cluster = Cluster::start(3).await;
-    let roles = cluster.roles().await;
-    let stopping = if leads {
-        roles.leader
-    } else {
-        roles.followers[0]
-    };
-    let others = cluster.others(stopping);
-    let mut new = cluster.connect(stopping, "told").open().await;
-    let mut old = cluster
-        .connect(stopping, "closed")
-        .version(Version::V4)
-        .open()
-        .await;
-    let kept = cluster.connect(stopping, "kept").persistent().open().await;
-    kept.subscribed("kept", 1).await;
-    let on_other = cluster.connect(others[0], "on-other").open().await;
-
-    cluster.node(stopping).sigterm();
-    assert_eq!(
-        new.wait_closed(SOON).await.code,
-        Some(0x8B),
-        "server shutting down"
-    );
-    old.wait_closed(SOON).await;
-    let exit = cluster.node_mut(stopping).wait_exit(STOPS).await;
-    assert_eq!(exit.code, Some(0), "{}", exit.log);
-
-    let asked = Instant::now();
-    within(
-        "SUBACK after the stop",
-        SOON,
-        on_other.subscribed("after", 1),
-    )
-    .await;
-    let after = asked.elapsed();
-    println!("SUBACK after a graceful stop (leader: {leads}): {after:?}");
-    if !leads {
-        assert!(
-            after < Duration::from_millis(800),
-            "a good-bye needs no lease to run out: {after:?}"
-        );
-    }
-    assert!(
-        cluster
-            .connect(others[1], "kept")
-            .persistent()
-            .open()
-            .await
-            .session_present()
-    );
-    let log = cluster.node(others[1]).log_text();
-    let warnings = log.lines().filter(|line| line.contains(" WARN "));
-    let mut of_sessions = warnings.filter(|line| line.contains("session"));
-    assert_eq!(of_sessions.next(), None, "nothing is missing");
-    cluster.node_mut(stopping).start();
-    cluster.all_ready().await;
-    cluster.same_routes(&cluster.ids(), START).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_stops_gracefully() {
-    stops_gracefully(false).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_stops_gracefully() {
-    stops_gracefully(true).await;
-}
-
-/// No node remains to be notified or to take over as leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_whole_cluster_stops_without_waiting_for_itself() {
-    const AT_ONCE: Duration = Duration::from_secs(5);
-    let mut cluster = Cluster::start(3).await;
-    for _ in 0..2 {
-        cluster.nodes().iter().for_each(|node| node.sigterm());
-        for id in cluster.ids() {
-            let exit = cluster.node_mut(id).wait_exit(AT_ONCE).await;
-            assert_eq!(exit.code, Some(0), "{}", exit.log);
-        }
-        cluster.start_all();
-        cluster.all_ready().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_never_joined_a_cluster_stops_at_once() {
-    let mut cluster = Setup::nodes(3).build();
-    cluster.node_mut(1).start();
-    eventually("the node says why it does not serve", START, async || {
-        let log = cluster.node(1).log_text();
-        match log.contains("not serving yet: ") && log.contains("Start all nodes") {
-            true => Ok(()),
-            false => Err(log),
-        }
-    })
-    .await;
-    let at_once = Duration::from_secs(3);
-    let exit = cluster.node_mut(1).sigterm_and_wait(at_once).await;
-    assert_eq!(exit.code, Some(0), "{}", exit.log);
-    assert!(!exit.log.contains("mosquitto_sub"), "{}", exit.log);
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sigint_stops_a_node_too() {
     let mut cluster = Cluster::start(1).await;
@@ -178,4 +73,113 @@ async fn a_node_that_cannot_hand_over_still_ends_within_its_deadline() {
     cluster.node_mut(3).kill9();
     let exit = cluster.node_mut(1).sigterm_and_wait(STOPS).await;
     assert!(exit.code.is_some(), "it ended by itself");
+}
+
+mod timed {
+    use super::*;
+
+    async fn stops_gracefully(leads: bool) {
+        let mut cluster = Cluster::start(3).await;
+        let roles = cluster.roles().await;
+        let stopping = if leads {
+            roles.leader
+        } else {
+            roles.followers[0]
+        };
+        let others = cluster.others(stopping);
+        let mut new = cluster.connect(stopping, "told").open().await;
+        let mut old = cluster
+            .connect(stopping, "closed")
+            .version(Version::V4)
+            .open()
+            .await;
+        let kept = cluster.connect(stopping, "kept").persistent().open().await;
+        kept.subscribed("kept", 1).await;
+        let on_other = cluster.connect(others[0], "on-other").open().await;
+
+        cluster.node(stopping).sigterm();
+        assert_eq!(
+            new.wait_closed(SOON).await.code,
+            Some(0x8B),
+            "server shutting down"
+        );
+        old.wait_closed(SOON).await;
+        let exit = cluster.node_mut(stopping).wait_exit(STOPS).await;
+        assert_eq!(exit.code, Some(0), "{}", exit.log);
+
+        let asked = Instant::now();
+        within(
+            "SUBACK after the stop",
+            SOON,
+            on_other.subscribed("after", 1),
+        )
+        .await;
+        let after = asked.elapsed();
+        println!("SUBACK after a graceful stop (leader: {leads}): {after:?}");
+        if !leads {
+            assert!(
+                after < Duration::from_millis(800),
+                "a good-bye needs no lease to run out: {after:?}"
+            );
+        }
+        assert!(
+            cluster
+                .connect(others[1], "kept")
+                .persistent()
+                .open()
+                .await
+                .session_present()
+        );
+        let log = cluster.node(others[1]).log_text();
+        let warnings = log.lines().filter(|line| line.contains(" WARN "));
+        let mut of_sessions = warnings.filter(|line| line.contains("session"));
+        assert_eq!(of_sessions.next(), None, "nothing is missing");
+        cluster.node_mut(stopping).start();
+        cluster.all_ready().await;
+        cluster.same_routes(&cluster.ids(), START).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_follower_stops_gracefully() {
+        stops_gracefully(false).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_leader_stops_gracefully() {
+        stops_gracefully(true).await;
+    }
+
+    /// No node remains to be notified or to take over as leader.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_whole_cluster_stops_without_waiting_for_itself() {
+        const AT_ONCE: Duration = Duration::from_secs(5);
+        let mut cluster = Cluster::start(3).await;
+        for _ in 0..2 {
+            cluster.nodes().iter().for_each(|node| node.sigterm());
+            for id in cluster.ids() {
+                let exit = cluster.node_mut(id).wait_exit(AT_ONCE).await;
+                assert_eq!(exit.code, Some(0), "{}", exit.log);
+            }
+            cluster.start_all();
+            cluster.all_ready().await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_that_never_joined_a_cluster_stops_at_once() {
+        let mut cluster = Setup::nodes(3).build();
+        cluster.node_mut(1).start();
+        eventually("the node says why it does not serve", START, async || {
+            let log = cluster.node(1).log_text();
+            match log.contains("not serving yet: ") && log.contains("Start all nodes") {
+                true => Ok(()),
+                false => Err(log),
+            }
+        })
+        .await;
+        let at_once = Duration::from_secs(3);
+        let exit = cluster.node_mut(1).sigterm_and_wait(at_once).await;
+        assert_eq!(exit.code, Some(0), "{}", exit.log);
+        assert!(!exit.log.contains("mosquitto_sub"), "{}", exit.log);
+    }
 }

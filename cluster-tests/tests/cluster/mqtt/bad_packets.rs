@@ -85,23 +85,6 @@ async fn a_truncated_packet_waits_and_its_connection_ends_with_the_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_connection_is_closed_after_the_connect_timeout() {
-    let mut cluster = Setup::nodes(1)
-        .set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "1s")
-        .start()
-        .await;
-    let mut client = RawClient::open(cluster.node(1).mqtt()).await;
-    let opened = Instant::now();
-    assert_eq!(client.frames_until_closed(SOON).await, []);
-    let after = opened.elapsed();
-    assert!(
-        (Duration::from_millis(900)..Duration::from_secs(4)).contains(&after),
-        "{after:?}"
-    );
-    unharmed(&mut cluster).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_packet_above_the_maximum_is_refused_before_it_is_read() {
     let mut cluster = Cluster::start(1).await;
     let (mut client, _) = RawClient::connect(cluster.node(1).mqtt(), 5, "oversized", true).await;
@@ -262,4 +245,25 @@ async fn garbage_on_the_rpc_port_does_no_harm() {
         stranger.frame_within(Duration::from_millis(5)).await;
     }
     unharmed(&mut cluster).await;
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_silent_connection_is_closed_after_the_connect_timeout() {
+        let mut cluster = Setup::nodes(1)
+            .set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "1s")
+            .start()
+            .await;
+        let mut client = RawClient::open(cluster.node(1).mqtt()).await;
+        let opened = Instant::now();
+        assert_eq!(client.frames_until_closed(SOON).await, []);
+        let after = opened.elapsed();
+        assert!(
+            (Duration::from_millis(900)..Duration::from_secs(4)).contains(&after),
+            "{after:?}"
+        );
+        unharmed(&mut cluster).await;
+    }
 }

@@ -145,29 +145,6 @@ async fn a_clean_start_discards_the_session_on_every_node() {
     second.expect_no_more(&publisher, "fence").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_ends_when_its_expiry_interval_has_passed() {
-    let cluster = Cluster::start(3).await;
-    let connect = |node| {
-        cluster
-            .connect(node, "expires")
-            .persistent()
-            .expiry_seconds(2)
-    };
-    let first = connect(1).open().await;
-    first.subscribed("expires", 1).await;
-    first.disconnect().await;
-    let ids = cluster.ids();
-    cluster
-        .routes_become(&ids, &[("expires", 1)], Duration::from_secs(2))
-        .await;
-    cluster.routes_become(&ids, &[], SOON).await;
-    assert!(
-        !connect(2).open().await.session_present(),
-        "[MQTT-3.1.2-23]"
-    );
-}
-
 /// The reconnect behaviour of a client that roams between nodes.
 #[derive(Clone, Copy)]
 enum Manner {
@@ -312,4 +289,31 @@ async fn a_subscriber_that_changes_nodes_gets_each_will_once() {
     receiver
         .given()
         .assert_contains(&(0..WILLS).collect::<Vec<_>>());
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_session_ends_when_its_expiry_interval_has_passed() {
+        let cluster = Cluster::start(3).await;
+        let connect = |node| {
+            cluster
+                .connect(node, "expires")
+                .persistent()
+                .expiry_seconds(2)
+        };
+        let first = connect(1).open().await;
+        first.subscribed("expires", 1).await;
+        first.disconnect().await;
+        let ids = cluster.ids();
+        cluster
+            .routes_become(&ids, &[("expires", 1)], Duration::from_secs(2))
+            .await;
+        cluster.routes_become(&ids, &[], SOON).await;
+        assert!(
+            !connect(2).open().await.session_present(),
+            "[MQTT-3.1.2-23]"
+        );
+    }
 }

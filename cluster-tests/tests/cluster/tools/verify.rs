@@ -2,8 +2,11 @@
 
 mod faults;
 mod faulty_proxy;
-mod kills;
 mod logins;
+
+mod timed {
+    mod kills;
+}
 
 use raftmq_cluster_tests::{Cluster, Ran, SOON, START, Setup, eventually, program, run_program};
 use rustix::process::{Pid, Signal, kill_process};

@@ -126,38 +126,6 @@ async fn is_there(client: &mut RawClient) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_an_unreachable_host_fail_over_within_seconds() {
-    let Some(setup) = setup() else { return };
-    let cluster = setup.start().await;
-    let haproxy = Haproxy::start(&cluster);
-    haproxy.shows(["UP", "UP", "UP"]).await;
-    let mut clients = haproxy.clients(&cluster).await;
-    let gone = cluster.node(3);
-    gone.sigstop().await;
-    let ends = [(gone.mqtt(), None), (gone.http_address(), None)];
-    let Some(_unplugged) = Unplugged::between(&ends) else {
-        gone.sigcont();
-        return;
-    };
-    let closed = clients[2].frames_until_closed(NOTICED_WITHIN).await;
-    assert!(closed.is_empty(), "{closed:?}");
-    eventually("the client is on another node", SOON, async || {
-        let address = haproxy.at.port(MQTT);
-        let again = RawClient::try_connect(address, 4, "behind-again", true).await;
-        let connack = again.map(|(_, connack)| connack.connack_code());
-        match connack {
-            Some(0) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
-    .await;
-    for client in &mut clients[..2] {
-        is_there(client).await;
-    }
-    gone.sigcont();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reload_disconnects_nobody() {
     const OLD_PROCESS_IS_ALONE: Duration = Duration::from_secs(11);
     let Some(setup) = setup() else { return };
@@ -194,4 +162,40 @@ async fn a_node_that_says_that_it_is_not_ready_keeps_its_clients() {
     }
     haproxy.shows(["UP", "UP", "UP"]).await;
     is_there(&mut clients[0]).await;
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn clients_of_an_unreachable_host_fail_over_within_seconds() {
+        let Some(setup) = setup() else { return };
+        let cluster = setup.start().await;
+        let haproxy = Haproxy::start(&cluster);
+        haproxy.shows(["UP", "UP", "UP"]).await;
+        let mut clients = haproxy.clients(&cluster).await;
+        let gone = cluster.node(3);
+        gone.sigstop().await;
+        let ends = [(gone.mqtt(), None), (gone.http_address(), None)];
+        let Some(_unplugged) = Unplugged::between(&ends) else {
+            gone.sigcont();
+            return;
+        };
+        let closed = clients[2].frames_until_closed(NOTICED_WITHIN).await;
+        assert!(closed.is_empty(), "{closed:?}");
+        eventually("the client is on another node", SOON, async || {
+            let address = haproxy.at.port(MQTT);
+            let again = RawClient::try_connect(address, 4, "behind-again", true).await;
+            let connack = again.map(|(_, connack)| connack.connack_code());
+            match connack {
+                Some(0) => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+        for client in &mut clients[..2] {
+            is_there(client).await;
+        }
+        gone.sigcont();
+    }
 }

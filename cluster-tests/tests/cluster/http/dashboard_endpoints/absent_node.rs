@@ -55,63 +55,67 @@ fn tells_who_is_missing(answer: &Answer) -> bool {
         || (answer.status == 200 && (is_in_header || is_in_metrics || names_it(&json, "")))
 }
 
-/// The problem with an endpoint's response, if any.
-async fn complaint(cluster: &Cluster, asked: u64, endpoint: &str) -> Option<String> {
-    let path = endpoint
-        .replace("{node}", &ABSENT.to_string())
-        .replace("{plugin}", "rmqtt-retainer")
-        .replace("{clientid}", "holder")
-        .replace("{topic}", "a");
-    let query = if endpoint == "/routes/explain" {
-        "?topic=a"
-    } else {
-        ""
-    };
-    let began = Instant::now();
-    let path = format!("/api/v1{path}{query}");
-    let answer = cluster.node(asked).http().try_get(&path).await;
-    let took = began.elapsed();
-    let is_right = match &answer {
-        // Some of these endpoints are called without their required parameters.
-        Ok(answer) if COMPLETE.contains(&endpoint) => matches!(answer.status, 200 | 400),
-        Ok(answer) => tells_who_is_missing(answer),
-        Err(_) => false,
-    };
-    let is_in_time = took < PEER_TIMEOUT + MARGIN;
-    let told = format!("node {asked}: {path} after {took:?}: {answer:?}");
-    (!is_right || !is_in_time).then(|| told.chars().take(600).collect())
-}
+mod timed {
+    use super::*;
 
-async fn all_answer(cluster: &Cluster, endpoints: &[String]) {
-    let questions = [1, 2].into_iter().flat_map(|asked| {
-        let endpoints = endpoints.iter();
-        endpoints.map(move |endpoint| complaint(cluster, asked, endpoint))
-    });
-    let asking = stream::iter(questions).buffer_unordered(ASKED_AT_ONCE);
-    let complaints: Vec<String> = asking
-        .filter_map(async |complaint| complaint)
-        .collect()
-        .await;
-    assert!(complaints.is_empty(), "{complaints:#?}");
-}
+    /// The problem with an endpoint's response, if any.
+    async fn complaint(cluster: &Cluster, asked: u64, endpoint: &str) -> Option<String> {
+        let path = endpoint
+            .replace("{node}", &ABSENT.to_string())
+            .replace("{plugin}", "rmqtt-retainer")
+            .replace("{clientid}", "holder")
+            .replace("{topic}", "a");
+        let query = if endpoint == "/routes/explain" {
+            "?topic=a"
+        } else {
+            ""
+        };
+        let began = Instant::now();
+        let path = format!("/api/v1{path}{query}");
+        let answer = cluster.node(asked).http().try_get(&path).await;
+        let took = began.elapsed();
+        let is_right = match &answer {
+            // Some of these endpoints are called without their required parameters.
+            Ok(answer) if COMPLETE.contains(&endpoint) => matches!(answer.status, 200 | 400),
+            Ok(answer) => tells_who_is_missing(answer),
+            Err(_) => false,
+        };
+        let is_in_time = took < PEER_TIMEOUT + MARGIN;
+        let told = format!("node {asked}: {path} after {took:?}: {answer:?}");
+        (!is_right || !is_in_time).then(|| told.chars().take(600).collect())
+    }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_endpoint_answers_in_time_without_a_node_and_says_which_is_missing() {
-    let timeout = format!("{}s", PEER_TIMEOUT.as_secs());
-    let setup = Setup::nodes(3).set("RAFTMQ_HTTP_PEER_TIMEOUT", &timeout);
-    let mut cluster = setup.start().await;
-    cluster.links_up().await;
-    let holder = cluster.connect(ABSENT, "holder").persistent().open().await;
-    holder.subscribed("a", 1).await;
-    let here = cluster.connect(1, "here").open().await;
-    here.subscribed("a", 1).await;
-    let endpoints = cluster.node(1).http().get_endpoints().await;
-    assert!(endpoints.len() > 35, "{endpoints:?}");
+    async fn all_answer(cluster: &Cluster, endpoints: &[String]) {
+        let questions = [1, 2].into_iter().flat_map(|asked| {
+            let endpoints = endpoints.iter();
+            endpoints.map(move |endpoint| complaint(cluster, asked, endpoint))
+        });
+        let asking = stream::iter(questions).buffer_unordered(ASKED_AT_ONCE);
+        let complaints: Vec<String> = asking
+            .filter_map(async |complaint| complaint)
+            .collect()
+            .await;
+        assert!(complaints.is_empty(), "{complaints:#?}");
+    }
 
-    cluster.node(ABSENT).sigstop().await;
-    // Once the node is declared down, changes of the table no longer wait for it.
-    cluster.routes_become(&[1, 2], &[("a", 1)], START).await;
-    all_answer(&cluster, &endpoints).await;
-    cluster.node_mut(ABSENT).kill9();
-    all_answer(&cluster, &endpoints).await;
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn every_endpoint_answers_in_time_without_a_node_and_says_which_is_missing() {
+        let timeout = format!("{}s", PEER_TIMEOUT.as_secs());
+        let setup = Setup::nodes(3).set("RAFTMQ_HTTP_PEER_TIMEOUT", &timeout);
+        let mut cluster = setup.start().await;
+        cluster.links_up().await;
+        let holder = cluster.connect(ABSENT, "holder").persistent().open().await;
+        holder.subscribed("a", 1).await;
+        let here = cluster.connect(1, "here").open().await;
+        here.subscribed("a", 1).await;
+        let endpoints = cluster.node(1).http().get_endpoints().await;
+        assert!(endpoints.len() > 35, "{endpoints:?}");
+
+        cluster.node(ABSENT).sigstop().await;
+        // Once the node is declared down, changes of the table no longer wait for it.
+        cluster.routes_become(&[1, 2], &[("a", 1)], START).await;
+        all_answer(&cluster, &endpoints).await;
+        cluster.node_mut(ABSENT).kill9();
+        all_answer(&cluster, &endpoints).await;
+    }
 }

@@ -149,31 +149,6 @@ async fn a_retained_will_is_refused_when_retain_is_unavailable() {
     assert_eq!(refused.until_closed().await, []);
 }
 
-/// [MQTT-3.1.2-22], [MQTT-3.2.2-22], 3.1.1 [MQTT-3.1.2-24]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silence_for_one_and_a_half_keep_alives_ends_the_connection() {
-    let cluster = Cluster::start(1).await;
-    let mut shortest = SOON;
-    for level in LEVELS {
-        let mut client = RawClient::open(cluster.node(1).mqtt()).await;
-        let begin = std::time::Instant::now();
-        client
-            .send(&packet::connect(level, "silent", true, 1))
-            .await;
-        let frames = client.frames_until_closed(SOON).await;
-        assert!(begin.elapsed() >= Duration::from_millis(1500));
-        shortest = shortest.min(begin.elapsed());
-        assert_eq!(frames[0].connack_code(), 0);
-        let said: Vec<_> = frames[1..]
-            .iter()
-            .map(|frame| frame.disconnect_code())
-            .collect();
-        assert_eq!(said, if level == 5 { vec![0x8D] } else { vec![] });
-    }
-    // Check only the faster run, because the machine may be busy.
-    assert!(shortest < Duration::from_secs(2), "{shortest:?}");
-}
-
 /// The reason codes of the SUBACK for these filters, asked for in one packet.
 async fn granted(client: &mut Talk, filters: &[&str]) -> Vec<u8> {
     let wanted: Vec<_> = filters.iter().map(|filter| (*filter, 0)).collect();
@@ -195,5 +170,34 @@ async fn a_session_at_its_subscription_limit_can_only_renew_existing_subscriptio
         drop(client);
         let mut client = Talk::open(&cluster, 1, level, connect()).await;
         assert_eq!(granted(&mut client, &["b", "c", "a"]).await, [0, full, 0]);
+    }
+}
+
+mod timed {
+    use super::*;
+
+    /// [MQTT-3.1.2-22], [MQTT-3.2.2-22], 3.1.1 [MQTT-3.1.2-24]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn silence_for_one_and_a_half_keep_alives_ends_the_connection() {
+        let cluster = Cluster::start(1).await;
+        let mut shortest = SOON;
+        for level in LEVELS {
+            let mut client = RawClient::open(cluster.node(1).mqtt()).await;
+            let begin = std::time::Instant::now();
+            client
+                .send(&packet::connect(level, "silent", true, 1))
+                .await;
+            let frames = client.frames_until_closed(SOON).await;
+            assert!(begin.elapsed() >= Duration::from_millis(1500));
+            shortest = shortest.min(begin.elapsed());
+            assert_eq!(frames[0].connack_code(), 0);
+            let said: Vec<_> = frames[1..]
+                .iter()
+                .map(|frame| frame.disconnect_code())
+                .collect();
+            assert_eq!(said, if level == 5 { vec![0x8D] } else { vec![] });
+        }
+        // Check only the faster run, because the machine may be busy.
+        assert!(shortest < Duration::from_secs(2), "{shortest:?}");
     }
 }

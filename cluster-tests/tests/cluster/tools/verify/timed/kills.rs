@@ -2,7 +2,7 @@
 
 use raftmq_cluster_tests::Cluster;
 
-use super::{addresses, nothing_is_left, verify};
+use crate::tools::verify::{addresses, nothing_is_left, verify};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_failover_passes_when_the_leader_is_killed() {
