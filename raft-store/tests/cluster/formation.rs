@@ -1,8 +1,8 @@
 use std::time::Duration;
 
-use raftmq_store::{OpenError, Readiness, Role};
+use raftmq_store::{IdentityError, OpenError, Readiness, Role, Store};
 
-use crate::harness::{Cluster, TestResult, note, noted, propose_until_done, until};
+use crate::harness::{Cluster, TestResult, Witness, note, noted, propose_until_done, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_peers_is_a_cluster_at_once() -> TestResult {
@@ -100,7 +100,21 @@ async fn nodes_of_two_clusters_never_become_one() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_in_use_or_of_another_node_is_refused() -> TestResult {
-    let cluster = Cluster::serving(1).await?;
-    assert!(matches!(cluster.open(1).await, Err(OpenError::Identity(_))));
+    let mut cluster = Cluster::serving(3).await?;
+    assert!(matches!(
+        cluster.open(1).await,
+        Err(OpenError::Identity(IdentityError::InUse(_)))
+    ));
+    cluster.stop(1).await?;
+    let mut config = cluster.config(2);
+    config.data_dir = cluster.data_dir(1);
+    assert!(matches!(
+        Store::open(config, Witness::default()).await,
+        Err(OpenError::Identity(IdentityError::OtherNode {
+            found: 1,
+            configured: 2,
+            ..
+        }))
+    ));
     Ok(())
 }
