@@ -1,8 +1,8 @@
 //! The threads for both Raft groups, the links and the server for other nodes.
 //!
 //! Their tasks are short and wake each other. With two threads, most of these wake-ups cost a system call and a context
-//! switch, which only pays on a machine with many shards to feed. No other work runs here, because a late heartbeat
-//! causes an election.
+//! switch, which only pays on a machine with many shards to feed. A late heartbeat causes an election, so the only
+//! other work here is a visit to a shard, which has a small budget.
 
 use std::io;
 use tokio::{
