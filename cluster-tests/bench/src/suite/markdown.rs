@@ -254,19 +254,36 @@ pub(super) fn headlines(report: &Report) -> Option<String> {
     let (low, high, other) = saved_processor_time(report)?;
     let cluster = *report.brokers(Part::ThreeNodes).last()?;
     let fan_out = "1 → 500, QoS 1";
-    let rate = report.figure(Part::ThreeNodes, fan_out, cluster, "delivered_per_s")?;
-    let pause = report.figure(Part::Failover, LEADER_KILLED, cluster, "first_suback_ms")?;
+    let rate = report.median(Part::ThreeNodes, fan_out, cluster, "delivered_per_s")?;
+    let pause = report.median(Part::Failover, LEADER_KILLED, cluster, "first_suback_ms")?;
+    let placements = report.scenarios(Part::Persistent);
+    let persistent = placements.iter().filter_map(|placement| {
+        report.median(Part::Persistent, placement, cluster, "delivered_per_s")
+    });
+    let slowest = persistent.clone().reduce(f64::min)?;
+    let fastest = persistent.reduce(f64::max)?;
+    let clients = *report.scenarios(Part::Clients).first()?;
+    let bytes = |broker| report.median(Part::Clients, clients, broker, "bytes_per_connection");
     Some(format!(
-        "Measured with version {} on one machine with {} cores, which also ran the load generator. [Benchmarks](docs/benchmarks.md) has all\n\
-         figures, and `scripts/bench` measures them on your machine.\n\n\
-         | | |\n| --- | --- |\n\
-         | processor time of {other} for each message, compared with RaftMQ | {low:.1} to {high:.1} times |\n\
-         | QoS 1 deliveries per second from one node to 500 subscribers on two others | {} |\n\
-         | time from the kill of the leader to the next SUBACK, median | {:.1} s |\n",
+        "Measured with version {} on one machine with {} cores, which ran all nodes and the load generator.\n\
+         [Benchmarks](docs/benchmarks.md) has all figures, and `scripts/bench` measures them on your machine.\n\n\
+         | figure | conditions | result |\n| --- | --- | --- |\n\
+         | QoS 1 deliveries per second to persistent sessions \
+         | 3 nodes, 10 publishers, 10 subscribers, 64 bytes; replicated on disk | {} to {} |\n\
+         | QoS 1 deliveries per second to other sessions \
+         | 3 nodes, 1 publisher, 500 subscribers, 64 bytes; not stored | {} |\n\
+         | time from the kill of the leader to the next SUBACK | 3 nodes, median | {:.1} s |\n\
+         | processor time of {other} for a delivery, compared with RaftMQ \
+         | 1 node, saturating load, no persistent sessions | {low:.1} to {high:.1} times |\n\
+         | memory for a connection | 1 node | {} bytes; {other}: {} |\n",
         report.machine.raftmq,
         report.machine.cores,
-        rounded(rate.median),
-        pause.median / 1_000.0,
+        rounded(slowest),
+        rounded(fastest),
+        rounded(rate),
+        pause / 1_000.0,
+        rounded(bytes("RaftMQ")?),
+        rounded(bytes(other)?),
     ))
 }
 
@@ -441,6 +458,8 @@ mod tests {
             "mosquitto 2.0.20",
             "| 8.0 to 8.0 times |",
             "| 385,000 |",
+            "| 60,000 to 70,000 |",
+            "| 2,000 bytes; mosquitto 2.0.20: 700 |",
             "| 2.2 s |",
         ] {
             assert!(text.contains(part), "{part}: {text}");

@@ -273,6 +273,22 @@ pub(super) mod tests {
         report.add((Part::ThreeNodes, "1 → 500, QoS 1", cluster), rate);
         let pause = [("first_suback_ms", 2_170.0)];
         report.add((Part::Failover, "leader killed", cluster), pause);
+        for (placement, broker, rate) in [
+            ("one node", "RaftMQ", 150_000.0),
+            ("near subscribers", cluster, 70_000.0),
+            ("far subscribers", cluster, 60_000.0),
+        ] {
+            report.add(
+                (Part::Persistent, placement, broker),
+                [("delivered_per_s", rate)],
+            );
+        }
+        for (broker, bytes) in [("RaftMQ", 2_000.0), ("mosquitto 2.0.20", 700.0)] {
+            report.add(
+                (Part::Clients, "10 clients", broker),
+                [("bytes_per_connection", bytes)],
+            );
+        }
         report
     }
 
