@@ -24,6 +24,20 @@ pub fn raftmq_binary() -> &'static Path {
     })
 }
 
+/// The `raftmq` binary for measurements: `RAFTMQ_BIN`, or what `cargo build --release` builds.
+///
+/// # Panics
+/// When it cannot be built.
+#[must_use]
+pub fn release_binary() -> PathBuf {
+    if let Some(path) = std::env::var_os("RAFTMQ_BIN") {
+        return path.into();
+    }
+    let folder = profile_folder().with_file_name("release");
+    build(&folder, &["--package", "raftmq"]);
+    folder.join("raftmq")
+}
+
 /// The folder of the running program: `target/<profile>`, or its `deps` for a test.
 fn own_folder() -> PathBuf {
     let own = std::env::current_exe().expect("the path of this program");
@@ -50,7 +64,11 @@ fn build_once_per_run(profile_folder: &Path) -> PathBuf {
     let run = std::env::var("NEXTEST_RUN_ID").ok();
     let built_in = std::fs::read_to_string(&stamp).ok();
     if run.is_none() || run != built_in || !binary.exists() {
-        build(profile_folder);
+        // Select the same targets as the build of the running program. Another selection changes the features of
+        // dependencies and rebuilds everything.
+        let mut targets = vec!["--workspace", "--bins"];
+        targets.extend(is_test().then_some("--tests"));
+        build(profile_folder, &targets);
         assert!(binary.exists(), "cargo built no {}", binary.display());
         let mut file = File::create(&stamp).expect("a stamp file");
         file.write_all(run.unwrap_or_default().as_bytes())
@@ -59,7 +77,7 @@ fn build_once_per_run(profile_folder: &Path) -> PathBuf {
     binary
 }
 
-fn build(profile_folder: &Path) {
+fn build(profile_folder: &Path, targets: &[&str]) {
     let folder = profile_folder
         .file_name()
         .and_then(|name| name.to_str())
@@ -78,10 +96,8 @@ fn build(profile_folder: &Path) {
         }
     }
     let status = build
-        // Select the same targets as the build of the running program. Another selection changes the features of
-        // dependencies and rebuilds everything.
-        .args(["build", "--workspace", "--bins"])
-        .args(is_test().then_some("--tests"))
+        .arg("build")
+        .args(targets)
         .args(["--profile", profile])
         .arg("--target-dir")
         .arg(target)

@@ -16,8 +16,8 @@ use crate::wait::eventually;
 /// Under valgrind everything takes 50 times as long.
 const SLOW_START: Duration = Duration::from_secs(150);
 
-/// Functions that only run in a turn of the shard.
-const SHARD: &str = "raftmq::shard::output::";
+/// A function that runs in each turn of a shard, and that is too large to be inlined.
+const SHARD: &str = "::end_turn";
 
 /// How long the cost of idling is counted: a multiple of the intervals of the timers.
 const IDLE: Duration = Duration::from_secs(2);
@@ -87,31 +87,34 @@ pub struct CountedNodes {
 }
 
 impl CountedNodes {
-    /// Starts a single node and waits until it serves.
+    /// Starts a single node of `program`, a build of `raftmq`, and waits until it serves.
     ///
     /// # Panics
     /// When valgrind is missing or the node does not serve.
-    pub async fn single() -> Self {
-        Self::start(1, vec![1]).await
+    pub async fn single(program: &Path) -> Self {
+        Self::start(program, 1, vec![1]).await
     }
 
     /// Like [`CountedNodes::single`], for a cluster of three nodes. The third is not counted and must get no clients.
     ///
     /// # Panics
     /// As [`CountedNodes::single`].
-    pub async fn two_of_three() -> Self {
-        let nodes = Self::start(3, vec![1, 2]).await;
+    pub async fn two_of_three(program: &Path) -> Self {
+        let nodes = Self::start(program, 3, vec![1, 2]).await;
         nodes.cluster.links_up().await;
         nodes
     }
 
-    async fn start(nodes: u64, counted: Vec<u64>) -> Self {
+    async fn start(program: &Path, nodes: u64, counted: Vec<u64>) -> Self {
         let setup = SETTINGS
             .iter()
             .fold(Setup::nodes(nodes), |setup, (name, value)| {
                 setup.set(name, value)
             });
         let mut cluster = setup.build();
+        for id in 1..=nodes {
+            cluster.node_mut(id).set_program(program);
+        }
         for &id in &counted {
             let node = cluster.node_mut(id);
             std::fs::create_dir_all(folder(node)).expect("a folder for the counts");

@@ -43,7 +43,7 @@ mod transports;
 mod wait;
 
 pub use address::Loopback;
-pub use binary::raftmq_binary;
+pub use binary::{raftmq_binary, release_binary};
 pub use browser::{Browser, Page};
 pub use bulk_sessions::Crowd;
 pub use callgrind::{Cost, CountedNodes};

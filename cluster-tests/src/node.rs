@@ -38,6 +38,8 @@ pub struct Node {
     log: PathBuf,
     settings: Vec<(String, String)>,
     launcher: Vec<String>,
+    /// `None` for the program under test.
+    program: Option<PathBuf>,
     client: Http,
     child: Option<Child>,
     memory_cap: Option<MemoryCap>,
@@ -63,6 +65,7 @@ impl Node {
             log: folder.join(format!("node-{id}.log")),
             settings: Vec::new(),
             launcher: Vec::new(),
+            program: None,
             client: Http::new(at.http),
             child: None,
             memory_cap: None,
@@ -137,6 +140,11 @@ impl Node {
         self.launcher = launcher.iter().map(|&word| word.into()).collect();
     }
 
+    /// Sets another build of `raftmq` for the next start.
+    pub(crate) fn set_program(&mut self, program: &Path) {
+        self.program = Some(program.into());
+    }
+
     /// Runs the node in a control group with this much memory, from its next start on. Returns `None` and skips the
     /// test if this user may not create one.
     #[must_use]
@@ -188,11 +196,15 @@ impl Node {
             .append(true)
             .open(&self.log)
             .expect("a log file");
+        let program = match &self.program {
+            Some(program) => program.as_path(),
+            None => raftmq_binary(),
+        };
         let mut command = match self.launcher.split_first() {
-            None => clean_command(),
-            Some((program, words)) => {
-                let mut command = without_settings(Command::new(program));
-                command.args(words).arg(raftmq_binary());
+            None => without_settings(Command::new(program)),
+            Some((launcher, words)) => {
+                let mut command = without_settings(Command::new(launcher));
+                command.args(words).arg(program);
                 command
             }
         };

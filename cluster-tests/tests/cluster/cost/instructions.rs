@@ -3,8 +3,10 @@
 //! On a single node the same program gives the same counts within about one percent, also on a busy machine, because the
 //! traffic runs in lock step. So a change that costs 2 % is noticed.
 //!
-//! The counts are for the test profile (`opt-level` 1, 2 for the core), which avoids a second build. They are higher
-//! than in a release build, but show the same changes. They also depend on the compiler.
+//! | run | program | fails if |
+//! | --- | --- | --- |
+//! | with `RAFTMQ_LONG` | the release build, or `RAFTMQ_BIN` | a count exceeds the recorded one by its scenario's margin |
+//! | without | the build of the tests | system calls double; they do not depend on the optimiser |
 //!
 //! After an improvement or a justified regression, regenerate the files on a machine that does nothing else:
 //! `RAFTMQ_WRITE_COST=1 cargo nextest run --workspace --locked -E 'test(cost::instructions)'`
@@ -12,14 +14,56 @@
 mod recorded;
 mod traffic;
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use raftmq_cluster_tests::CountedNodes;
+use raftmq_cluster_tests::{CountedNodes, needed_program, raftmq_binary, release_binary};
 
 use traffic::{Scenario, Traffic};
 
 /// Rounds before counting starts, so that buffers and caches reach their final size.
 const WARM_UP: usize = 2;
+/// A short run plays this part of a scenario's rounds.
+const SHORT_ROUNDS_DIVISOR: usize = 2;
+/// The allowed increase of system calls in a short run. It is far above their noise. A shard that wrote each message of
+/// a burst separately would exceed it several times.
+const SHORT_WORSE_MAX_PERCENT: f64 = 100.0;
+
+/// The build that is counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Build {
+    Release,
+    /// The build of the other tests. Its instructions say nothing about the program that users run.
+    Test,
+}
+
+impl Build {
+    fn chosen() -> Self {
+        match std::env::var_os("RAFTMQ_LONG").is_some() || recorded::writes_anew() {
+            true => Self::Release,
+            false => Self::Test,
+        }
+    }
+
+    fn program(self) -> PathBuf {
+        match self {
+            Self::Release => release_binary(),
+            Self::Test => raftmq_binary().into(),
+        }
+    }
+
+    /// The scenario with the length and the margins for this build.
+    fn adapt(self, scenario: Scenario) -> Scenario {
+        match self {
+            Self::Release => scenario,
+            Self::Test => Scenario {
+                rounds: scenario.rounds / SHORT_ROUNDS_DIVISOR,
+                worse_max_percent: [f64::INFINITY, SHORT_WORSE_MAX_PERCENT],
+                ..scenario
+            },
+        }
+    }
+}
 
 const PAIRS: Scenario = Scenario {
     name: "pairs-qos-0",
@@ -139,17 +183,19 @@ async fn publishers_to_subscribers_on_another_node() {
 }
 
 /// Counts the scenarios one after the other. They share the nodes, because a start under valgrind takes seconds.
-async fn check(start: impl AsyncFnOnce() -> CountedNodes, scenarios: &[Scenario]) {
-    if !scenarios
-        .iter()
-        .all(|scenario| recorded::can_compare(scenario.name))
-    {
+async fn check(start: impl AsyncFnOnce(&Path) -> CountedNodes, scenarios: &[Scenario]) {
+    let build = Build::chosen();
+    let is_comparable =
+        |one: &Scenario| build == Build::Test || recorded::is_of_this_compiler(one.name);
+    if needed_program("valgrind").is_none() || !scenarios.iter().all(is_comparable) {
         return;
     }
-    let mut nodes = start().await;
+    let scenarios: Vec<_> = scenarios.iter().map(|&one| build.adapt(one)).collect();
+    let program = build.program();
+    let mut nodes = start(&program).await;
     // All clients stay connected, so that no disconnect falls into a later count.
     let mut all = Vec::new();
-    for &scenario in scenarios {
+    for &scenario in &scenarios {
         all.push(Traffic::connect(&nodes, scenario).await);
     }
     nodes.instrument().await;

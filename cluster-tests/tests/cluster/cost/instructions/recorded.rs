@@ -1,9 +1,9 @@
-//! The recorded counts in `tests/cost`, one file for each scenario.
+//! The recorded counts of the release build in `tests/cost`, one file for each scenario.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use raftmq_cluster_tests::{Cost, leave_out, needed_program};
+use raftmq_cluster_tests::{Cost, leave_out};
 
 /// The file with the counts of a scenario.
 fn file_of(scenario: &str) -> PathBuf {
@@ -18,15 +18,13 @@ fn value<'a>(text: &'a str, name: &str) -> &'a str {
     value
 }
 
-fn writes_anew() -> bool {
+/// Whether this run records its counts instead of comparing them.
+pub fn writes_anew() -> bool {
     std::env::var_os("RAFTMQ_WRITE_COST").is_some()
 }
 
-/// Whether valgrind is installed and the file was written with this machine's compiler. Otherwise the test is skipped.
-pub fn can_compare(scenario: &str) -> bool {
-    if needed_program("valgrind").is_none() {
-        return false;
-    }
+/// Whether the file was written with this machine's compiler, or will be. Otherwise the test is skipped.
+pub fn is_of_this_compiler(scenario: &str) -> bool {
     if writes_anew() {
         return true;
     }
