@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use ipnet::IpNet;
-use raftmq_store::budget::{Budget, Part};
+use raftmq_mqtt::budget::{Budget, Part};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::http::code::Code;

@@ -5,7 +5,6 @@
 //! certificate fails verification.
 
 mod address;
-mod trust;
 
 use std::io;
 use std::path::Path;
@@ -19,10 +18,9 @@ use bytes::Bytes;
 use futures::StreamExt;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use raftmq_tls::{Distrust, Trust};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use trust::{Distrust, Trust};
-pub use trust::{accept_any_name, tls_config};
 
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

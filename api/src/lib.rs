@@ -11,11 +11,9 @@ mod api;
 mod cleanup;
 pub mod client;
 mod cluster;
-pub mod counters;
 mod dashboard;
-pub mod event;
+mod event_row;
 mod http;
-pub mod machine;
 pub mod node;
 mod openapi;
 mod replicated;
@@ -27,10 +25,6 @@ pub use api::{Api, ApiConfig, ApiParts, Phase};
 pub use cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
 pub use cluster::evidence::{NOT_ASKED, NOT_JOINED};
 pub use http::server::serve;
-pub use http::tls::version_1::ClientVerifier;
-pub use http::tls::{
-    FileStamp, Tls, TlsError, TlsFiles, TlsIdentity, Validity, certificates, revocation_lists,
-};
 pub use node::{Identity, Node, NodeError, PeerNode, query_server};
 pub use replicated::{
     BackupStream, BanRefusal, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,

@@ -11,7 +11,7 @@ use axum::routing::{MethodFilter, on};
 use axum::{Extension, Router};
 
 use crate::api::Api;
-use crate::event::name_administrator;
+use crate::http::administrator::name_administrator;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::{Declared, name_ignored};

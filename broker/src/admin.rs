@@ -33,7 +33,7 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
         retain: admin.retain,
         expiry: expiry_seconds.map(|seconds| Expiry {
             seconds,
-            received_at_ms: crate::clock::wall_clock_ms(),
+            received_at_ms: raftmq_telemetry::clock::wall_clock_ms(),
         }),
         origin: Origin::Admin,
         publisher: &admin.client_id,

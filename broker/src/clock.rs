@@ -1,5 +1,6 @@
-//! The wall clock, and the clock that a shard reads once per turn.
+//! The clock that a shard reads once per turn.
 
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time as of the beginning of the current turn.
@@ -83,11 +84,4 @@ impl CoarseClock {
     pub fn advance(&mut self, time: Duration) {
         self.set(self.now + time);
     }
-}
-
-/// The wall clock in Unix milliseconds.
-pub(crate) fn wall_clock_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |d| d.as_millis() as u64)
 }

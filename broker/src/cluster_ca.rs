@@ -3,7 +3,7 @@
 //! The files have the names of a Kubernetes TLS secret.
 
 use crate::cluster_port::{NODE_NAME, NodeVerifier};
-use raftmq_api::TlsError;
+use raftmq_tls::TlsError;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
@@ -148,8 +148,8 @@ fn sign(key: &KeyPair, ca_key: KeyPair, days: u32) -> Result<Certificate, rcgen:
 
 /// The period begins a day ago, because the clock of a node may be behind.
 fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
-    let now =
-        date_time_ymd(1970, 1, 1) + Duration::from_secs(crate::clock::wall_clock_ms() / 1_000);
+    let now = date_time_ymd(1970, 1, 1)
+        + Duration::from_secs(raftmq_telemetry::clock::wall_clock_ms() / 1_000);
     params.not_before = now - DAY;
     params.not_after = now + DAY * days;
     params

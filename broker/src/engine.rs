@@ -3,14 +3,11 @@
 
 use crate::{
     cluster_port::ClusterPort,
-    connection_limit::ConnectionLimit,
     disk_watch::DiskWatch,
     drain::Draining,
-    engine_settings::EngineSettings,
     events::{EventSink, Order},
     ids::ShardId,
     link::{self, Links},
-    listener::Listener,
     metrics::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
@@ -19,12 +16,12 @@ use crate::{
     router::{PendingSubscriptions, Resolver},
     shard::event_loop::mailbox::Mailbox,
 };
-use raftmq_proto::v1;
-use raftmq_store::{
-    Lease, ProposeError, Store,
-    budget::{Budget, Part},
-    table::Outcome,
+use raftmq_mqtt::budget::{Budget, Part};
+use raftmq_net::{
+    connection_limit::ConnectionLimit, engine_settings::EngineSettings, listener::Listener,
 };
+use raftmq_proto::v1;
+use raftmq_store::{Lease, ProposeError, Store, table::Outcome};
 use std::{
     sync::{
         Arc,
@@ -70,7 +67,7 @@ pub struct Engine {
     /// Limits the number of connections.
     pub admission: ConnectionLimit,
     /// Limits the memory of connections.
-    pub connection_memory: crate::connection_memory::ConnectionMemory,
+    pub connection_memory: raftmq_net::connection_memory::ConnectionMemory,
     /// The MQTT listeners, the one at `mqtt.addr` first.
     pub listeners: Vec<Arc<Listener>>,
     /// Whether an operator is draining this node.
@@ -86,7 +83,7 @@ pub struct Engine {
     /// Permits for commands in flight, as many as the store accepts at once.
     pub proposals: Semaphore,
     /// The memory of the clients' commands that the table has not decided yet.
-    pub commands: Arc<raftmq_store::budget::Account>,
+    pub commands: Arc<raftmq_mqtt::budget::Account>,
     /// The total number of proposal permits.
     pub proposals_max: usize,
     /// Client identifiers that are taken over from connected clients.

@@ -4,8 +4,8 @@
 //! Over TLS, the node must present the certificate from its configuration. That certificate is issued for the node's
 //! public names, and need not cover the loopback address used here.
 
-use crate::config::HttpConfig;
 use raftmq_api::client::{Client, ClientError};
+use raftmq_config::HttpConfig;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,

@@ -3,10 +3,11 @@
 
 use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
-    config, convert, ctl, dev, health, logging,
+    convert, ctl, dev, health, logging,
     node::{self, Node},
     passwords, startup, verify,
 };
+use raftmq_config as config;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 

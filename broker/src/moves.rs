@@ -3,12 +3,12 @@
 //! The table forgets an ordinary session with its connection, but messages of that connection can still be on their
 //! way. So each node keeps this memory for itself, from the table's events. No replicated state depends on it.
 
-use crate::clock::wall_clock_ms;
 use parking_lot::RwLock;
 use raftmq_store::{
     queues::Recent,
     table::{Countable, NodeId, TableEvent},
 };
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     hash::{BuildHasher, RandomState},
     sync::atomic::{AtomicU64, Ordering},

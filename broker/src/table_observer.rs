@@ -5,7 +5,6 @@
 mod dead_node;
 
 use crate::{
-    clock::wall_clock_ms,
     events::{Notice, NoticeKind, What},
     ids::shard_of,
     metrics::{counters::ShardCounters, gauges::Gauges, takeovers::Takeovers},
@@ -16,14 +15,15 @@ use crate::{
         table_events::{SessionChange, SessionEvent},
     },
 };
-use raftmq_api::{
-    counters::Metric,
-    event::{ClaimName, EventClient},
-};
 use raftmq_mqtt::publication::{Origin, Publication, Target};
 use raftmq_store::{
     Observer, Phase,
     table::{ChosenMember, Countable, Counts, DueWill, EndReason, Session, TableEvent},
+};
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::{
+    counters::Metric,
+    event::{ClaimName, EventClient},
 };
 use std::sync::{
     Arc,

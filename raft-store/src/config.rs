@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raftmq_proto::versions::Spoken;
 
-use crate::budget::Budget;
 use crate::clock::millis;
+use raftmq_mqtt::budget::Budget;
 
 /// A node of the configured list of peers.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,7 +8,6 @@
 // openraft's errors are large, and its traits return them by value.
 #![allow(clippy::result_large_err)]
 
-pub mod budget;
 mod clock;
 mod commands;
 mod config;

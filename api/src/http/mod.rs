@@ -3,6 +3,7 @@
 //! resource.
 
 pub(crate) mod access;
+pub(crate) mod administrator;
 pub(crate) mod auth;
 pub(crate) mod body;
 mod client_address;
@@ -22,4 +23,3 @@ pub(crate) mod rows;
 pub(crate) mod segment;
 pub(crate) mod server;
 mod stall;
-pub(crate) mod tls;

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use raftmq_store::budget::{Account, Holding};
+use raftmq_mqtt::budget::{Account, Holding};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::head;

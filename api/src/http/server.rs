@@ -11,7 +11,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use raftmq_store::budget::Part;
+use raftmq_mqtt::budget::Part;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -21,8 +21,8 @@ use super::code::Code;
 use super::connection;
 use super::error::ApiError;
 use super::places::{Place, Places};
-use super::tls::{Tls, follow_files};
 use crate::api::{Api, ApiConfig};
+use raftmq_tls::{Tls, follow_files};
 
 /// Wait after an accept that failed for want of file descriptors or memory.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

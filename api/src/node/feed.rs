@@ -13,7 +13,8 @@ use raftmq_proto::v1;
 use tonic::{Status, Streaming};
 
 use super::NodeError;
-use crate::event::{Event, EventFeed, Told};
+use crate::node::EventFeed;
+use raftmq_telemetry::event::{Event, Told};
 
 /// Heartbeat interval of a node without events.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@
 use prost::Message;
 use raftmq_proto::v1::{HistoryReply, HistorySample};
 
-use crate::counters::{Metric, Metrics, Sample, Stat, Stats};
+use raftmq_telemetry::counters::{Metric, Metrics, Sample, Stat, Stats};
 
 /// Selects samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

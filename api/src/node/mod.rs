@@ -17,7 +17,7 @@ mod service;
 
 use std::net::IpAddr;
 
-use futures::future::BoxFuture;
+use futures::{future::BoxFuture, stream::BoxStream};
 pub use raftmq_proto::v1::{
     AclVerdict, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply, ExplainReply,
     ExplainedGroup, ExplainedSubscriber, FlushState, InspectReply, LinkState, LiveSubscriber,
@@ -42,8 +42,12 @@ pub use query::ClientQuery;
 pub(crate) use query::{shown_username, split_address};
 pub use service::query_server;
 
-use crate::counters::{Metrics, Sample, Stats};
-use crate::event::{EventFeed, EventFilter};
+use raftmq_telemetry::counters::{Metrics, Sample, Stats};
+use raftmq_telemetry::event::{EventFilter, Told};
+
+/// The events of one node, from the moment it was asked. It ends with an error when the node is
+/// lost; it never ends by itself.
+pub type EventFeed = BoxStream<'static, Result<Told, NodeError>>;
 
 /// The future result of a query.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;

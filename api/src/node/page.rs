@@ -48,7 +48,7 @@ impl PageBuilder {
 
     /// Lowers the memory limit of the page to what the budget allows.
     #[must_use]
-    pub fn within(mut self, budget: &raftmq_store::budget::Budget) -> Self {
+    pub fn within(mut self, budget: &raftmq_mqtt::budget::Budget) -> Self {
         self.bytes_max = crate::ApiConfig::row_page_bytes(budget);
         self
     }

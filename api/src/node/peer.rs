@@ -16,8 +16,9 @@ use super::{
     feed, history,
 };
 use super::{DrainReply, ExplainQuestion, ExplainReply, InspectReply};
-use crate::counters::{Metrics, Sample, Stats};
-use crate::event::{EventFeed, EventFilter};
+use crate::node::EventFeed;
+use raftmq_telemetry::counters::{Metrics, Sample, Stats};
+use raftmq_telemetry::event::EventFilter;
 
 /// The largest message accepted from a peer. It fits one row with the largest possible Will (65,535 bytes of topic,
 /// payload up to the maximum packet size).

@@ -14,7 +14,6 @@ use serde::Serialize;
 
 use super::topics::plain_filter;
 use crate::api::Api;
-use crate::event::administrator;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::Consistency;
@@ -24,6 +23,7 @@ use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::replicated::{PIECE_RETAINED, PIECE_ROWS};
 use crate::router::Endpoints;
 use crate::time;
+use raftmq_telemetry::event::administrator;
 
 /// A request begins no further piece after this time. Many proxies wait 30 s for an answer.
 const DELETING_TIME: Duration = Duration::from_secs(10);

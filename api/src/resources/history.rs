@@ -1,6 +1,6 @@
 //! `/stats/history` and `/metrics/history`: past values of the counters, for charts.
 //!
-//! Every node keeps its own samples ([`History`](crate::counters::History)) across restarts. `minutes`, `hours` or
+//! Every node keeps its own samples ([`History`](raftmq_telemetry::counters::History)) across restarts. `minutes`, `hours` or
 //! `days` sets the span; rows are windows of `merge_window` seconds, newest first. Windows are the same on all nodes,
 //! so `/sum` adds them window by window and reports the number of nodes in each row.
 
@@ -14,7 +14,6 @@ use serde::Serialize;
 
 use super::Row;
 use crate::api::{Api, Asked, Member};
-use crate::counters::{Metrics, Sample, Stats, merge, window_ms};
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
@@ -23,6 +22,7 @@ use crate::node::{HistoryQuery, Node, NodeError};
 use crate::openapi::{Header, Operation, Parameter, query};
 use crate::router::Endpoints;
 use crate::time;
+use raftmq_telemetry::counters::{Metrics, Sample, Stats, merge, window_ms};
 
 /// The span if the request names none.
 const REACH_MS_DEFAULT: u64 = 5 * MINUTE_MS;

@@ -7,13 +7,13 @@ use serde::Serialize;
 
 use super::Row;
 use crate::api::{Api, Member};
-use crate::counters::Metrics;
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::segment::NodeSegment;
 use crate::node::NodeError;
 use crate::openapi::{Header, Operation};
 use crate::router::Endpoints;
+use raftmq_telemetry::counters::Metrics;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints

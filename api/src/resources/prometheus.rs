@@ -15,13 +15,13 @@ use super::exposition::{Exposition, Labels};
 use super::memory_series::{tell_backlog, tell_memory};
 use super::rmqtt_series::{self, Series};
 use crate::api::{Api, Asked, Member};
-use crate::counters::{Metric, Metrics, Stat, Stats};
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::segment::NodeSegment;
 use crate::node::{Machine, Node, NodeError, QueuesState, VitalsReply};
 use crate::openapi::{Header, Operation, Text};
 use crate::router::Endpoints;
+use raftmq_telemetry::counters::{Metric, Metrics, Stat, Stats};
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 

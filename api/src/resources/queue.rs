@@ -9,7 +9,6 @@ use serde::Serialize;
 use super::clients::session;
 use crate::api::Api;
 use crate::cleanup::{CleanupError, KnownQueued};
-use crate::event::administrator;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
@@ -17,6 +16,7 @@ use crate::http::reply;
 use crate::http::segment::Named;
 use crate::openapi::{Operation, query};
 use crate::router::Endpoints;
+use raftmq_telemetry::event::administrator;
 
 const READ_DETAIL: &str = "The oldest message comes first, and none is removed. A page of large messages ends \
     before its limit.";

@@ -10,8 +10,8 @@
 //! `node` is the number of a node, or `all` for the cluster.
 
 use super::exposition::{Exposition, Labels};
-use crate::counters::{Metric, Metrics, Stat, Stats};
 use crate::node::Machine;
+use raftmq_telemetry::counters::{Metric, Metrics, Stat, Stats};
 
 /// The samples of one node, or of all together.
 #[derive(Default)]

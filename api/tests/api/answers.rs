@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftmq_api::Phase;
-use raftmq_api::counters::{Metric, Stat};
+use raftmq_telemetry::counters::{Metric, Stat};
 use serde_json::json;
 
 use crate::world::{CONNECTED_AT_MS, Setup, TestNode, row, session};

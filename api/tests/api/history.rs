@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftmq_api::counters::{Metric, Sample, Stat};
+use raftmq_telemetry::counters::{Metric, Sample, Stat};
 use serde_json::{Value, json};
 
 use crate::world::{Setup, TestNode, World, dead_peer, serve_peer};

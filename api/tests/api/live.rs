@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftmq_api::event::{Event, EventClient, EventKind, Told};
+use raftmq_telemetry::event::{Event, EventClient, EventKind, Told};
 use tokio::sync::broadcast;
 
 use crate::world::CONNECTED_AT_MS;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftmq_api::counters::Metric;
 use raftmq_api::{Identity, KnownNode};
+use raftmq_telemetry::counters::Metric;
 use serde_json::json;
 
 use crate::world::{

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use raftmq_api::counters::{Metric, Stat};
 use raftmq_api::node::{LinkVitals, VitalsReply};
+use raftmq_telemetry::counters::{Metric, Stat};
 
 use crate::exposition::{Family, parse};
 use crate::world::{Reply, Setup, TestNode, World, dead_peer, serve_peer};

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_api::ApiConfig;
 use raftmq_api::client::Client;
-use raftmq_api::{ApiConfig, Tls, TlsFiles};
+use raftmq_tls::{Tls, TlsFiles};
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use raftmq_api::counters::{Metric, Metrics, Sample, Stat, Stats};
-use raftmq_api::event::{EventFeed, EventFilter, Told};
+use raftmq_api::node::EventFeed;
 use raftmq_api::node::*;
 use raftmq_api::{
     Api, ApiConfig, ApiParts, BanRefusal, CleanupError, DrainOrder, DrainRefusal, Identity,
@@ -18,6 +17,8 @@ use raftmq_api::{
 };
 use raftmq_store::table::{Ban, BanOf};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
+use raftmq_telemetry::counters::{Metric, Metrics, Sample, Stat, Stats};
+use raftmq_telemetry::event::{EventFilter, Told};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio_stream::wrappers::BroadcastStream;
@@ -711,7 +712,7 @@ pub struct Setup {
     /// Peers by address.
     pub peers: Vec<(u64, String)>,
     pub config: ApiConfig,
-    pub tls: Option<Arc<raftmq_api::Tls>>,
+    pub tls: Option<Arc<raftmq_tls::Tls>>,
 }
 
 impl Default for Setup {

@@ -8,7 +8,9 @@
 //! - [`session`]: state that outlives a connection: inflight windows, queues, packet identifiers.
 //! - [`share`]: the choice of a share group's member, and its strategies.
 //! - [`topic_alias`]: numbers that stand for topic names on one connection.
+//! - [`budget`]: the memory of a node, and the bytes that each part holds.
 
+pub mod budget;
 pub mod codec;
 pub mod fanout;
 pub mod publication;

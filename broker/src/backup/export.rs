@@ -1,12 +1,13 @@
 //! Streams a backup from copy-on-write views of the table and the queues.
 
 use super::file;
-use crate::{clock::wall_clock_ms, engine::Engine};
+use crate::engine::Engine;
 use raftmq_api::{BackupStream, ReplicationError};
 use raftmq_store::{
     Urgency,
     queues::{Queues, Records},
 };
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::io;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;

@@ -4,7 +4,7 @@
 //! a repeated import completes an interrupted one.
 
 use super::file;
-use crate::{clock::wall_clock_ms, engine::Engine, upgrade};
+use crate::{engine::Engine, upgrade};
 use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
@@ -15,6 +15,7 @@ use raftmq_store::{
     queues::{Claim, Owner, Records},
     table::{Outcome, Refusal, Restored},
 };
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::io::{self, BufReader};
 
 /// A step of the import takes no further item once it has this size.
@@ -117,7 +118,7 @@ async fn add_to_queues(engine: &Engine, items: &[Kind]) -> Result<(), ImportErro
     if log.bytes() + records.as_bytes().len() as u64
         > engine
             .budget
-            .of(raftmq_store::budget::Part::Queues)
+            .of(raftmq_mqtt::budget::Part::Queues)
             .limit_bytes()
     {
         return Err(refused("the limit for all queues together is reached"));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{Environment, Refusal};
-use crate::config::{FlagValue, Sources};
+use raftmq_config::{FlagValue, Sources};
 
 /// The flags of everything that reads a configuration. Not `Debug`: any of them may carry a secret.
 #[derive(Args)]

@@ -1,6 +1,6 @@
 //! Parses the command line into one [`Job`].
 //!
-//! Flags are the last layer of the configuration. clap knows only their names, and [`crate::config`] parses their
+//! Flags are the last layer of the configuration. clap knows only their names, and [`raftmq_config`] parses their
 //! values together with the other layers. Exit statuses: 0 done, 1 failed while running, 2 wrong usage or
 //! configuration.
 
@@ -23,11 +23,11 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand};
 
 use crate::cluster_ca;
-use crate::config::{self, Loaded, Sources};
 use crate::passwords;
 use crate::{dev, health, stopped};
 pub use flags::ConfigArgs;
 pub use manual::Manual;
+use raftmq_config::{self as config, Loaded, Sources};
 pub use refusal::Refusal;
 
 /// The action that the command line requests.

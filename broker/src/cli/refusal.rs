@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use crate::config::Problems;
 use crate::node::StartError;
+use raftmq_config::Problems;
 
 /// The exit status of wrong usage and of a wrong configuration.
 const WRONG: u8 = 2;

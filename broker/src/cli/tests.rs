@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use super::{Job, Lifetime, Refusal, Serve, parse};
-use crate::config::Config;
+use raftmq_config::Config;
 
 fn line(arguments: &str) -> Vec<OsString> {
     let words = std::iter::once("raftmq").chain(arguments.split_whitespace());

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
-use raftmq_api::{TlsFiles, client::tls_config};
+use raftmq_tls::{TlsFiles, tls_config};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 
 use super::{Environment, Job};
-use crate::config::{CTL_VARIABLES, PASSWORD_VARIABLE, parse_duration};
 use crate::ctl::Format;
-use crate::mqtt_client::Address;
 use crate::verify::{Check, Endpoint, Plan};
+use raftmq_config::{CTL_VARIABLES, PASSWORD_VARIABLE, parse_duration};
+use raftmq_net::mqtt_client::Address;
 
 const CA_VARIABLE: &str = CTL_VARIABLES[2];
 const LOGIN: &str = "Login and TLS";

@@ -6,7 +6,7 @@ use super::{
     credentials::Credentials,
     link_stream::{LINK_PREFACE, LINK_PROTOCOL, LinkStream},
 };
-use crate::listener::log_throttle::LogThrottle;
+use raftmq_net::listener::log_throttle::LogThrottle;
 use std::{
     collections::VecDeque,
     io::{self, ErrorKind},

@@ -4,9 +4,9 @@ use super::{
     link_stream::LINK_PROTOCOL,
     verifier::{NODE_NAME, NodeVerifier, explained},
 };
-use crate::config::{Config, Peer};
 use parking_lot::{Mutex, RwLock};
-use raftmq_api::{FileStamp, TlsError, TlsFiles, Validity};
+use raftmq_config::{Config, Peer};
+use raftmq_tls::{FileStamp, TlsError, TlsFiles, Validity};
 use rustls::{ClientConfig, ServerConfig, client::Resumption, crypto::aws_lc_rs, version::TLS13};
 use std::{io, path::PathBuf, sync::Arc};
 use tokio_rustls::{TlsAcceptor, TlsConnector};

@@ -19,10 +19,11 @@ mod verifier;
 #[cfg(test)]
 mod tests;
 
-use crate::config::{Config, Peer};
 use credentials::Credentials;
-use raftmq_api::{TlsError, node::DialError};
+use raftmq_api::node::DialError;
+use raftmq_config::{Config, Peer};
 use raftmq_store::Dialer;
+use raftmq_tls::TlsError;
 use remote_peers::RemotePeers;
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, sync::mpsc};

@@ -3,7 +3,7 @@
 //! The name keeps out devices and servers that have certificates from the same CA. The peer's address plays no part,
 //! because it may change, and all nodes may share one certificate.
 
-use raftmq_api::{TlsError, certificates};
+use raftmq_tls::{TlsError, certificates};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,

@@ -1,7 +1,8 @@
 //! A TOML file with comments, whose paths and ports are filled in for each node.
 
 use super::layout::Site;
-use crate::{config::quoted, ctl::output::printable};
+use crate::ctl::output::printable;
+use raftmq_config::quoted;
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},

@@ -5,7 +5,7 @@ use super::{
     plan::Plan,
     report::{Place, Report},
 };
-use crate::config::{self, FlagValue, Peer, Sources};
+use raftmq_config::{self as config, FlagValue, Peer, Sources};
 use std::{
     collections::BTreeSet,
     net::IpAddr,

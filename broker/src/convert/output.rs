@@ -5,10 +5,8 @@ use super::{
     plan::{MAIN_FILE, Plan},
     report::{Place, Report},
 };
-use crate::{
-    config::{self, Sources},
-    node,
-};
+use crate::node;
+use raftmq_config::{self as config, Sources};
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write},

@@ -1,10 +1,8 @@
 //! Converts files in a temporary folder, and loads the result as a node does.
 
 use super::*;
-use crate::{
-    config::{self, Config, QueueLength, Sources},
-    passwords::hash::tests::SALTED,
-};
+use crate::passwords::hash::tests::SALTED;
+use raftmq_config::{self as config, Config, QueueLength, Sources};
 use std::{fs, os::unix::fs::PermissionsExt};
 
 /// A folder with files, of which the first is converted.
@@ -297,7 +295,7 @@ fn the_servers_chain_is_completed_from_cafile() {
         ("key", &own.1.serialize_pem()),
     ]);
     let file = case.config().listeners["tls-1999"].tls_certificate.clone();
-    let chain = raftmq_api::certificates(&file.expect("a certificate")).expect("a chain");
+    let chain = raftmq_tls::certificates(&file.expect("a certificate")).expect("a chain");
     assert_eq!(chain, [leaf.der().clone(), ca.der().clone()]);
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use crate::config::why_not_members;
+use raftmq_config::why_not_members;
 
 /// The cluster that `raftmq dev` starts. Every port is on 127.0.0.1. `Debug` leaves out the
 /// settings, one of which may be a secret.

@@ -1,10 +1,10 @@
 //! The audit log of administrator commands over HTTP: kicks, bans, lifted bans and drains, each with the
 //! administrator's address.
 
-use crate::log_limit::LogLimit;
-use raftmq_api::event::administrator;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::table::Outcome;
+use raftmq_telemetry::event::administrator;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{net::IpAddr, time::Instant};
 
 /// Rate-limited, because one request can end the sessions of all offline clients.

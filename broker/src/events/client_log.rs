@@ -1,8 +1,8 @@
 //! Logs refused clients and connections that the broker closes, so that operators can see why a device cannot connect.
 //! Clients retry at once, so each reason gets one line a minute, with the number of suppressed lines.
 
-use crate::log_limit::LogLimits;
 use raftmq_mqtt::codec::ReasonCode;
+use raftmq_telemetry::log_limit::LogLimits;
 use std::{net::SocketAddr, time::Instant};
 
 /// A refused or disconnected client, with the reason.

@@ -1,7 +1,7 @@
 //! Drops come in bursts, so they are aggregated: one event a second for each client, topic and reason, with a count.
 //! Each shard keeps a tally while there are listeners.
 
-use raftmq_api::event::{Event, EventKind};
+use raftmq_telemetry::event::{Event, EventKind};
 use rustc_hash::{FxHashMap, FxHasher};
 use std::hash::{Hash, Hasher};
 

@@ -1,7 +1,7 @@
 //! One event listener: a filter and a queue on the sink's side, a stream on the listener's side.
 
 use super::EventSink;
-use raftmq_api::event::{Budget, Event, EventFilter, Told};
+use raftmq_telemetry::event::{Budget, Event, EventFilter, Told};
 use std::{
     sync::{
         Arc,

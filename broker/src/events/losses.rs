@@ -5,7 +5,7 @@
 //! has its own counters and lines, so a frequent harmless loss cannot hide a grave one.
 
 use parking_lot::Mutex;
-use raftmq_api::counters::{Gravity, LossReason};
+use raftmq_telemetry::counters::{Gravity, LossReason};
 use rustc_hash::{FxHashMap, FxHasher};
 use std::{
     cmp::Reverse,

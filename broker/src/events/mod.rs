@@ -17,14 +17,15 @@ mod losses;
 mod notice;
 mod rmqtt_reasons;
 
-use crate::{clock::wall_clock_ms, engine::Engine};
+use crate::engine::Engine;
 use listener::{Ledger, Listener};
 use parking_lot::Mutex;
-use raftmq_api::{
+use raftmq_mqtt::codec::ReasonCode;
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::{
     counters::LossReason,
     event::{Budget, Event, EventClient, EventFilter, EventKind},
 };
-use raftmq_mqtt::codec::ReasonCode;
 use std::{
     sync::{
         Arc,

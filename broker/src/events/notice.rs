@@ -5,13 +5,13 @@
 //! plugin wants this kind with this topic ([`Interest`]).
 
 use futures::future::{BoxFuture, JoinAll, join_all};
-use raftmq_api::event::EventClient;
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     publication::{Origin, Publication},
     topic,
 };
 use raftmq_proto::v1;
+use raftmq_telemetry::event::EventClient;
 use std::sync::Arc;
 
 /// The kinds of notices, under the names that users of RMQTT know.

@@ -3,7 +3,7 @@
 //! Consumers of events compare these strings. For example, a presence service ignores `Kicked`, because that client has
 //! only reconnected. `node.compatibility` selects the wording.
 
-use crate::config::Compatibility;
+use raftmq_config::Compatibility;
 
 /// Translates a reason into the selected wording. Reasons without an RMQTT equivalent stay unchanged.
 pub(crate) fn worded(reason: &str, compatibility: Compatibility) -> &str {

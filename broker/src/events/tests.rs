@@ -1,7 +1,7 @@
 //! Tests of event delivery, including absent and slow listeners.
 
 use super::*;
-use raftmq_api::event::{EventClient, EventKind, EventName, Told};
+use raftmq_telemetry::event::{EventClient, EventKind, EventName, Told};
 
 fn event(client_id: &str, at_ms: u64) -> Event {
     let client = EventClient {

@@ -10,12 +10,12 @@ use crate::{
     router::{CacheOwner, ShardSet, TopicCache},
     shard::event_loop::{mailbox::Mail, visit::Budget},
 };
+use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{FrameError, FrameSeries, Origin, Publication},
 };
 use raftmq_proto::v1;
-use raftmq_store::budget::Part;
 use std::sync::{Arc, atomic::Ordering};
 
 /// The distribution of one stream.

@@ -7,16 +7,17 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raftmq_api::event::administrator;
 use raftmq_api::node::{LogChange, LogReply};
+use raftmq_telemetry::event::administrator;
 use tokio::task::JoinHandle;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::registry::Registry;
 use tracing_subscriber::reload::{Handle, Layer};
 
-use super::{StartError, check_filter, renamed};
-use crate::config::{self, Sources};
+use super::{StartError, renamed};
+use raftmq_config::check_filter;
+use raftmq_config::{self as config, Sources};
 
 const OVERRIDE_BYTES_MAX: usize = 1_024;
 
@@ -106,7 +107,7 @@ pub(crate) fn ask(change: Option<LogChange>) -> Result<LogReply, String> {
 }
 
 fn expiry(shared: &'static Mutex<LiveFilter>, seconds: u64) -> Expiry {
-    let at_ms = crate::clock::wall_clock_ms() + seconds * 1_000;
+    let at_ms = raftmq_telemetry::clock::wall_clock_ms() + seconds * 1_000;
     let timer = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         let mut live = shared.lock();

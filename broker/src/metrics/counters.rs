@@ -1,8 +1,8 @@
 //! Counters without contention: each shard writes only its own, and readers sum over the shards.
 
 use crate::ids::ShardId;
-use raftmq_api::counters::{LossReason, Metric, Metrics};
 use raftmq_mqtt::{publication::Origin, session::DropReason};
+use raftmq_telemetry::counters::{LossReason, Metric, Metrics};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},

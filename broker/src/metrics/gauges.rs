@@ -7,8 +7,8 @@
 //! - Other values (links, the size of the log) are sampled once a second and on request. A peak between two samples is
 //!   missed.
 
-use raftmq_api::counters::{Stat, Stats};
 use raftmq_store::table::Counts;
+use raftmq_telemetry::counters::{Stat, Stats};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},

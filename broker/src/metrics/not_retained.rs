@@ -1,6 +1,6 @@
 //! Counts and logs messages that could not be retained, because MQTT 3.1.1 cannot report this to the publisher.
 
-use crate::log_limit::LogLimit;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     fmt::Display,
     sync::atomic::{AtomicU64, Ordering::Relaxed},

@@ -2,7 +2,7 @@
 
 use crate::engine::Engine;
 use raftmq_api::node::{MemoryPart, MemoryState};
-use raftmq_store::budget::{Budget, Part, WARNING_PERCENT};
+use raftmq_mqtt::budget::{Budget, Part, WARNING_PERCENT};
 use std::time::{Duration, Instant};
 
 /// A warning ends when its part has stayed below this percentage of its limit for [`CALM`].

@@ -61,7 +61,7 @@ pub(super) fn add_live(row: &mut ClientRow, live: &LiveSession) {
 }
 
 fn expiry_left(session: &Session, now_ms: u64) -> u32 {
-    if session.connected || session.expiry_seconds == crate::engine_settings::EXPIRY_NEVER {
+    if session.connected || session.expiry_seconds == raftmq_net::engine_settings::EXPIRY_NEVER {
         return session.expiry_seconds;
     }
     let waited = now_ms.saturating_sub(session.disconnected_at_ms) / 1000;

@@ -1,6 +1,6 @@
 //! Drains for the HTTP API: reports this node's progress, and proposes drain orders.
 
-use crate::{clock::wall_clock_ms, drain::Step, engine::Engine, shard::DrainLoad};
+use crate::{drain::Step, engine::Engine, shard::DrainLoad};
 use futures::future::join_all;
 use raftmq_api::{
     DrainOrder, DrainRefusal,
@@ -8,6 +8,7 @@ use raftmq_api::{
 };
 use raftmq_proto::v1;
 use raftmq_store::table::{Outcome, Refusal};
+use raftmq_telemetry::clock::wall_clock_ms;
 
 /// This node's clients and sessions, and the progress of its drain.
 pub(super) async fn reply(engine: &Engine) -> DrainReply {

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::Node;
-use crate::config::{ProxyProtocol, TransportKind};
 use crate::plugin::Extensions;
+use raftmq_config::{ProxyProtocol, TransportKind};
 
 /// A user name for nodes that require one but do not check it.
 const ANY_USER: &str = "me";

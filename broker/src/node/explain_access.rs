@@ -69,7 +69,7 @@ pub(super) fn of_absent_publisher(
         client_id: &question.publisher,
         user_name: question.username.as_deref(),
         password: None,
-        listener: crate::config::MQTT_LISTENER,
+        listener: raftmq_config::MQTT_LISTENER,
         // No host has the unspecified address (RFC 1122 §3.2.1.3), so no rule targets it.
         ip: question
             .ip_address

@@ -4,9 +4,9 @@
 mod file;
 
 use super::local::LocalNode;
-use crate::clock::wall_clock_ms;
 use file::HistoryFile;
-use raftmq_api::counters::{FINE_MS, Sample};
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::counters::{FINE_MS, Sample};
 use std::{
     io,
     path::PathBuf,

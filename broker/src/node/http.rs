@@ -2,11 +2,12 @@
 
 use super::{example_commands::reachable, replicated::TableView, start_error::StartError};
 use crate::{
-    config::{Compatibility, Config, HttpConfig},
     engine::Engine,
     plugin::{EngineHandle, HttpControl, HttpSettings},
 };
-use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase, Tls, TlsFiles};
+use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
+use raftmq_config::{Compatibility, Config, HttpConfig};
+use raftmq_tls::{Tls, TlsFiles};
 use std::{net::SocketAddr, sync::Arc};
 use tokio::{
     net::TcpListener,

@@ -3,24 +3,25 @@
 mod clients;
 
 use super::{drain, member_status::Posture, sampling::Sampler, vitals};
-use crate::{
-    admin, config::Config, engine::Engine, events::Terms, plugin::HttpControl,
-    shard::SubscribeRefusal,
-};
+use crate::{admin, engine::Engine, events::Terms, plugin::HttpControl, shard::SubscribeRefusal};
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
 use raftmq_api::node::{DrainReply, ExplainQuestion, ExplainReply, InspectReply};
 use raftmq_api::{
     Node, NodeError, Phase,
-    counters::{FINE_MS, History, Metric, Metrics, Sample, Stats},
-    event::{EventFeed, EventFilter},
-    machine,
     node::{
-        AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, FeaturesReply,
-        HistoryQuery, LogChange, LogReply, NodeReply, PluginCommand, PluginRow, VitalsReply,
+        AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, EventFeed,
+        FeaturesReply, HistoryQuery, LogChange, LogReply, NodeReply, PluginCommand, PluginRow,
+        VitalsReply,
     },
 };
+use raftmq_config::Config;
 use raftmq_mqtt::codec::QoS;
+use raftmq_telemetry::{
+    counters::{FINE_MS, History, Metric, Metrics, Sample, Stats},
+    event::EventFilter,
+    machine,
+};
 use std::{path::PathBuf, sync::Arc, time::Instant};
 use tokio::sync::watch;
 
@@ -56,7 +57,7 @@ impl LocalNode {
             data_dir: config.node.data_dir.clone(),
             posture: Posture::new(config, http),
             started: Instant::now(),
-            started_at_ms: crate::clock::wall_clock_ms(),
+            started_at_ms: raftmq_telemetry::clock::wall_clock_ms(),
             phase,
             sampler,
             history: Mutex::default(),
@@ -67,7 +68,7 @@ impl LocalNode {
     pub async fn take_sample(&self) -> Sample {
         let stats = self.sampler.read().await;
         let metrics = self.read_metrics();
-        let at_ms = crate::clock::wall_clock_ms();
+        let at_ms = raftmq_telemetry::clock::wall_clock_ms();
         let sample = Sample {
             at_ms,
             stats,
@@ -123,7 +124,7 @@ impl Node for LocalNode {
                 description: "RaftMQ Broker".to_owned(),
                 version: format!("raftmq/{}", env!("CARGO_PKG_VERSION")),
                 uptime_seconds: self.started.elapsed().as_secs(),
-                now_ms: crate::clock::wall_clock_ms(),
+                now_ms: raftmq_telemetry::clock::wall_clock_ms(),
                 rustc_version: RUSTC_VERSION.to_owned(),
             })
         })

@@ -1,15 +1,14 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
 use super::{budget_watch, drain, local::LocalNode, longest_queues, queue_view, vitals};
-use crate::{config::Config, engine::Engine, link::LinkStatus, plugin::HttpControl};
-use raftmq_api::{
-    TlsFiles, Validity, machine,
-    node::{
-        CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState,
-        TakeoverCount,
-    },
+use crate::{engine::Engine, link::LinkStatus, plugin::HttpControl};
+use raftmq_api::node::{
+    CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState, TakeoverCount,
 };
+use raftmq_config::Config;
 use raftmq_store::{MemberStatus, Role};
+use raftmq_telemetry::machine;
+use raftmq_tls::{TlsFiles, Validity};
 use sha2::{Digest, Sha256};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -162,7 +161,7 @@ fn certificate_state(listener: &str, files: &TlsFiles, validity: Validity) -> Ce
         subject: validity.subject,
         not_before_ms: validity.not_before_ms,
         not_after_ms: validity.not_after_ms,
-        now_ms: crate::clock::wall_clock_ms(),
+        now_ms: raftmq_telemetry::clock::wall_clock_ms(),
         listener: listener.to_owned(),
     }
 }

@@ -4,7 +4,6 @@
 use super::cleanup::not_replicated;
 use crate::{
     engine::Engine,
-    engine_settings::EngineSettings,
     plugin::{AccessRequest, Extensions, Judgement, Principal, RulesOf},
 };
 use raftmq_api::{CleanupError, OfflineChange};
@@ -12,6 +11,7 @@ use raftmq_mqtt::{
     codec::QoS,
     topic::{self, SharedFilter},
 };
+use raftmq_net::engine_settings::EngineSettings;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{
     ProposeError,
@@ -64,7 +64,7 @@ pub(super) async fn change(
     for (answer, decided) in answers.iter_mut().filter(|answer| **answer).zip(decided) {
         *answer = decided;
     }
-    let by = raftmq_api::event::administrator().map(tracing::field::display);
+    let by = raftmq_telemetry::event::administrator().map(tracing::field::display);
     tracing::info!(
         client_id,
         by,
@@ -122,7 +122,7 @@ impl Absent<'_> {
             client_id: self.client_id.to_owned(),
             epoch: self.epoch,
             subscriptions: granted.into_iter().flatten().collect(),
-            now_ms: crate::clock::wall_clock_ms(),
+            now_ms: raftmq_telemetry::clock::wall_clock_ms(),
             subscriptions_max: u32::try_from(self.settings.max_subscriptions).unwrap_or(u32::MAX),
         };
         (Kind::Subscribe(subscribe), is_proposed)

@@ -6,15 +6,15 @@
 use super::{data_dir, http, start_error::StartError};
 use crate::{
     cluster_port::ClusterPort,
-    config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind},
     link,
-    listener::{self, Listener},
     plugin::{self, Deployment, EngineHandle, HttpControl, Note, PluginHost},
     upgrade,
 };
-use raftmq_api::Tls;
+use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
+use raftmq_net::listener::{self, Listener};
 use raftmq_proto::versions::Spoken;
 use raftmq_store::{Dialer, Identity, Limits, OpenError, Peer, Store, StoreConfig, Timing};
+use raftmq_tls::Tls;
 use std::{net::SocketAddr, sync::Arc};
 use tokio::{net::TcpListener, sync::mpsc};
 

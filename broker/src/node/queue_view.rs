@@ -1,11 +1,12 @@
 //! This node's replica of the queues, as the HTTP API reads it.
 
-use crate::{clock::wall_clock_ms, engine::Engine};
+use crate::engine::Engine;
 use raftmq_api::node::{ClientRow, LiveSubscriber, QueuesState};
 use raftmq_store::{
     queues::{DropPolicy, Queue, Queues},
     table::{Session, Table},
 };
+use raftmq_telemetry::clock::wall_clock_ms;
 
 /// Sessions read per lock, so that neither log waits for long.
 const PIECE_SESSIONS: usize = 1_024;
@@ -28,7 +29,7 @@ pub(super) fn state(engine: &Engine) -> QueuesState {
         bytes,
         bytes_max: engine
             .budget
-            .of(raftmq_store::budget::Part::Queues)
+            .of(raftmq_mqtt::budget::Part::Queues)
             .limit_bytes(),
         is_behind: log.is_behind(),
         lacks_disk_space: log.lacks_disk_space(),

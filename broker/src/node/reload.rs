@@ -43,7 +43,7 @@ impl Node {
                 );
             }
         }
-        crate::listener::read_certificates(&self.engine.listeners).await;
+        raftmq_net::listener::read_certificates(&self.engine.listeners).await;
         self.engine.cluster_port.reload().await;
         tracing::info!(refused, "SIGHUP: done");
     }

@@ -42,7 +42,11 @@ impl TableView {
 
     fn known(&self, session: &Session) -> KnownSession {
         KnownSession {
-            row: client_row::from_table(session, &self.engine, crate::clock::wall_clock_ms()),
+            row: client_row::from_table(
+                session,
+                &self.engine,
+                raftmq_telemetry::clock::wall_clock_ms(),
+            ),
             local_address: session.attributes().local_address,
             epoch: session.epoch.into(),
         }
@@ -157,7 +161,7 @@ impl ReplicatedView for TableView {
     fn end_session(&self, client_id: &str) -> BoxFuture<'_, Result<(), ReplicationError>> {
         let end = v1::EndSession {
             client_id: client_id.to_owned(),
-            now_ms: crate::clock::wall_clock_ms(),
+            now_ms: raftmq_telemetry::clock::wall_clock_ms(),
             offline_epoch: None,
         };
         let op = v1::Op {
@@ -220,7 +224,7 @@ impl ReplicatedView for TableView {
     ) -> BoxFuture<'_, Result<bool, ReplicationError>> {
         let end = v1::EndSession {
             client_id: client_id.to_owned(),
-            now_ms: crate::clock::wall_clock_ms(),
+            now_ms: raftmq_telemetry::clock::wall_clock_ms(),
             offline_epoch: Some(epoch),
         };
         let op = v1::Op {
@@ -260,7 +264,7 @@ impl ReplicatedView for TableView {
     }
 
     fn delete_retained(&self, topic: &str) -> BoxFuture<'_, Result<(), ReplicationError>> {
-        let op = retained::deletion(topic, crate::clock::wall_clock_ms());
+        let op = retained::deletion(topic, raftmq_telemetry::clock::wall_clock_ms());
         Box::pin(async move {
             match self.engine.propose(op).await {
                 Ok(Outcome::Retained) => Ok(()),

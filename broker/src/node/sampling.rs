@@ -4,13 +4,12 @@ use super::{
     backlog::{BacklogScan, PIECES_PER_SECOND},
     budget_watch::{self, BudgetWatch},
 };
-use crate::{clock::wall_clock_ms, engine::Engine, events::count_loss};
+use crate::{engine::Engine, events::count_loss};
 use futures::future::join_all;
 use parking_lot::Mutex;
-use raftmq_api::{
-    counters::{LossReason, Metric, Stat, Stats},
-    node::Backlog,
-};
+use raftmq_api::node::Backlog;
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::counters::{LossReason, Metric, Stat, Stats};
 use std::{
     sync::{
         Arc,

@@ -12,40 +12,40 @@ use super::{
     start_error::StartError,
 };
 use crate::{
-    config::{Config, Loaded},
-    connection_limit::ConnectionLimit,
-    connection_memory::ConnectionMemory,
     delayed,
     disk_watch::DiskWatch,
     drain::{self, Draining},
     engine::Engine,
-    engine_settings::EngineSettings,
     fatal::permanent,
     link::{
         self, CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, Links,
         STREAM_WINDOW,
-    },
-    listener::{
-        self,
-        open::{self, Opened},
     },
     metrics::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
     plugin::{ExtensionsView, Note},
     queues::{self, Duties},
+    quic,
     router::PendingSubscriptions,
     shard::{self, ListenSockets, event_loop::mailbox::Mailbox},
     table_observer::TableObserver,
-    transport::quic,
     upgrade,
 };
 use futures::FutureExt;
 use raftmq_api::{Identity, Phase};
-use raftmq_store::{
-    Store,
-    budget::{Account, Budget},
+use raftmq_config::{Config, Loaded};
+use raftmq_mqtt::budget::{Account, Budget};
+use raftmq_net::{
+    connection_limit::ConnectionLimit,
+    connection_memory::ConnectionMemory,
+    engine_settings::EngineSettings,
+    listener::{
+        self,
+        open::{self, Opened},
+    },
 };
+use raftmq_store::Store;
 use std::{
     collections::BTreeMap,
     io,

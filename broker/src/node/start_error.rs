@@ -1,9 +1,10 @@
 //! Startup errors, worded for the operator.
 
 pub use super::data_dir::Unusable;
-use crate::{config::ListenerConfig, upgrade::JournalError};
-use raftmq_api::TlsError;
+use crate::upgrade::JournalError;
+use raftmq_config::ListenerConfig;
 use raftmq_store::OpenError;
+use raftmq_tls::TlsError;
 use std::{io, net::SocketAddr};
 
 /// The reason why a node does not start.

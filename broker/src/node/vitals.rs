@@ -1,12 +1,14 @@
 //! A node's readiness and features, for the HTTP API.
 
 use super::{budget_watch, queue_view};
-use crate::{config::Durability, engine::Engine};
+use crate::engine::Engine;
 use raftmq_api::{
-    Phase, machine,
+    Phase,
     node::{Backlog, FeaturesReply, LinkVitals, VitalsReply},
 };
+use raftmq_config::Durability;
 use raftmq_store::Readiness;
+use raftmq_telemetry::machine;
 use std::time::Duration;
 
 /// The reason that a draining node gives for not being ready.

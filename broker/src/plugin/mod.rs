@@ -46,9 +46,9 @@ pub(crate) use limits::auto_subscription::AutoSubscription;
 pub(crate) use limits::flapping_detect::BrokenOn;
 pub(crate) use limits::http_api::{HttpControl, HttpSettings};
 
-use crate::config::Compatibility;
 use futures::future::BoxFuture;
 use host::ignored_settings::IgnoredSettings;
+use raftmq_config::Compatibility;
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::time::Instant;

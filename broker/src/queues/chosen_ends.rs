@@ -4,11 +4,11 @@
 //! then. An unknown end counts as an expiry, which errs on the loud side.
 
 use parking_lot::Mutex;
-use raftmq_api::counters::LossReason;
 use raftmq_store::{
     queues::{Queue, Queues, SessionId},
     table::{EndReason, Session},
 };
+use raftmq_telemetry::counters::LossReason;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The latest such session of each client, with its last epoch.

@@ -7,7 +7,7 @@ use super::{
     forwarding, limits,
     sweep::{Rules, Sweep},
 };
-use crate::{clock::wall_clock_ms, engine::Engine};
+use crate::engine::Engine;
 use parking_lot::Mutex;
 use raftmq_proto::v1;
 use raftmq_store::{
@@ -15,6 +15,7 @@ use raftmq_store::{
     queues::{Queues, Record, Records, Room, SessionId},
     table::{Countable, TableEvent},
 };
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     sync::Arc,
     time::{Duration, Instant},

@@ -6,7 +6,6 @@ use super::{
     publication_in,
 };
 use crate::{
-    clock::wall_clock_ms,
     engine::Engine,
     shard::{event_loop::mailbox::Mail, publication_of},
 };
@@ -16,6 +15,7 @@ use raftmq_store::{
     queues::{Message, Queues, Record, Records, Source, TABLE_LOG},
     table::{Outgoing, OutgoingKind, Table},
 };
+use raftmq_telemetry::clock::wall_clock_ms;
 
 /// A round carries no further message when its records have this size.
 const ROUND_BYTES: usize = 1 << 20;

@@ -3,8 +3,8 @@
 //! Every node has every queue, but only one counts it: the session's node, or the lowest node that is up.
 
 use crate::engine::Engine;
-use raftmq_api::counters::Stat;
 use raftmq_store::queues::{Counts, Queues};
+use raftmq_telemetry::counters::Stat;
 use std::sync::{Arc, Weak};
 
 /// Updates the gauges after each commit that changes them, so that they record peaks.

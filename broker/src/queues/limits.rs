@@ -1,13 +1,16 @@
 //! Turns this node's settings into the limits that records give to all nodes.
 
-use crate::{engine::Engine, engine_settings::EngineSettings};
+use crate::engine::Engine;
+use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::session::{OutboundLimits, QueueDrop};
+use raftmq_net::engine_settings::EngineSettings;
 use raftmq_proto::versions::WITH_BUDGETS;
-use raftmq_store::{
-    budget::Part,
-    queues::{DropPolicy, Growth, QueueLimits, Room, WAITING_MAX_BEFORE_AUTO},
-};
+use raftmq_store::queues::{DropPolicy, Growth, QueueLimits, Room, WAITING_MAX_BEFORE_AUTO};
 use std::{sync::atomic::Ordering, time::Duration};
+
+// A claim of an earlier protocol version states this number in the place of `auto`.
+const _: () =
+    assert!(raftmq_net::engine_settings::AUTO_QUEUE_MESSAGES_MIN == WAITING_MAX_BEFORE_AUTO);
 
 /// A new cluster needs two polls of 100 ms and two commits to set its room.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -8,12 +8,12 @@ use crate::{
     plugin::ExtensionsView,
     shard::event_loop::{mailbox::Mailbox, visit::Budget},
 };
-use raftmq_api::counters::LossReason;
 use raftmq_store::{
     QueueObserver,
     queues::{Effects, Loss, Message, Options, Path, Queue, SessionId, Target},
     table::SharedTable,
 };
+use raftmq_telemetry::counters::LossReason;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
 

@@ -4,10 +4,8 @@ use super::{
     meter::{ALLOCATION_BYTES, Meter},
     wildcard_changes::WildcardChanges,
 };
-use raftmq_store::{
-    budget::{Account, Holding},
-    table::{FilterId, Newest, SharedTable, Table},
-};
+use raftmq_mqtt::budget::{Account, Holding};
+use raftmq_store::table::{FilterId, Newest, SharedTable, Table};
 use rustc_hash::FxHashMap;
 use std::{
     any::{Any, TypeId},

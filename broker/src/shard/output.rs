@@ -16,8 +16,8 @@ use crate::{
     link::{Chunk, Link, LinkList, Links},
 };
 use answers::Answers;
-use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
+use raftmq_telemetry::counters::LossReason;
 use std::{
     collections::VecDeque,
     sync::{Arc, atomic::Ordering},
@@ -379,7 +379,7 @@ mod tests {
     use crate::shard::testing::{Wakes, keys, publication};
 
     fn three_shards() -> (Output, [Arc<Mailbox>; 3]) {
-        let all = Mailbox::for_shards(3, &raftmq_store::budget::Budget::default());
+        let all = Mailbox::for_shards(3, &raftmq_mqtt::budget::Budget::default());
         let mailboxes = std::array::from_fn(|shard| all[shard].clone());
         (Output::new(ShardId(0), &mailboxes), mailboxes)
     }

@@ -1,12 +1,13 @@
 //! Values for the unit tests of the parts.
 
 use super::sessions::{SessionKey, Sessions};
-use crate::{config::Config, engine_settings::EngineSettings};
+use raftmq_config::Config;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Origin, Publication},
     session::OutboundLimits,
 };
+use raftmq_net::engine_settings::EngineSettings;
 use raftmq_store::queues::{Claim, SessionId};
 use std::{
     sync::{

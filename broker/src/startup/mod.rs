@@ -17,8 +17,8 @@ use raftmq_store::Readiness;
 use tokio::time::sleep;
 
 use crate::cli::Lifetime;
-use crate::config::{Config, SocketKind};
 use crate::node::Node;
+use raftmq_config::{Config, SocketKind};
 use report::Report;
 use service_manager::ServiceManager;
 

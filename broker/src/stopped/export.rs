@@ -3,7 +3,6 @@
 use super::{failed, report};
 use crate::{
     backup::{Contents, Partial, file, folder_of},
-    clock::wall_clock_ms,
     ctl::{
         Failure,
         output::{Page, count, print},
@@ -13,6 +12,7 @@ use crate::{
 };
 use clap::Args;
 use raftmq_store::{StoppedDir, StoppedNode};
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     io::{self, IsTerminal, Write},
     path::{Path, PathBuf},

@@ -3,7 +3,6 @@
 use super::{failed, report};
 use crate::{
     backup::Contents,
-    clock::wall_clock_ms,
     ctl::{
         Failure,
         output::{Page, nodes, print, printable, terminal},
@@ -12,6 +11,7 @@ use crate::{
 };
 use clap::Args;
 use raftmq_store::{RecoverableDir, Recovered, StoppedDir, StoppedNode};
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::path::PathBuf;
 
 /// The directory to recover.

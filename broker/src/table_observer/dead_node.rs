@@ -1,12 +1,13 @@
 //! Collects the lost clients of a dead node from a log entry, if this node is the one that reports them.
 
 use super::why_ended;
-use crate::{clock::wall_clock_ms, shard::LostClient};
-use raftmq_api::event::EventClient;
+use crate::shard::LostClient;
 use raftmq_store::{
     Phase,
     table::{self, Countable, EndReason, TableEvent},
 };
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::event::EventClient;
 use std::{collections::HashMap, sync::Arc};
 
 /// By client identifier.

@@ -164,7 +164,7 @@ fn report(engine: &Engine, plan: &Plan) {
         engine.store.queues().bytes(),
         engine
             .budget
-            .of(raftmq_store::budget::Part::Queues)
+            .of(raftmq_mqtt::budget::Part::Queues)
             .limit_bytes(),
     );
     tracing::info!(deliveries = plan.deliveries(), "the journal is imported");

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::session::{IN_FLIGHT_MAX, Session, refused};
 use super::trial::Trial;
-use crate::mqtt_client::{Broken, Wire, reach};
+use raftmq_net::mqtt_client::{Broken, Wire, reach};
 
 /// The cluster removes a persistent session by itself after this time, in case this process is killed.
 pub(super) const SESSION_EXPIRY_SECONDS: u32 = 300;

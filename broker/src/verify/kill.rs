@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use super::client::Client;
-use crate::config::PASSWORD_VARIABLE;
+use raftmq_config::PASSWORD_VARIABLE;
 
 const PING_INTERVAL: Duration = Duration::from_millis(20);
 /// A lost host closes no connection. Its node counts as dead when a PINGREQ has no answer for this long.

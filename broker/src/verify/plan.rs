@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::ctl::Format;
-use crate::mqtt_client::{Address, Encryption};
+use raftmq_net::mqtt_client::{Address, Encryption};
 
 /// The nodes, the login and the checks. `Debug` leaves out the login and the kill command, which may hold secrets.
 pub struct Plan {

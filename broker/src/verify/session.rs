@@ -8,7 +8,7 @@ use raftmq_mqtt::codec::{
     ReasonCode, Version,
 };
 
-use crate::mqtt_client::Broken;
+use raftmq_net::mqtt_client::Broken;
 
 /// Messages in flight in each direction. It bounds the load on the cluster.
 pub(super) const IN_FLIGHT_MAX: u16 = 16;

@@ -13,12 +13,12 @@ use raftmq_proto::v1::{MemoryShares, QueuesReport};
 
 use super::leadership::HEARTBEAT;
 use super::replica::Replica;
-use crate::budget::{Budget, Part};
 use crate::clock::Moment;
 use crate::config::Timing;
 use crate::raft::groups::Group;
 use crate::storage::log::FlushTimes;
 use crate::storage::reserve::Reserve;
+use raftmq_mqtt::budget::{Budget, Part};
 
 /// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(2);

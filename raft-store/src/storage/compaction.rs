@@ -10,7 +10,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::budget::Part;
 use crate::config::Limits;
 use crate::liveness::live_nodes::LivesView;
 use crate::queue_log::replica::Replica;
@@ -20,6 +19,7 @@ use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
 use crate::storage::segments::SEGMENT_BYTES;
 use crate::table::SharedTable;
+use raftmq_mqtt::budget::Part;
 
 const LOOK: Duration = Duration::from_millis(500);
 /// The interval while the disk is tight.

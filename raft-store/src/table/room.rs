@@ -14,7 +14,7 @@ use raftmq_proto::v1::{self, Message, Op, backup_item::Kind as Item, op::Kind};
 
 use super::sessions::share_of;
 use super::{Session, SharedTable, Table, bytes};
-use crate::budget::{Account, Holding};
+use raftmq_mqtt::budget::{Account, Holding};
 
 const BULK_PERCENT: u64 = 90;
 const LASTING_PERCENT: u64 = 95;

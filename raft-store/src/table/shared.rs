@@ -12,7 +12,7 @@ use raftmq_proto::v1::Entry;
 
 use super::outcome::Changed;
 use super::{Applied, Drain, Frozen, NodeId, Table};
-use crate::budget::{Account, Budget, Holding, Part};
+use raftmq_mqtt::budget::{Account, Budget, Holding, Part};
 
 /// Number of changed filters that are kept for lagging readers.
 const CHANGES_MAX: usize = 16 * 1024;

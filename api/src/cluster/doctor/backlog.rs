@@ -1,11 +1,11 @@
 //! Persistent sessions that will soon lose messages: their queue nears its limit, or they are about to expire.
 
-use raftmq_store::budget::WARNING_PERCENT;
+use raftmq_mqtt::budget::WARNING_PERCENT;
 
 use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
-use crate::counters::LossReason;
 use crate::node::Backlog;
+use raftmq_telemetry::counters::LossReason;
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     // Every node has every queue.

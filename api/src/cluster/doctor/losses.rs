@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;
-use crate::counters::{Gravity, LossReason};
 use crate::node::ClientLoss;
+use raftmq_telemetry::counters::{Gravity, LossReason};
 
 /// From this many messages within the last five to ten minutes on, a [`Gravity::Passing`] loss is a warning.
 const PASSING_MESSAGES: u64 = 10;

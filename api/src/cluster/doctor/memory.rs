@@ -1,6 +1,6 @@
 //! Parts of the memory budget, and the places for delayed messages, that are nearly used up.
 
-use raftmq_store::budget::{Part, WARNING_PERCENT};
+use raftmq_mqtt::budget::{Part, WARNING_PERCENT};
 
 use super::{Evidence, Finding, Severity};
 use crate::cluster::evidence::answered;

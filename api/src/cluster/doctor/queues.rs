@@ -1,6 +1,6 @@
 //! The replicated queues of persistent sessions: their limit, and replicas that lag or differ.
 
-use raftmq_store::budget::{Part, WARNING_PERCENT};
+use raftmq_mqtt::budget::{Part, WARNING_PERCENT};
 use serde_json::json;
 
 use super::{Evidence, Finding, Severity};

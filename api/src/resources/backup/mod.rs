@@ -9,7 +9,7 @@ use std::path::Path;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use raftmq_store::budget::Part;
+use raftmq_mqtt::budget::Part;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;

@@ -10,7 +10,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::sources::Heard;
-use crate::event::{Budget, Row, Told};
+use crate::event_row::Row;
+use raftmq_telemetry::event::{Budget, Told};
 
 /// Events per second of one listener, from all nodes together.
 const EVENTS_PER_SECOND: u32 = 1_000;
@@ -109,7 +110,7 @@ impl Lines {
                     return None;
                 }
                 let mut text = self.tell_skipped();
-                text += &line(event.kind.name().as_str(), event.as_ref());
+                text += &line(event.kind.name().as_str(), &Row::from(event.as_ref()));
                 Some(text)
             }
             Heard::Listening { node_id } => Some(node_state("listening", *node_id, None)),
@@ -152,7 +153,7 @@ fn line(event: &str, data: &impl Serialize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::{Event, EventClient, EventKind};
+    use raftmq_telemetry::event::{Event, EventClient, EventKind};
     use std::sync::Arc;
 
     fn lines() -> Lines {

@@ -15,13 +15,13 @@ use futures::StreamExt;
 use raftmq_mqtt::topic;
 
 use crate::api::{Api, Member};
-use crate::event::{EventFilter, EventName};
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::router::Endpoints;
 use lines::{Lines, TailData};
+use raftmq_telemetry::event::{EventFilter, EventName};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints.get(

@@ -7,8 +7,9 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream, Stream};
 
 use crate::api::{Api, Member};
-use crate::event::{EventFeed, EventFilter, Told};
+use crate::node::EventFeed;
 use crate::node::NodeError;
+use raftmq_telemetry::event::{EventFilter, Told};
 
 /// Pause before a lost node is asked again.
 const RETRY: Duration = Duration::from_secs(1);

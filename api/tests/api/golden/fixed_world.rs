@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raftmq_api::counters::{Metric, Sample, Stat};
 use raftmq_api::node::*;
 use raftmq_api::{KnownDelayed, KnownNode, KnownRetained};
 use raftmq_store::MembershipChange;
 use raftmq_store::table::{Ban, BanOf};
+use raftmq_telemetry::counters::{Metric, Sample, Stat};
 
 use super::cases::Case;
 use crate::live::Clock;

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::{DetailArgs, given, nodes::node, text};
 use crate::ctl::{Command, Frames, Publication, Watch};
-use raftmq_api::event::EventName;
+use raftmq_telemetry::event::EventName;
 
 #[derive(Args)]
 pub(super) struct ExplainArgs {

@@ -22,9 +22,9 @@ use raftmq_api::client::{Address, Client, ClientError};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:6060";
 /// Environment variables that can replace flags. They are not node settings.
-const URL_VARIABLE: &str = crate::config::CTL_VARIABLES[0];
-const TOKEN_VARIABLE: &str = crate::config::CTL_VARIABLES[1];
-const CA_VARIABLE: &str = crate::config::CTL_VARIABLES[2];
+const URL_VARIABLE: &str = raftmq_config::CTL_VARIABLES[0];
+const TOKEN_VARIABLE: &str = raftmq_config::CTL_VARIABLES[1];
+const CA_VARIABLE: &str = raftmq_config::CTL_VARIABLES[2];
 
 /// Help heading of the options that all `ctl` commands share.
 const COMMON: &str = "Options of all 'raftmq ctl' commands";

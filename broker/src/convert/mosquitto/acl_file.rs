@@ -7,10 +7,8 @@ use super::{
     rules::{self, Rules},
     syntax::{self, first_word, without_comment},
 };
-use crate::{
-    config::quoted,
-    convert::report::{Place, Report},
-};
+use crate::convert::report::{Place, Report};
+use raftmq_config::quoted;
 use raftmq_mqtt::topic;
 use std::{collections::BTreeMap, path::Path};
 

@@ -6,15 +6,13 @@ use super::{
     syntax::{Line, first_word},
     tls,
 };
-use crate::{
-    config::quoted,
-    convert::{
-        document::{Section, Value},
-        plan::{Plan, plain_name, unused_name},
-        report::Report,
-    },
-    engine_settings::BRIDGE_QUEUE_MESSAGES,
+use crate::convert::{
+    document::{Section, Value},
+    plan::{Plan, plain_name, unused_name},
+    report::Report,
 };
+use raftmq_config::quoted;
+use raftmq_net::engine_settings::BRIDGE_QUEUE_MESSAGES;
 
 /// A bridge trusts the CAs in this directory by default.
 const SYSTEM_AUTHORITIES: &str = "/etc/ssl/certs";

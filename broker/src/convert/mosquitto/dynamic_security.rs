@@ -4,10 +4,8 @@
 //! The first matching entry decides. Roles and groups are written out for each user.
 
 use super::rules::{self, Rules};
-use crate::{
-    config::quoted,
-    convert::report::{Place, Report},
-};
+use crate::convert::report::{Place, Report};
+use raftmq_config::quoted;
 use serde::Deserialize;
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 

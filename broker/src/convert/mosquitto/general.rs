@@ -4,14 +4,12 @@ use super::{
     directives::{Effect, Kind},
     scopes::Scope,
 };
-use crate::{
-    config::ByteCount,
-    convert::{
-        document::Section,
-        plan::{NEVER, Plan},
-        report::{Place, Report},
-    },
+use crate::convert::{
+    document::Section,
+    plan::{NEVER, Plan},
+    report::{Place, Report},
 };
+use raftmq_config::ByteCount;
 use std::collections::BTreeSet;
 
 /// Stands for "no limit". The buffer of each slow client can grow to the size of the largest packet.

@@ -1,6 +1,7 @@
 //! Builds the list of rules for `rmqtt-acl.toml`.
 
-use crate::{config::quoted, convert::document::Value, ctl::output::printable};
+use crate::{convert::document::Value, ctl::output::printable};
+use raftmq_config::quoted;
 use raftmq_mqtt::topic;
 
 /// The only topics below `$SYS` to which mosquitto lets clients publish, whatever their rules say.

@@ -12,7 +12,6 @@ use super::{
     tls::Identity,
 };
 use crate::{
-    config::quoted,
     convert::{
         document::Value,
         plan::Plan,
@@ -21,6 +20,7 @@ use crate::{
     },
     passwords::file::Passwords,
 };
+use raftmq_config::quoted;
 use std::path::Path;
 
 const LOGINS: &str = "rmqtt-auth-file";

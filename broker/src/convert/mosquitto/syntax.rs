@@ -1,13 +1,11 @@
 //! Reads one line of `mosquitto.conf`. A line that mosquitto refuses is accepted only if it can have one meaning alone.
 
 use super::directives::{self, Directive, Effect, Kind};
-use crate::{
-    config::hint,
-    convert::{
-        report::{Place, Report},
-        source,
-    },
+use crate::convert::{
+    report::{Place, Report},
+    source,
 };
+use raftmq_config::hint;
 use std::path::{Path, PathBuf};
 
 /// Values with which a directive asks for nothing.

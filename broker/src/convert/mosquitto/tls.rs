@@ -8,7 +8,7 @@ use crate::convert::{
     source,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use raftmq_api::certificates;
+use raftmq_tls::certificates;
 use rustls::pki_types::CertificateDer;
 use std::path::{Path, PathBuf};
 use x509_cert::{Certificate, der::Decode};

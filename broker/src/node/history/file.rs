@@ -6,10 +6,8 @@
 //!
 //! Appends are not synced. So a killed process loses nothing, but a power cut loses the latest samples.
 
-use raftmq_api::{
-    counters::Sample,
-    node::{decode_samples, encode_next_sample, encode_samples},
-};
+use raftmq_api::node::{decode_samples, encode_next_sample, encode_samples};
+use raftmq_telemetry::counters::Sample;
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -123,7 +121,7 @@ impl HistoryFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftmq_api::counters::{Metric, Stat};
+    use raftmq_telemetry::counters::{Metric, Stat};
 
     fn sample(n: u64) -> Sample {
         let mut sample = Sample {

@@ -2,13 +2,13 @@
 
 use super::LocalNode;
 use crate::{
-    clock::wall_clock_ms,
     ids::shard_of,
     node::{client_row, queue_view},
     shard::LiveSession,
 };
 use futures::future::join_all;
 use raftmq_api::node::{ClientPage, ClientQuery, ClientRow, PageBuilder};
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,

@@ -11,17 +11,19 @@ use super::{
     two_way::StateTopic,
 };
 use crate::{
-    connect_request::BRIDGE_PROPERTY,
     engine::Engine,
-    engine_settings::EXPIRY_NEVER,
-    listener::Listener,
-    mqtt_client::{Broken, Wire, reach},
     shard::{AcceptedSocket, event_loop::mailbox::Mail},
-    transport::{Transport, tls::Named},
 };
 use raftmq_mqtt::codec::{
     ConnAck, Connect, ConnectProperties, PACKET_SIZE_MAX, Packet, QoS, ReasonCode, UserProperties,
     Version,
+};
+use raftmq_net::{
+    connect_request::BRIDGE_PROPERTY,
+    engine_settings::EXPIRY_NEVER,
+    listener::Listener,
+    mqtt_client::{Broken, Wire, reach},
+    transport::{Transport, tls::Named},
 };
 use std::{
     net::{Ipv4Addr, SocketAddr},

@@ -1,6 +1,6 @@
 //! Warnings about a valid bridge file.
 
-use crate::config::Compatibility;
+use raftmq_config::Compatibility;
 
 /// All warnings about a file, each with its line numbers.
 pub(super) struct Findings {

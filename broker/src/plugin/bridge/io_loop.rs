@@ -15,8 +15,8 @@ use super::{
     two_way_flow::{self, Relays, Sides},
 };
 use crate::engine::Engine;
-use crate::mqtt_client::{Broken, Incoming, Outgoing, Wire};
 use futures::future::BoxFuture;
+use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, Wire};
 use std::{
     future::pending,
     io,

@@ -49,10 +49,10 @@ mod two_way;
 mod two_way_flow;
 
 use super::{Extensions, Plugin, Prepared, host::engine_handle::EngineHandle};
-use crate::config::Compatibility;
 use futures::future::BoxFuture;
 use loop_check::{LoopCheck, LoopSettings};
 use parking_lot::Mutex;
+use raftmq_config::Compatibility;
 use serde_json::Value;
 use service::Service;
 use settings::{BridgeSettings, Direction};

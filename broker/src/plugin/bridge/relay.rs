@@ -19,11 +19,11 @@ use super::{
     settings::Entry,
     tally::Tally,
 };
-use crate::mqtt_client::Broken;
 use raftmq_mqtt::codec::{
     Ack, AckType, EncodeError, OutgoingPublish, Packet, PacketId, Publish, QoS, ReasonCode,
     RetainHandling, Subscribe, SubscribeFilter, SubscribeFilters, SubscriptionOptions, Version,
 };
+use raftmq_net::mqtt_client::Broken;
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 /// Reading from the source pauses when either side has this many unsent bytes.

@@ -1,9 +1,10 @@
 //! The remote broker of a bridge: its address, TLS settings and CONNECT parameters.
 
 use super::last_will::{CheckedWill, LastWill};
-use crate::{mqtt_client::Address, plugin::host::file};
-use raftmq_api::{TlsFiles, client::tls_config};
+use crate::plugin::host::file;
 use raftmq_mqtt::codec::Version;
+use raftmq_net::mqtt_client::Address;
+use raftmq_tls::{TlsFiles, tls_config};
 use rustls::{ClientConfig, pki_types::ServerName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -216,7 +217,7 @@ impl Link<'_> {
             let own = root_cert
                 .as_deref()
                 .ok_or("verify_server_name = false needs root_cert")?;
-            raftmq_api::client::accept_any_name(&mut config, own)?;
+            raftmq_tls::accept_any_name(&mut config, own)?;
         }
         match (client_cert, client_key) {
             (Some(certificate), Some(key)) => {

@@ -3,7 +3,7 @@
 use super::{mapping::Unforwarded, settings::Entry};
 use crate::{events::count_loss, plugin::host::engine_handle::EngineHandle};
 use parking_lot::Mutex;
-use raftmq_api::counters::LossReason;
+use raftmq_telemetry::counters::LossReason;
 use serde_json::{Value, json};
 use std::sync::{
     Arc,

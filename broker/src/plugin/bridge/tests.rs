@@ -7,10 +7,11 @@ use super::{
     settings::{BridgeSettings, Direction, Entry},
     tally::Tally,
 };
-use crate::{config::Compatibility, mqtt_client::Broken};
+use raftmq_config::Compatibility;
 use raftmq_mqtt::codec::{
     self, Ack, OutgoingPublish, Packet, PacketId, Property, QoS, ReasonCode, SubAck, Version,
 };
+use raftmq_net::mqtt_client::Broken;
 use serde_json::Value;
 use std::{
     sync::Arc,

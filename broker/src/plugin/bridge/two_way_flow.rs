@@ -5,8 +5,8 @@
 //! incoming relay is full. Its Receive Maximum still bounds QoS 1, and QoS 0 is dropped then.
 
 use super::relay::Relay;
-use crate::mqtt_client::{Broken, Wire};
 use raftmq_mqtt::codec::{Packet, QoS};
+use raftmq_net::mqtt_client::{Broken, Wire};
 use std::time::Instant;
 
 /// The relays of both directions.

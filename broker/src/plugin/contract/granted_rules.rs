@@ -10,8 +10,9 @@
 //! "rmqtt"`, unknown fields are ignored, as in RMQTT. A client whose rules cannot be parsed is refused.
 
 use super::access::{Action, Options, Permission, Rule, Subject, TopicPattern};
-use crate::{config::Compatibility, log_limit::LogLimit};
+use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, topic};
+use raftmq_telemetry::log_limit::LogLimit;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Instant};

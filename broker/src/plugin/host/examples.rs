@@ -1,9 +1,7 @@
 //! Tests that every plugin has a valid example file, and that errors in files are reported.
 
-use crate::{
-    config::{Compatibility, HttpConfig},
-    plugin::{AnonymousClients, HttpControl, Plugin, all},
-};
+use crate::plugin::{AnonymousClients, HttpControl, Plugin, all};
+use raftmq_config::{Compatibility, HttpConfig};
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 fn folder() -> std::path::PathBuf {

@@ -1,7 +1,7 @@
 //! Reading a plugin's file.
 
 use super::ignored_settings::IgnoredSettings;
-use crate::config::hint;
+use raftmq_config::hint;
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeOwned, IntoDeserializer},

@@ -1,7 +1,7 @@
 //! The HTTP and HTTPS client of plugins. It contacts only the configured servers and keeps secrets out of messages.
 
 use super::mistake::Mistake;
-use raftmq_api::client::tls_config;
+use raftmq_tls::tls_config;
 use reqwest::{
     Client, StatusCode, Url,
     header::{HeaderMap, HeaderName, HeaderValue},

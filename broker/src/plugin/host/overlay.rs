@@ -5,7 +5,8 @@
 //! message about such a line names the variable instead. Variables are untyped, so each interpretation is tried until
 //! the plugin accepts one.
 
-use crate::{config::RmqttVariable, plugin::Prepared};
+use crate::plugin::Prepared;
+use raftmq_config::RmqttVariable;
 use std::path::Path;
 use toml_edit::{Array, DocumentMut, Item, Table, TableLike, Value};
 

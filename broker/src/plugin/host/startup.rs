@@ -6,10 +6,8 @@
 //! changes; see [`super::commands`].
 
 use super::commands::{Commands, Configured, Kept};
-use crate::{
-    config::RmqttVariable,
-    plugin::{Note, Plugin},
-};
+use crate::plugin::{Note, Plugin};
+use raftmq_config::RmqttVariable;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -112,7 +110,7 @@ impl Deployment {
 fn likely_plugin(name: &str, plugins: &[&'static str]) -> String {
     let rest = name.strip_prefix(PREFIX).unwrap_or(name);
     let known = plugins.iter().filter_map(|name| name.strip_prefix(PREFIX));
-    let hint = crate::config::hint(rest, known);
+    let hint = raftmq_config::hint(rest, known);
     hint.replace("mean \"", &format!("mean \"{PREFIX}"))
 }
 

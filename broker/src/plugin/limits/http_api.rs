@@ -10,16 +10,15 @@
 //! A non-default value in the node's configuration overrides this file. A new address is opened before the old one is
 //! closed, and requests in flight complete. A reload also rereads the certificate and its key.
 
-use crate::{
-    config::{HttpConfig, Secret},
-    listener::open,
-    plugin::{
-        Extensions, Plugin, Prepared,
-        host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
-    },
+use crate::plugin::{
+    Extensions, Plugin, Prepared,
+    host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
 };
 use parking_lot::Mutex;
-use raftmq_api::{Api, Tls, TlsIdentity};
+use raftmq_api::Api;
+use raftmq_config::{HttpConfig, Secret};
+use raftmq_net::listener::open;
+use raftmq_tls::{Tls, TlsIdentity};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{

@@ -8,13 +8,13 @@
 //! messages of the group. `node.compatibility = "rmqtt"` gives the word RMQTT's meaning.
 
 use crate::{
-    config::Compatibility,
     plugin::{
         Extensions, Plugin, Prepared,
         host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
     },
     router::ShareStrategy,
 };
+use raftmq_config::Compatibility;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

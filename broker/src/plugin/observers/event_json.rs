@@ -1,18 +1,18 @@
 //! Converts a notice to JSON, with the fields of RMQTT's web hooks. The events of a connection also have its epoch.
 
 use crate::{
-    config::Compatibility,
     events::{Copied, Introduction, Notice, What, worded},
     plugin::host::engine_handle::KnownClient,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::{Timestamp, tz::TimeZone};
-use raftmq_api::event::EventClient;
+use raftmq_config::Compatibility;
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     publication::Origin,
 };
 use raftmq_proto::v1;
+use raftmq_telemetry::event::EventClient;
 use serde_json::{Map, Value, json};
 
 /// A JSON object.

@@ -4,15 +4,13 @@ use super::{
     acceptor::Acceptor,
     handshake::{self, AcceptedSocket},
 };
-use crate::{
-    events::RefusedClient,
+use crate::{events::RefusedClient, scheduler, shard::ShardRef};
+use raftmq_net::{
     listener::{Listener, open::ListenSocket},
-    log_limit::LogLimit,
-    scheduler,
-    shard::ShardRef,
     transport::tls::Named,
 };
-use raftmq_api::counters::Metric;
+use raftmq_telemetry::counters::Metric;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     io,
     sync::Arc,

@@ -4,11 +4,10 @@
 //! acceptor rests whenever the kernel's queue is empty. The connections that arrive meanwhile share their wake-ups and
 //! their log entry, and their CONNECT packets are already there.
 
-use crate::{
-    listener::open::ListenSocket, metrics::gauges::Gauges, scheduler, transport::Transport,
-};
+use crate::{metrics::gauges::Gauges, scheduler};
 use futures::FutureExt;
-use raftmq_api::counters::Stat;
+use raftmq_net::{listener::open::ListenSocket, transport::Transport};
+use raftmq_telemetry::counters::Stat;
 use std::{io, net::SocketAddr, os::fd::AsFd, time::Duration};
 use tokio::{
     net::{TcpListener, UnixListener},
@@ -91,7 +90,7 @@ mod tests {
 
     /// An acceptor that has found its queue empty while this many handshakes were open.
     async fn with_empty_queue(handshakes: u64) -> io::Result<(Acceptor, SocketAddr, Gauges)> {
-        let listener = crate::listener::open::listen(LOCALHOST)?;
+        let listener = raftmq_net::listener::open::listen(LOCALHOST)?;
         let address = listener.local_addr()?;
         let mut acceptor = Acceptor::new(ListenSocket::Tcp(listener))?;
         let gauges = Gauges::default();

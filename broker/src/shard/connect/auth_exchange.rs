@@ -8,15 +8,15 @@ use super::{
     handshake::receive,
 };
 use crate::{
-    connect_request::ConnectRequest,
-    connection_memory::ConnectionMemory,
-    listener::Listener,
     plugin::{AuthenticationMethod, Exchange, Proven, Step},
     shard::{Shard, ShardRef, connection::reauthenticate::answer, report::reasons},
+};
+use raftmq_mqtt::codec::{self, Packet, ReasonCode, Version};
+use raftmq_net::{
+    connect_request::ConnectRequest, connection_memory::ConnectionMemory, listener::Listener,
     transport::Transport,
 };
-use raftmq_api::counters::Metric;
-use raftmq_mqtt::codec::{self, Packet, ReasonCode, Version};
+use raftmq_telemetry::counters::Metric;
 use tokio::time::timeout;
 
 /// The socket of a CONNECT, with the bytes received after that packet.

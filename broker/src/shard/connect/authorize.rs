@@ -7,11 +7,6 @@ use super::{
     wait_until_serving::until_closed,
 };
 use crate::{
-    config::Compatibility,
-    connect_request::{self, ConnectRequest},
-    engine_settings::EngineSettings,
-    listener::Listener,
-    log_limit::LogLimit,
     plugin::{
         self, AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind,
         Logins,
@@ -22,11 +17,18 @@ use crate::{
         policy::{access::ClientIdentity, retain_limits::retain_available},
     },
 };
-use raftmq_api::counters::Metric;
+use raftmq_config::Compatibility;
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     topic,
 };
+use raftmq_net::{
+    connect_request::{self, ConnectRequest},
+    engine_settings::EngineSettings,
+    listener::Listener,
+};
+use raftmq_telemetry::counters::Metric;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},

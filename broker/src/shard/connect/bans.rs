@@ -7,9 +7,11 @@
 //! the shard refuses the client.
 
 use super::authorize::Refusal;
-use crate::{clock::wall_clock_ms, connect_request::ConnectRequest, shard::ShardRef};
+use crate::shard::ShardRef;
 use raftmq_mqtt::codec::ReasonCode;
+use raftmq_net::connect_request::ConnectRequest;
 use raftmq_store::table::{self, Outcome, Suspect};
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::net::SocketAddr;
 
 const WHY: &str = "banned";

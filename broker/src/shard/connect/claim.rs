@@ -2,12 +2,12 @@
 //! arrived.
 
 use super::Claimant;
-use crate::{
-    clock::wall_clock_ms, config::Durability, connect_request::ConnectRequest, listener::Listener,
-    scheduler, shard::ShardRef, transport::Transport,
-};
+use crate::{scheduler, shard::ShardRef};
+use raftmq_config::Durability;
+use raftmq_net::{connect_request::ConnectRequest, listener::Listener, transport::Transport};
 use raftmq_proto::v1;
 use raftmq_store::ProposeError;
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::{net::SocketAddr, time::Duration};
 
 /// The shard looks for an unanswered claim in the table after pauses of 1, 2, 4 ... s, up to this value.

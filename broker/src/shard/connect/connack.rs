@@ -1,14 +1,14 @@
 //! CONNACK (MQTT 5 §3.2): the values granted to a client, and the node's limits and features.
 
 use super::authorize::Proof;
-use crate::{
-    connect_request::{BRIDGE_PROPERTY, ConnectRequest},
-    engine_settings::EngineSettings,
-    plugin,
-};
+use crate::plugin;
 use raftmq_mqtt::{
     codec::{ConnAck, ConnAckProperties, Diagnostics, QoS, ReasonCode, UserProperties, Version},
     topic,
+};
+use raftmq_net::{
+    connect_request::{BRIDGE_PROPERTY, ConnectRequest},
+    engine_settings::EngineSettings,
 };
 use std::num::{NonZeroU16, NonZeroU32};
 
@@ -96,7 +96,7 @@ pub(in crate::shard) struct ConnAckTooLarge;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use raftmq_config::Config;
     use raftmq_mqtt::codec::{self, Connect, ConnectProperties, Packet};
 
     fn request(client_id: &str, asks: Option<bool>) -> ConnectRequest {

@@ -14,7 +14,6 @@ use super::{
     wait_until_serving::ServingWait,
 };
 use crate::{
-    connect_request::ConnectRequest,
     engine::Engine,
     events::RefusedClient,
     ids::shard_of,
@@ -24,23 +23,23 @@ use crate::{
         Shard, ShardRef, connection::read_loop, policy::disk_full::check_disk_space, proposals,
         sessions::ownership::ClaimInFlight,
     },
-    transport::Transport,
 };
-use raftmq_api::counters::{Metric, Stat};
 use raftmq_mqtt::codec::{
     ConnAck, ConnAckProperties, Diagnostics, Disconnect, ReasonCode, Version,
 };
+use raftmq_net::{connect_request::ConnectRequest, transport::Transport};
 use raftmq_store::{
     ProposeError,
     queues::Claim,
     table::{Outcome, Previous},
 };
+use raftmq_telemetry::counters::{Metric, Stat};
 use std::{net::SocketAddr, sync::Arc};
 
 /// Takes over a connection that another shard accepted.
 pub(in crate::shard) fn adopt(shard: &ShardRef, handed_over: HandedOver) {
     let peer = handed_over.peer;
-    match handed_over.moved(crate::transport::Detached::attach) {
+    match handed_over.moved(raftmq_net::transport::Detached::attach) {
         Ok(connecting) => scheduler::spawn(admit(shard.clone(), connecting)),
         Err(error) => tracing::debug!(%peer, %error, "connection lost between shards"),
     }

@@ -9,20 +9,22 @@ use super::{
     prelude::{self, Closed, Opened},
 };
 use crate::{
-    connect_request::ConnectRequest,
-    connection_memory::Reservation,
     engine::Engine,
     events::RefusedClient,
     ids::shard_of,
-    listener::{Listener, Tickets},
     metrics::{counters::ShardCounters, gauges::Counted},
     shard::{ShardRef, event_loop::mailbox::Mail, report::reasons},
-    transport::{Detached, Transport, tls::Named},
 };
-use raftmq_api::counters::{Metric, Stat};
 use raftmq_mqtt::codec::{
     self, ConnAck, DecodeError, Frame, Packet, PacketType, ReasonCode, Version,
 };
+use raftmq_net::{
+    connect_request::ConnectRequest,
+    connection_memory::Reservation,
+    listener::{Listener, Tickets},
+    transport::{Detached, Transport, tls::Named},
+};
+use raftmq_telemetry::counters::{Metric, Stat};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 

@@ -1,7 +1,7 @@
 //! Applies a client's certificate and the listener's rules to the names in its CONNECT.
 
-use crate::{connect_request::ConnectRequest, listener::Listener, transport::tls::Named};
 use raftmq_mqtt::codec::{ReasonCode, Version};
+use raftmq_net::{connect_request::ConnectRequest, listener::Listener, transport::tls::Named};
 
 /// A client that is refused for its certificate, its client identifier, or the size of its CONNECT.
 pub(super) struct Unwelcome {

@@ -6,9 +6,7 @@ use super::{
 };
 use crate::{
     clock::CoarseClock,
-    connect_request::ConnectRequest,
     engine::Engine,
-    listener::{Listener, client_rate::ClientRate},
     metrics::counters::ShardCounters,
     plugin::Extensions,
     shard::{
@@ -18,14 +16,18 @@ use crate::{
         policy::{access::ClientIdentity, retain_limits::retain_available},
         sessions::ownership::ClaimInFlight,
     },
-    transport::Transport,
 };
-use raftmq_api::counters::{Metric, Stat};
 use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, ReasonCode, Version},
     topic_alias::OutboundAliases,
 };
+use raftmq_net::{
+    connect_request::ConnectRequest,
+    listener::{Listener, client_rate::ClientRate},
+    transport::Transport,
+};
 use raftmq_store::table::Epoch;
+use raftmq_telemetry::counters::{Metric, Stat};
 use std::sync::Arc;
 
 /// Creates connections. It cannot route, subscribe or read from a socket.

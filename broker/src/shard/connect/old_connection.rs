@@ -10,7 +10,6 @@
 //! heard out, too. `hear_out` has the old node's side.
 
 use crate::{
-    clock::wall_clock_ms,
     engine::Engine,
     scheduler,
     shard::{
@@ -19,6 +18,7 @@ use crate::{
     },
 };
 use raftmq_proto::v1;
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     collections::HashMap,
     sync::Arc,

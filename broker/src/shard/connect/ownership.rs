@@ -4,18 +4,15 @@
 //! disconnect.
 
 use super::{Claimant, establish::WonClaim};
-use crate::{
-    connect_request::ConnectRequest,
-    engine_settings::EngineSettings,
-    shard::{
-        deliver::cursor::Cursor,
-        report::plugins::client_of,
-        sessions::{SessionEntry, SessionKey, ownership::ClaimInFlight},
-    },
+use crate::shard::{
+    deliver::cursor::Cursor,
+    report::plugins::client_of,
+    sessions::{SessionEntry, SessionKey, ownership::ClaimInFlight},
 };
-use raftmq_api::event::ClaimName;
 use raftmq_mqtt::codec::ReasonCode;
+use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
 use raftmq_store::queues::Record;
+use raftmq_telemetry::event::ClaimName;
 
 impl Claimant<'_> {
     /// Ends a claim that was refused, or whose outcome is unknown.

@@ -2,8 +2,8 @@
 //! only if the listener uses it. The CONNECT deadline covers all of them.
 
 use super::handshake::receive;
-use crate::{
-    config::{ProxyProtocol, SocketKind, TransportKind},
+use raftmq_config::{ProxyProtocol, SocketKind, TransportKind};
+use raftmq_net::{
     connection_memory::ConnectionMemory,
     listener::Listener,
     proxy_protocol,

@@ -9,14 +9,13 @@ use super::{
     old_connection::{ARRIVAL_POLL, request_hear_out},
 };
 use crate::{
-    connect_request::ConnectRequest,
     engine::Engine,
-    engine_settings::EngineSettings,
     events::NoticeKind,
     queues::carry_places,
     shard::{Shard, ShardRef, sessions::SessionKey},
 };
 use raftmq_mqtt::codec::ReasonCode;
+use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
 use raftmq_store::{
     queues::{Claim, Owner, Record, Records, TABLE_LOG},
     table::Previous,

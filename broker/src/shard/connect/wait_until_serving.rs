@@ -5,8 +5,9 @@
 //! balancer has seen `/ready` fail, and routes the client to another node.
 
 use super::{authorize::Refusal, handshake::receive};
-use crate::{engine::Engine, transport::Transport};
+use crate::engine::Engine;
 use raftmq_mqtt::codec::Version;
+use raftmq_net::transport::Transport;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 

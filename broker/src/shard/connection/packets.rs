@@ -2,10 +2,10 @@
 
 use super::{Reader, back_pressure::is_any_mailbox_full, state::ConnectionId};
 use crate::shard::{publish::packet::NotPublished, report::reasons, sessions::SessionKey};
-use raftmq_api::counters::Metric;
 use raftmq_mqtt::codec::{
     self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode,
 };
+use raftmq_telemetry::counters::Metric;
 use std::sync::Arc;
 
 /// The read loop's next step after a packet.

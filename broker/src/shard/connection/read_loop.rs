@@ -6,12 +6,11 @@
 
 use super::{Reader, back_pressure::Paused, packets::Next, partial, state::ConnectionId};
 use crate::{
-    listener::Tickets,
     scheduler,
     shard::{READ_BUFFER_BYTES, Shard, ShardRef, sessions::SessionKey},
-    transport::Transport,
 };
-use raftmq_api::counters::Metric;
+use raftmq_net::{listener::Tickets, transport::Transport};
+use raftmq_telemetry::counters::Metric;
 use std::{
     io::ErrorKind,
     sync::Arc,

@@ -1,16 +1,18 @@
 //! The state of one connection: its socket, its out-buffer, and the client's limits.
 
 use crate::{
-    listener::{Listener, client_rate::ClientRate},
     metrics::gauges::Counted,
     shard::{connection::reauthenticate::Authentication, policy::access::ClientIdentity},
-    transport::Transport,
 };
 use raftmq_mqtt::{
     codec::{SubscriptionOptions, Version},
     session::Wire,
     topic::SharedFilter,
     topic_alias::{InboundAliases, OutboundAliases},
+};
+use raftmq_net::{
+    listener::{Listener, client_rate::ClientRate},
+    transport::Transport,
 };
 use std::{collections::VecDeque, sync::Arc, task::Waker, time::Instant};
 

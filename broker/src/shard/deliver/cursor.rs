@@ -7,13 +7,11 @@
 //!    connection reads no further until the queue knows that.
 
 use super::output_hold::OutputHold;
-use crate::{
-    config::Durability,
-    shard::{
-        records::{RecordBuffer, Wait},
-        sessions::{SessionEntry, SessionKey},
-    },
+use crate::shard::{
+    records::{RecordBuffer, Wait},
+    sessions::{SessionEntry, SessionKey},
 };
+use raftmq_config::Durability;
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     session::{Acknowledged, Pumped},

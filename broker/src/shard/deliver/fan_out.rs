@@ -16,15 +16,15 @@ use crate::{
         sessions::{SessionEntry, SessionKey},
     },
 };
-use raftmq_api::{
-    counters::{LossReason, Metric},
-    event::EventClient,
-};
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
     fanout::Fanout,
     publication::{Origin, Publication},
     session::{Delivery, DropReason, Session, Waiting},
+};
+use raftmq_telemetry::{
+    counters::{LossReason, Metric},
+    event::EventClient,
 };
 
 /// An estimate of the memory that a delivery needs besides its topic, properties and payload.

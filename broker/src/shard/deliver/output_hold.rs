@@ -1,10 +1,8 @@
 //! Keeps PUBREL and PUBCOMP in the out-buffer until their record is applied.
 
 use super::cursor::Cursor;
-use crate::{
-    config::Durability,
-    shard::{connection::state::Connection, records::RecordBuffer},
-};
+use crate::shard::{connection::state::Connection, records::RecordBuffer};
+use raftmq_config::Durability;
 use raftmq_store::queues::Record;
 
 /// Stages the records that free a packet identifier. It exists only inside [`OutputHold::around`], so a caller cannot

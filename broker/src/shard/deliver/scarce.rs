@@ -1,7 +1,6 @@
 //! Deliveries while memory is scarce: messages wait in the queues, and the largest queues lose messages.
 
 use super::{Deliverer, enqueue::Enqueued};
-use crate::log_limit::LogLimit;
 use crate::shard::{
     records::RecordBuffer,
     sessions::{
@@ -9,12 +8,13 @@ use crate::shard::{
         memory::{Memory, Weight},
     },
 };
+use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::{
     codec::QoS,
     fanout::Fanout,
     session::{Delivery, DropReason, Offer, Pumped},
 };
-use raftmq_store::budget::Part;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::collections::BinaryHeap;
 
 /// A tight shard fills an out-buffer only up to this size, plus one message.

@@ -10,13 +10,13 @@
 
 use super::Deliverer;
 use crate::{scheduler, shard::sessions::SessionKey};
-use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Publication, Stored},
     session::Session,
 };
 use raftmq_store::{queues::SessionId, table::Table};
+use raftmq_telemetry::counters::LossReason;
 use std::{
     collections::HashMap,
     sync::Arc,

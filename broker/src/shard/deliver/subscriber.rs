@@ -2,11 +2,11 @@
 
 use super::cursor::Cursor;
 use crate::{
-    config::Durability,
     engine::Engine,
     router::{LocalSubscriber, Recipient},
     shard::sessions::{SessionEntry, SessionKey, Sessions, ownership::Ownership},
 };
+use raftmq_config::Durability;
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier, SubscriptionOptions, Version},
     publication::{Publication, Target},

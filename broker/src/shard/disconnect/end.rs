@@ -10,12 +10,12 @@ use crate::{
         report::{plugins::client_of, reasons},
         sessions::SessionKey,
     },
-    transport::Transport,
 };
-use raftmq_api::counters::Metric;
 use raftmq_mqtt::codec::{Diagnostics, Disconnect, ReasonCode, Version};
+use raftmq_net::transport::Transport;
 use raftmq_proto::v1;
 use raftmq_store::table::{Outcome, Refusal};
+use raftmq_telemetry::counters::Metric;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 

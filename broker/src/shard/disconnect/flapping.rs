@@ -5,8 +5,9 @@
 //! [`table_observer`](crate::table_observer)). Only the node where the connection broke proposes the ban.
 
 use super::{Disconnector, end::End};
-use crate::{connect_request, plugin::BrokenOn, scheduler};
+use crate::{plugin::BrokenOn, scheduler};
 use raftmq_mqtt::codec::ReasonCode;
+use raftmq_net::connect_request;
 use raftmq_store::table::{Ban, BanOf, Outcome};
 use std::{
     sync::Arc,
@@ -36,7 +37,7 @@ impl Disconnector<'_> {
 
     /// Bans the client on all nodes.
     pub(crate) fn ban_flapping(&self, client_id: Arc<str>, time: Duration) {
-        let at_ms = crate::clock::wall_clock_ms();
+        let at_ms = raftmq_telemetry::clock::wall_clock_ms();
         let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let ban = Ban {
             of: BanOf::Client,

@@ -2,8 +2,8 @@
 
 use super::Disconnector;
 use crate::shard::sessions::{SessionKey, memory::Weight};
+use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::codec::ReasonCode;
-use raftmq_store::budget::Part;
 
 /// A client that takes no byte for this many ticks of 200 ms gives way to those that wait for room.
 const STALLED_TICKS_MAX: u8 = 5;

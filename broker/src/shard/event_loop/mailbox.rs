@@ -92,7 +92,7 @@ pub struct Mailbox {
 
 impl Mailbox {
     /// One mailbox for each shard. They divide their memory equally.
-    pub fn for_shards(shards: usize, budget: &raftmq_store::budget::Budget) -> Vec<Arc<Mailbox>> {
+    pub fn for_shards(shards: usize, budget: &raftmq_mqtt::budget::Budget) -> Vec<Arc<Mailbox>> {
         let count = shards.max(1) as u64;
         let bytes_max = Some((budget.stage_bytes(MAILBOX_BYTES_MAX * count) / count) as usize);
         let mailbox = |_| {

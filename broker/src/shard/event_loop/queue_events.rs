@@ -10,9 +10,10 @@ use crate::{
         report::{reasons, tail::named},
     },
 };
-use raftmq_api::counters::LossReason;
+use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::codec::ReasonCode;
-use raftmq_store::{budget::Part, queues::Claim};
+use raftmq_store::queues::Claim;
+use raftmq_telemetry::counters::LossReason;
 
 /// The task that waits for the shard's proposals. It never returns.
 pub(super) async fn await_outcomes(shard: ShardRef) {

@@ -4,9 +4,9 @@ use crate::shard::{
     Shard,
     sessions::{SessionKey, ownership::LostEpoch},
 };
-use raftmq_api::event::ClaimName;
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::table::EndReason;
+use raftmq_telemetry::event::ClaimName;
 use std::sync::Arc;
 
 /// A change in the table to a session that this node owned.

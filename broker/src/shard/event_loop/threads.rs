@@ -5,11 +5,11 @@ use crate::{
     engine::Engine,
     fatal::{self, permanent},
     ids::ShardId,
-    listener::open::ListenSocket,
     scheduler::{self, Pool, Tasks},
     shard::{Shard, ShardRef, connect::accept, handle::Handle},
 };
 use parking_lot::Mutex;
+use raftmq_net::listener::open::ListenSocket;
 use std::{sync::Arc, thread::JoinHandle};
 
 /// The shards that share one thread while their load allows. More would also share one poller under full load.

@@ -1,17 +1,14 @@
 //! Applies the plugins' rules to a client: permissions to publish, subscribe and retain, and topic rewriting.
 
 use super::{Policy, retain_limits::NotRetained};
-use crate::{
-    connect_request::ConnectRequest,
-    listener::Listener,
-    log_limit::LogLimit,
-    plugin::{
-        Access, AccessRequest, AccessRules, Extensions, Grant, Judgement, PasswordMark, Principal,
-        RulesOf, Unmatched, Verdict,
-    },
+use crate::plugin::{
+    Access, AccessRequest, AccessRules, Extensions, Grant, Judgement, PasswordMark, Principal,
+    RulesOf, Unmatched, Verdict,
 };
-use raftmq_api::counters::Metric;
 use raftmq_mqtt::codec::{PayloadFormat, Publish, QoS, ReasonCode, Version};
+use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
+use raftmq_telemetry::counters::Metric;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     borrow::Cow,
     net::SocketAddr,

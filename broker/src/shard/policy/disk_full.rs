@@ -6,11 +6,9 @@
 //! The table can change between a check and its command, so a new session or subscription occasionally gets through.
 
 use super::Policy;
-use crate::{
-    connect_request::ConnectRequest, engine::Engine, listener::Listener,
-    shard::connect::authorize::Refusal,
-};
+use crate::{engine::Engine, shard::connect::authorize::Refusal};
 use raftmq_mqtt::codec::ReasonCode;
+use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
 
 /// Refuses a CONNECT while the disk is nearly full, unless the client has a session to resume or replace.
 pub(in crate::shard) fn check_disk_space(

@@ -13,10 +13,8 @@ mod reading;
 pub(super) mod retain_limits;
 
 use super::sessions::SessionEntry;
-use crate::{
-    engine::Engine, engine_settings::EngineSettings, metrics::counters::ShardCounters,
-    plugin::Extensions,
-};
+use crate::{engine::Engine, metrics::counters::ShardCounters, plugin::Extensions};
+use raftmq_net::engine_settings::EngineSettings;
 
 /// The rules for one client. It sees no other session, changes only counters, and returns decisions.
 pub(super) struct Policy<'s> {

@@ -25,11 +25,11 @@ use crate::{
         sessions::{SessionKey, Sessions},
     },
 };
-use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode, Version},
     session::AckTicket,
 };
+use raftmq_telemetry::counters::Metric;
 use std::sync::atomic::Ordering;
 
 /// Writes acknowledgements. It cannot route, deliver or end a connection.

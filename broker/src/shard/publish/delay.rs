@@ -6,11 +6,9 @@ use super::{
     parked::Gate,
     pending_acks::{AckId, Condition, ReplyTo},
 };
-use crate::{
-    log_limit::LogLimit,
-    shard::{deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey},
+use crate::shard::{
+    deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey,
 };
-use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},
     publication::{Origin, Publication},
@@ -21,6 +19,8 @@ use raftmq_store::{
     ProposeError,
     table::{DelayedMessage, Outcome},
 };
+use raftmq_telemetry::counters::LossReason;
+use raftmq_telemetry::log_limit::LogLimit;
 use tokio::sync::oneshot;
 
 static NOT_STORED: LogLimit = LogLimit::new(1);

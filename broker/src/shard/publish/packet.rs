@@ -5,11 +5,11 @@ use crate::shard::{
     policy::{access::PublishDecision, retain_limits::retain_available},
     sessions::SessionKey,
 };
-use raftmq_api::counters::{LossReason, Metric};
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode},
     publication::{Expiry, Origin, Publication},
 };
+use raftmq_telemetry::counters::{LossReason, Metric};
 use std::sync::Arc;
 
 /// Why a PUBLISH was not handled.

@@ -2,11 +2,11 @@
 
 use super::Publishing;
 use crate::shard::sessions::SessionKey;
-use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},
     session::Acceptance,
 };
+use raftmq_telemetry::counters::Metric;
 
 /// The result of checking the packet identifier of a PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

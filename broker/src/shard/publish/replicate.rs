@@ -12,20 +12,20 @@ use super::{
     route::Route,
 };
 use crate::{
-    config::Durability,
-    log_limit::LogLimit,
     router::{GroupMember, Recipient},
     shard::sessions::{SessionEntry, SessionKey},
 };
+use raftmq_config::Durability;
+use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     publication::Publication,
 };
 use raftmq_store::{
     Pledge,
-    budget::Part,
     queues::{Claim, Source},
 };
+use raftmq_telemetry::log_limit::LogLimit;
 use std::sync::Arc;
 
 static REFUSED: LogLimit = LogLimit::new(1);

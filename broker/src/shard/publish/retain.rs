@@ -4,20 +4,18 @@ use super::{
     Publishing,
     pending_acks::{AckId, Condition},
 };
-use crate::{
-    log_limit::LogLimit,
-    shard::{
-        proposals::{Continuation, Decision},
-        sessions::SessionKey,
-    },
+use crate::shard::{
+    proposals::{Continuation, Decision},
+    sessions::SessionKey,
 };
-use raftmq_api::counters::LossReason;
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Expiry, Origin, Publication},
 };
 use raftmq_proto::v1;
 use raftmq_store::{Pledge, ProposeError, table::Outcome};
+use raftmq_telemetry::counters::LossReason;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{sync::Arc, time::Instant};
 
 /// Rate-limited, because every message fails while the cluster has no majority.

@@ -11,8 +11,8 @@ use crate::{
         sessions::{SessionKey, Sessions},
     },
 };
+use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::publication::Publication;
-use raftmq_store::budget::Part;
 use std::{
     ops::Deref,
     sync::{

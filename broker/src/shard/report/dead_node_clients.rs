@@ -12,7 +12,7 @@ use crate::{
     scheduler,
     shard::{Shard, ShardRef},
 };
-use raftmq_api::event::{Event, EventClient, EventKind};
+use raftmq_telemetry::event::{Event, EventClient, EventKind};
 use std::{
     collections::BTreeMap,
     sync::Arc,

@@ -14,7 +14,7 @@ use crate::{
     metrics::gauges::Gauges,
     shard::{output::Output, sessions::SessionEntry},
 };
-use raftmq_api::counters::Stat;
+use raftmq_telemetry::counters::Stat;
 
 /// Deliveries in flight, queued messages, and received QoS 2 publishes that await PUBREL.
 const GAUGES: [Stat; 3] = [Stat::OutInflights, Stat::MessageQueues, Stat::InInflights];

@@ -8,21 +8,21 @@ use super::{
     tail::{drop_name, named},
 };
 use crate::{
-    connect_request::ConnectRequest,
     events::{Copied, Introduction, Notice, NoticeKind, NoticedMessage, What},
     shard::{
         connection::state::Connection,
         sessions::{SessionEntry, SessionKey},
     },
 };
-use raftmq_api::event::EventClient;
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, SubscriptionIdentifier, SubscriptionOptions},
     publication::Publication,
     session::{DropReason, Session, Waiting},
     topic,
 };
+use raftmq_net::connect_request::ConnectRequest;
 use raftmq_proto::v1;
+use raftmq_telemetry::event::EventClient;
 use std::{net::SocketAddr, sync::Arc};
 
 /// This many collected notices are handed over at once, before the turn ends.

@@ -8,15 +8,15 @@ use crate::{
     metrics::counters::loss_reason,
     shard::{connection::state::Connection, sessions::SessionKey},
 };
-use raftmq_api::{
-    counters::LossReason,
-    event::{ClaimName, Event, EventClient, EventKind},
-};
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     session::DropReason,
 };
 use raftmq_proto::v1;
+use raftmq_telemetry::{
+    counters::LossReason,
+    event::{ClaimName, Event, EventClient, EventKind},
+};
 use std::sync::Arc;
 
 impl Reporter<'_> {
@@ -283,7 +283,8 @@ pub(in crate::shard) fn drop_name(reason: DropReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::{super::reasons, *};
-    use crate::{config::Compatibility, events::worded};
+    use crate::events::worded;
+    use raftmq_config::Compatibility;
 
     #[test]
     fn reasons_map_to_their_rmqtt_names() {

@@ -10,9 +10,10 @@
 //! | above the limit | the shard disconnects the largest holders |
 
 use super::{SessionEntry, SessionKey, Sessions};
-use crate::{config::TransportKind, engine::Engine, shard::connection::state::Connection};
+use crate::{engine::Engine, shard::connection::state::Connection};
+use raftmq_config::TransportKind;
+use raftmq_mqtt::budget::{Holding, Part};
 use raftmq_mqtt::publication::StoredMeter;
-use raftmq_store::budget::{Holding, Part};
 use std::collections::VecDeque;
 
 /// The growth between two weighings of all shards together is this fraction of the smaller share.

@@ -13,13 +13,13 @@ use crate::{
         sessions::SessionKey,
     },
 };
-use raftmq_api::counters::Metric;
 use raftmq_mqtt::{
     codec::{PacketId, ReasonCode, RetainHandling, SubscriptionIdentifier, SubscriptionOptions},
     topic,
 };
 use raftmq_proto::v1;
 use raftmq_store::table::{Outcome, Subscribed};
+use raftmq_telemetry::counters::Metric;
 
 /// The origin of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,9 +6,9 @@
 
 use super::Subscriptions;
 use crate::shard::sessions::SessionKey;
-use raftmq_api::counters::Metric;
 use raftmq_mqtt::topic;
 use raftmq_proto::v1;
+use raftmq_telemetry::counters::Metric;
 
 /// Why subscriptions are removed.
 #[derive(Clone, Copy, PartialEq, Eq)]

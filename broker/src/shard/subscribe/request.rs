@@ -6,16 +6,14 @@ use super::{
     flow::{Request, Source},
     suback,
 };
-use crate::{
-    log_limit::LogLimit,
-    shard::{
-        connection::{packets::Next, state::ConnectionId},
-        proposals::Continuation,
-        sessions::SessionKey,
-    },
+use crate::shard::{
+    connection::{packets::Next, state::ConnectionId},
+    proposals::Continuation,
+    sessions::SessionKey,
 };
 use raftmq_mqtt::codec::{ReasonCode, Subscribe, Version};
 use raftmq_store::{ProposeError, table::Outcome};
+use raftmq_telemetry::log_limit::LogLimit;
 
 static TOO_LARGE: LogLimit = LogLimit::new(10);
 

@@ -1,11 +1,12 @@
 //! The way of a message: policy, route, delivery and acknowledgements.
 
 use super::rig::*;
+use crate::scheduler;
 use crate::shard::{
     Shard, connection::state::Written, output::LARGE_PAYLOAD_BYTES,
     policy::access::PublishDecision, testing::publication,
 };
-use crate::{config::ByteCount, scheduler};
+use raftmq_config::ByteCount;
 use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,

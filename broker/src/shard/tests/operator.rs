@@ -2,7 +2,7 @@
 
 use super::rig::*;
 use crate::plugin::{Extensions, RewriteRule, RewriteRules, Rewritten};
-use raftmq_api::counters::Stat;
+use raftmq_telemetry::counters::Stat;
 
 /// Plugins that only rewrite `old` to `new`.
 fn rewriting() -> Extensions {

@@ -3,7 +3,6 @@
 //! The clocks of the shards stand still, and only [`Rig::pass`] moves them. Raft and its lease keep the real time.
 
 use crate::{
-    config::{self, MqttConfig, Sources},
     engine::Engine,
     ids::shard_of,
     node::Node,
@@ -18,6 +17,7 @@ use crate::{
         sessions::SessionKey,
     },
 };
+use raftmq_config::{self as config, MqttConfig, Sources};
 use raftmq_mqtt::codec::Version;
 use raftmq_store::Readiness;
 use std::{

@@ -2,7 +2,6 @@
 
 use super::rig::*;
 use crate::{
-    config::ByteCount,
     plugin::Extensions,
     scheduler,
     shard::{
@@ -14,6 +13,7 @@ use crate::{
         testing::publication,
     },
 };
+use raftmq_config::ByteCount;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use std::{
     sync::{Arc, Barrier},

@@ -11,7 +11,7 @@ use super::TLS_PORT;
 
 const FILES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../api/tests/openssl/version-1"
+    "/../broker/tls/tests/openssl/version-1"
 );
 
 /// `mosquitto_sub` with this certificate. It checks the CA but not the host, because the node is not at localhost.

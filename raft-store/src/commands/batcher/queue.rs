@@ -10,10 +10,10 @@ use raftmq_proto::v1::Op;
 use tokio::sync::{Notify, oneshot};
 
 use super::{Answer, Outcomes, Proposal, Proposals, encoding};
-use crate::budget::Holding;
 use crate::config::Limits;
 use crate::error::ProposeError;
 use crate::table::SharedTable;
+use raftmq_mqtt::budget::Holding;
 
 /// Extra timeout for large commands.
 const TIME_PER_MIB: Duration = Duration::from_secs(1);

@@ -2,8 +2,8 @@
 
 use raftmq_proto::v1::{self, op::Kind};
 
-use crate::budget::{Budget, Part};
 use crate::table::{Outcome, SharedTable};
+use raftmq_mqtt::budget::{Budget, Part};
 
 const LIMIT_BYTES: u64 = 1_000_000;
 

@@ -25,14 +25,12 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    config::Compatibility,
-    plugin::{
-        AccessRules, Extensions, Plugin, Prepared,
-        contract::access::{Action, Permission, Rule, RuleIndex, Subject, TopicPattern, Unmatched},
-        host::{file, ignored_settings::IgnoredSettings},
-    },
+use crate::plugin::{
+    AccessRules, Extensions, Plugin, Prepared,
+    contract::access::{Action, Permission, Rule, RuleIndex, Subject, TopicPattern, Unmatched},
+    host::{file, ignored_settings::IgnoredSettings},
 };
+use raftmq_config::Compatibility;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

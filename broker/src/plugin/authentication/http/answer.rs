@@ -14,13 +14,11 @@
 //!
 //! After an error, `deny_if_error` decides whether the client is refused.
 
-use crate::{
-    config::Compatibility,
-    plugin::{
-        Denial,
-        contract::{access::Rule, granted_rules},
-    },
+use crate::plugin::{
+    Denial,
+    contract::{access::Rule, granted_rules},
 };
+use raftmq_config::Compatibility;
 use reqwest::{
     StatusCode,
     header::{HeaderMap, HeaderValue},

@@ -1,7 +1,7 @@
 //! Tracks outages of the login server. An outage is logged once a minute, and the doctor reports it until it ends.
 
-use crate::log_limit::LogLimit;
 use parking_lot::Mutex;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::time::Instant;
 
 pub(super) struct Health {

@@ -15,20 +15,18 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    config::Compatibility,
-    plugin::{
-        AccessRules, AnonymousClients, Credentials, Decision, Denial, Extensions, Grant, Plugin,
-        Prepared,
-        contract::authentication::{AUTHENTICATION_TIME_MAX, Authenticator},
-        host::{
-            file, http_client::without_values, ignored_settings::IgnoredSettings, mistake::Mistake,
-        },
+use crate::plugin::{
+    AccessRules, AnonymousClients, Credentials, Decision, Denial, Extensions, Grant, Plugin,
+    Prepared,
+    contract::authentication::{AUTHENTICATION_TIME_MAX, Authenticator},
+    host::{
+        file, http_client::without_values, ignored_settings::IgnoredSettings, mistake::Mistake,
     },
 };
 use answer::{Allowed, Answer, Reader};
 use futures::future::BoxFuture;
 use health::Health;
+use raftmq_config::Compatibility;
 use request::{Asker, RequestSettings};
 use serde::Deserialize;
 use serde_json::{Value, json};

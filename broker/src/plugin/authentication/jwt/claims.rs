@@ -1,9 +1,7 @@
 //! Validates the claims of a token.
 
-use crate::{
-    config::Compatibility,
-    plugin::{Credentials, contract::placeholder, host::mistake::Mistake},
-};
+use crate::plugin::{Credentials, contract::placeholder, host::mistake::Mistake};
+use raftmq_config::Compatibility;
 use serde_json::{Map, Value};
 use std::{
     collections::BTreeMap,

@@ -11,16 +11,14 @@ mod claims;
 mod test_keys;
 mod token;
 
-use crate::{
-    config::Compatibility,
-    plugin::{
-        AccessRules, Credentials, Decision, Denial, Extensions, Grant, LoginKind, Plugin, Prepared,
-        contract::{authentication::Authenticator, granted_rules},
-        host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
-    },
+use crate::plugin::{
+    AccessRules, Credentials, Decision, Denial, Extensions, Grant, LoginKind, Plugin, Prepared,
+    contract::{authentication::Authenticator, granted_rules},
+    host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
 };
 use claims::Expectations;
 use futures::future::BoxFuture;
+use raftmq_config::Compatibility;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::{

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::{
-    config::{Compatibility, RmqttVariable},
     plugin::{
         authentication::acl::AccessControl, host::built_in::BuiltIn,
         limits::shared_subscription::SharedSubscription,
@@ -10,6 +9,7 @@ use crate::{
     router::ShareStrategy,
 };
 use raftmq_api::node::PluginNoticeKind;
+use raftmq_config::{Compatibility, RmqttVariable};
 
 const NAME: &str = "rmqtt-shared-subscription";
 

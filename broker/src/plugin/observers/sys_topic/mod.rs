@@ -15,7 +15,6 @@ mod settings;
 mod topics;
 
 use crate::{
-    config::Compatibility,
     events::{Inbox, InboxLimits, Interest, Notice, NoticeKind, NoticeListener},
     plugin::{
         Extensions, Plugin, Prepared,
@@ -24,6 +23,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use publisher::{Publisher, Tally};
+use raftmq_config::Compatibility;
 use serde_json::{Value, json};
 use settings::SysTopicSettings;
 use std::{

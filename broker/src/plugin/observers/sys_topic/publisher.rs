@@ -3,17 +3,17 @@
 use super::{settings::SysTopicSettings, topics};
 use crate::{
     admin,
-    clock::wall_clock_ms,
-    config::Compatibility,
     engine::Engine,
     events::{Inbox, Notice},
     plugin::{host::engine_handle::EngineHandle, observers::event_json},
     shard::PublishOutcome,
 };
+use raftmq_config::Compatibility;
 use raftmq_mqtt::{
     publication::{Expiry, Origin, Publication},
     topic,
 };
+use raftmq_telemetry::clock::wall_clock_ms;
 use serde_json::json;
 use std::{
     collections::VecDeque,

@@ -24,12 +24,12 @@ mod settings;
 mod tests;
 
 use crate::{
-    config::Compatibility,
     events::{Interest, Notice, NoticeListener},
     plugin::{Extensions, Plugin, Prepared, host::engine_handle::EngineHandle},
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use raftmq_config::Compatibility;
 use rules::RuleSet;
 use sending::Sending;
 use serde_json::Value;

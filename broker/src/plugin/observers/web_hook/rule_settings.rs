@@ -2,10 +2,10 @@
 
 use super::rules::{Rule, Target};
 use crate::{
-    config::Compatibility,
     events::NoticeKind,
     plugin::host::{file, http_client},
 };
+use raftmq_config::Compatibility;
 use raftmq_mqtt::topic;
 use reqwest::Url;
 use serde::{

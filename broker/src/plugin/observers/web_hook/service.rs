@@ -8,12 +8,12 @@ use super::{
     settings::WebHookSettings,
 };
 use crate::{
-    config::Compatibility,
     events::{Inbox, InboxLimits, Notice},
     plugin::{host::engine_handle::EngineHandle, observers::event_json},
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
+use raftmq_config::Compatibility;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

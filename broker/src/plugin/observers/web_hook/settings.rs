@@ -5,7 +5,6 @@ use super::{
     rules::RuleSet,
 };
 use crate::{
-    config::{Compatibility, hint},
     events::{InboxLimits, NoticeKind},
     plugin::host::{
         file,
@@ -13,6 +12,7 @@ use crate::{
         mistake::Mistake,
     },
 };
+use raftmq_config::{Compatibility, hint};
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::{Value, json};

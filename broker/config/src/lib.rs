@@ -1,0 +1,63 @@
+//! The static configuration, which a node reads once before it opens a port.
+//!
+//! The layers are the defaults, the TOML file, systemd's credentials, the environment and the command line. Later
+//! layers win. A cluster member with a partly applied configuration is worse than one that does not start. So every
+//! layer is read completely and *all* problems are reported together: unknown names, wrong types, values out of range,
+//! and contradictions. Each problem names its file, line and column, its variable or its flag.
+//!
+//! Every setting is described once, in [`settings`](SETTINGS): its type, default, range and
+//! meaning. The structs, the parser, `raftmq config`, the example file and the reference in
+//! `docs/configuration.md` all come from that description.
+//!
+//! Nothing here touches the network, and only `log.filter` changes while the node runs.
+
+mod check;
+mod check_listeners;
+mod check_rpc;
+mod credentials;
+mod description;
+mod environment;
+mod file;
+mod limits;
+mod listener;
+mod load;
+mod log_filter;
+mod memory;
+mod origin;
+mod queue_length;
+mod reference;
+mod remarks;
+mod rmqtt;
+mod settings;
+mod shared_settings;
+mod suggest;
+mod syntax;
+mod types;
+mod value;
+
+#[cfg(test)]
+mod tests;
+
+pub use check::why_not_members;
+pub use environment::{CTL_VARIABLES, PASSWORD_VARIABLE};
+pub use ipnet::IpNet;
+pub use limits::{OpenFiles, raise_open_files};
+pub use listener::{ListenerConfig, Listeners};
+pub use load::{FILE_VARIABLE, FlagValue, Loaded, Sources, load, read};
+pub use log_filter::check_filter;
+pub use memory::MemoryLimit;
+pub use origin::{Origin, Problem, Problems};
+pub use queue_length::QueueLength;
+pub use reference::{default_toml, effective_toml, markdown};
+pub use rmqtt::RmqttVariable;
+pub use settings::{
+    ClusterConfig, Config, HttpConfig, LogConfig, MqttConfig, NodeConfig, PluginsConfig, RpcConfig,
+    SETTINGS, Setting,
+};
+pub use suggest::hint;
+pub use types::{
+    ByteCount, CertificateName, CertificateUse, ClientCertificates, Compatibility, Durability,
+    LogFilter, LogFormat, MQTT_LISTENER, PartitionPolicy, Peer, ProxyProtocol, QueueDrop, Secret,
+    SocketKind, TlsVersion, TransportKind, UrlPaths, WebOrigins,
+};
+pub use value::{parse_duration, quoted};
