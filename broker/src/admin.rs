@@ -7,23 +7,38 @@ use crate::{
         self, Candidate, NotRetained, PublishOutcome, SubscribeRefusal, event_loop::mailbox::Mail,
     },
 };
-use raftmq_api::{NodeError, node::AdminPublication};
 use raftmq_mqtt::{
     codec::{PayloadFormat, Property, QoS},
     publication::{Expiry, Origin, Publication},
     topic::DelayedName,
 };
+use raftmq_proto::v1::AdminPublication;
 use std::{borrow::Cow, sync::Arc};
 use tokio::sync::oneshot;
+
+/// Why a publication of the HTTP API failed. Each variant has the message for the caller.
+#[derive(Debug)]
+pub enum PublishError {
+    /// The request is invalid.
+    Refused(String),
+    /// The node stops.
+    NotServing(String),
+    /// The message is larger than the node can store.
+    TooLarge(String),
+    /// The replicated table has no room.
+    TableFull(String),
+    /// Some node that must store the message could not; others may have it.
+    NotKept(String),
+}
 
 /// Publishes a message on each topic. All topics are validated first, so an invalid request publishes nothing.
 ///
 /// # Errors
-/// The request is invalid, or [`NodeError::NotKept`] if a message could not be stored for all of its recipients.
-pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<(), NodeError> {
-    let properties = encode_properties(&admin).map_err(NodeError::Refused)?;
+/// The request is invalid, or [`PublishError::NotKept`] if a message could not be stored for all of its recipients.
+pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<(), PublishError> {
+    let properties = encode_properties(&admin).map_err(PublishError::Refused)?;
     let qos = u8::try_from(admin.qos).ok().and_then(QoS::from_number);
-    let qos = qos.ok_or_else(|| NodeError::Refused("QoS above 2".to_owned()))?;
+    let qos = qos.ok_or_else(|| PublishError::Refused("QoS above 2".to_owned()))?;
     let expiry_seconds = admin.properties.as_ref().and_then(|p| p.expiry_seconds);
     let common = Publication {
         topic: "",
@@ -41,7 +56,7 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
     };
     let mut topics = Vec::with_capacity(admin.topics.len());
     for name in &admin.topics {
-        let (topic, delay_seconds) = undelayed(engine, name).map_err(NodeError::Refused)?;
+        let (topic, delay_seconds) = undelayed(engine, name).map_err(PublishError::Refused)?;
         let topic = rewritten(engine, topic);
         let publication = Publication {
             topic: &topic,
@@ -59,7 +74,7 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
             Ok(PublishOutcome::Kept) => {}
             Ok(PublishOutcome::Failed) => outcome = Err(not_kept()),
             Ok(PublishOutcome::NotRetained(why)) => outcome = Err(not_retained(publication, why)),
-            Err(_) => return Err(NodeError::NotServing("this node stops".to_owned())),
+            Err(_) => return Err(PublishError::NotServing("this node stops".to_owned())),
         }
     }
     outcome
@@ -70,7 +85,7 @@ fn check(
     engine: &Engine,
     publication: &Publication<'_>,
     delay_seconds: u32,
-) -> Result<(), NodeError> {
+) -> Result<(), PublishError> {
     let limits = engine.extensions.current().retain;
     if publication.retain {
         shard::may_retain(engine, limits.as_ref(), &Candidate::from(publication))
@@ -79,13 +94,13 @@ fn check(
     if delay_seconds > 0 {
         shard::fits_table(engine, publication).map_err(|max| {
             let topic = publication.topic;
-            NodeError::TooLarge(format!(
+            PublishError::TooLarge(format!(
                 "the message for {topic:?} is too large to be delayed: at most {max} bytes"
             ))
         })?;
         shard::has_room_to_delay(engine, publication).map_err(|_| {
             let (topic, why) = (publication.topic, raftmq_store::ProposeError::TableFull);
-            NodeError::TableFull(format!(
+            PublishError::TableFull(format!(
                 "the message for {topic:?} may not be delayed: {why}"
             ))
         })?;
@@ -93,20 +108,20 @@ fn check(
     Ok(())
 }
 
-fn not_retained(publication: &Publication<'_>, why: NotRetained) -> NodeError {
+fn not_retained(publication: &Publication<'_>, why: NotRetained) -> PublishError {
     let message = format!("{:?} may not be retained: {why}", publication.topic);
     match why {
-        NotRetained::TooLarge(_) => NodeError::TooLarge(message),
-        NotRetained::Unavailable | NotRetained::TooMany(_) => NodeError::Refused(message),
-        NotRetained::TableFull => NodeError::TableFull(message),
-        NotRetained::DiskFull => NodeError::NotKept(message),
+        NotRetained::TooLarge(_) => PublishError::TooLarge(message),
+        NotRetained::Unavailable | NotRetained::TooMany(_) => PublishError::Refused(message),
+        NotRetained::TableFull => PublishError::TableFull(message),
+        NotRetained::DiskFull => PublishError::NotKept(message),
     }
 }
 
-fn not_kept() -> NodeError {
+fn not_kept() -> PublishError {
     let message = "the message could not be kept for all subscribers (a full disk, no leader, mqtt.max_queued_bytes or \
                    mqtt.max_delayed_messages); some of them may have it";
-    NodeError::NotKept(message.to_owned())
+    PublishError::NotKept(message.to_owned())
 }
 
 /// Splits a topic name into the actual topic and the requested delay in seconds.

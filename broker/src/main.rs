@@ -27,7 +27,12 @@ fn main() -> ExitCode {
         Ok(Job::Verify(plan)) => report(verify::run(*plan)),
         Ok(Job::Export(export)) => report(export.run()),
         Ok(Job::Recover(recover)) => report(recover.run()),
-        Ok(Job::Convert(request)) => convert::run(&request),
+        Ok(Job::Convert(request)) => {
+            let check = |loaded: &_| node::check(loaded).map_err(|error| error.to_string());
+            let outcome = convert::run(&request, check);
+            let shown = cli::show(&outcome.output);
+            outcome.failure.map_or(shown, |why| report(Err(why)))
+        }
         Ok(Job::Passwd(change)) => report(passwords::change(&change)),
         Ok(Job::ClusterCa(request)) => match raftmq::cluster_ca::run(&request) {
             Ok(text) => cli::show(&text),

@@ -7,7 +7,6 @@
 mod client_order;
 mod feed;
 mod history;
-mod layered_dialer;
 mod order;
 mod page;
 mod peer;
@@ -32,7 +31,6 @@ use raftmq_store::Dialer;
 
 pub use client_order::{ClientField, ClientOrder};
 pub use history::{HistoryQuery, decode_samples, encode_next_sample, encode_samples};
-pub use layered_dialer::{DialError, TcpTarget, layered_dialer};
 pub use order::{Direction, Order, OrderField};
 pub(crate) use page::merge;
 pub use page::{ClientPage, PageBuilder};

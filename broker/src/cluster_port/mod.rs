@@ -12,6 +12,7 @@ mod accept;
 mod connection;
 mod credentials;
 mod dial;
+mod layered_dialer;
 mod link_stream;
 mod remote_peers;
 mod verifier;
@@ -19,8 +20,8 @@ mod verifier;
 #[cfg(test)]
 mod tests;
 
+use crate::cluster_port::layered_dialer::DialError;
 use credentials::Credentials;
-use raftmq_api::node::DialError;
 use raftmq_config::{Config, Peer};
 use raftmq_store::Dialer;
 use raftmq_tls::TlsError;

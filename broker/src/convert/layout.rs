@@ -17,9 +17,10 @@ const PORT_STEPS: [u16; 5] = [1, 10, 100, 1_000, 10_000];
 
 /// The value of `--nodes`.
 #[derive(Clone, Debug)]
-pub(super) struct Members(Vec<Peer>);
+pub struct Members(Vec<Peer>);
 
 impl Members {
+    /// Reads a list in the syntax of `cluster.peers`.
     pub fn parse(text: &str) -> Result<Members, String> {
         let flag = FlagValue {
             flag: "--nodes".to_owned(),

@@ -20,16 +20,13 @@ mod plan;
 mod report;
 mod rmqtt;
 mod source;
-#[cfg(test)]
-mod tests;
 
-use crate::{cli, ctl::output::printable};
-use layout::{Members, Site};
+use crate::{ctl::output::printable, plugin::Note};
+pub use layout::Members;
+use layout::Site;
+use raftmq_config::Loaded;
 use report::{Place, Report};
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::path::{Path, PathBuf};
 
 /// The folder that `--check` assumes.
 const USUAL_FOLDER: &str = "/etc/raftmq";
@@ -39,36 +36,46 @@ const USUAL_FOLDER: &str = "/etc/raftmq";
 #[command(after_help = "Exit status: 0 converted, 1 stopped and nothing written, 2 wrong usage.")]
 pub struct Request {
     /// mosquitto.conf, or RMQTT's main file (its name ends in .toml)
-    file: PathBuf,
+    pub file: PathBuf,
     /// Directory for the new files. No existing file is overwritten
     #[arg(long, value_name = "DIR", required_unless_present = "check")]
-    out: Option<PathBuf>,
+    pub out: Option<PathBuf>,
     /// Only report, and write nothing
     #[arg(long)]
-    check: bool,
+    pub check: bool,
     /// Write the files although something cannot be converted. Access may then be wider or narrower than before
     #[arg(long)]
-    force: bool,
+    pub force: bool,
     /// Write a folder for each node of a cluster, such as 1@a:5363,2@b:5363,3@c:5363
     #[arg(long, value_name = "LIST", value_parser = Members::parse)]
-    nodes: Option<Members>,
+    pub nodes: Option<Members>,
 }
 
-/// Converts, prints the report, and returns the exit status.
-pub fn run(request: &Request) -> ExitCode {
+/// Checks a configuration as a starting node does, and returns the notes that the node would log.
+pub type Check = fn(&Loaded) -> Result<Vec<Note>, String>;
+
+/// The result of the command.
+#[derive(Debug)]
+pub struct Outcome {
+    /// The report, for standard output.
+    pub output: String,
+    /// Why nothing was written.
+    pub failure: Option<String>,
+}
+
+/// Converts the files of the request. Only a result that passes `check` is written.
+pub fn run(request: &Request, check: Check) -> Outcome {
     let mut report = Report::default();
-    match convert(request, &mut report) {
-        Ok(closing) => cli::show(&format!("{report}{closing}")),
-        Err(why) => {
-            let _ = cli::show(&report.to_string());
-            eprintln!("raftmq: {}", printable(&why));
-            ExitCode::FAILURE
-        }
-    }
+    let (closing, failure) = match convert(request, check, &mut report) {
+        Ok(closing) => (closing, None),
+        Err(why) => (String::new(), Some(printable(&why))),
+    };
+    let output = format!("{report}{closing}");
+    Outcome { output, failure }
 }
 
 /// Returns the last lines of the output.
-fn convert(request: &Request, report: &mut Report) -> Result<String, String> {
+fn convert(request: &Request, check: Check, report: &mut Report) -> Result<String, String> {
     let file = &request.file;
     let text = source::text(file)?;
     let is_toml = file
@@ -83,7 +90,7 @@ fn convert(request: &Request, report: &mut Report) -> Result<String, String> {
     layout::remark(&sites, &plan, &Place::file(file), report);
     // The check would repeat the consequences of an earlier stop.
     if !report.has_stops() || request.force {
-        output::check(&plan, &sites[0], report)?;
+        output::check(&plan, &sites[0], check, report)?;
     }
     if report.has_stops() && !request.force {
         return Err(

@@ -1,11 +1,11 @@
 //! Checks the new files in a temporary folder, and writes them: all or none.
 
 use super::{
+    Check,
     layout::Site,
     plan::{MAIN_FILE, Plan},
     report::{Place, Report},
 };
-use crate::node;
 use raftmq_config::{self as config, Sources};
 use std::{
     fs::{self, OpenOptions},
@@ -18,7 +18,12 @@ use std::{
 const FILE_MODE: u32 = 0o600;
 
 /// Reports everything that would keep this node from starting, and the remarks of its plugins.
-pub(super) fn check(plan: &Plan, site: &Site, report: &mut Report) -> Result<(), String> {
+pub(super) fn check(
+    plan: &Plan,
+    site: &Site,
+    check_node: Check,
+    report: &mut Report,
+) -> Result<(), String> {
     let temporary = tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
     let folder = temporary.path();
     write(
@@ -33,7 +38,7 @@ pub(super) fn check(plan: &Plan, site: &Site, report: &mut Report) -> Result<(),
         ..Sources::default()
     };
     let loaded = config::load(&sources).map_err(|problems| problems.to_string());
-    let checked = loaded.and_then(|loaded| node::check(&loaded).map_err(|error| error.to_string()));
+    let checked = loaded.and_then(|loaded| check_node(&loaded));
     let (trial, real) = (
         folder.display().to_string(),
         site.folder.display().to_string(),

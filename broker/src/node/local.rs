@@ -165,7 +165,14 @@ impl Node for LocalNode {
                     "this node has no contact with the cluster".to_owned(),
                 ));
             }
-            admin::publish(&self.engine, publication).await
+            let published = admin::publish(&self.engine, publication).await;
+            published.map_err(|error| match error {
+                admin::PublishError::Refused(why) => NodeError::Refused(why),
+                admin::PublishError::NotServing(why) => NodeError::NotServing(why),
+                admin::PublishError::TooLarge(why) => NodeError::TooLarge(why),
+                admin::PublishError::TableFull(why) => NodeError::TableFull(why),
+                admin::PublishError::NotKept(why) => NodeError::NotKept(why),
+            })
         })
     }
 

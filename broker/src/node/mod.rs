@@ -1,7 +1,6 @@
 //! One node of a cluster: builds the parts, wires them, and takes them down in order. No logic of
 //! the parts is here.
 
-mod backlog;
 mod bans;
 mod budget_watch;
 mod cleanup;

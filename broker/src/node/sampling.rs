@@ -1,9 +1,7 @@
 //! Gauges that change too often to be updated at each change. They are sampled once a second and on request.
 
-use super::{
-    backlog::{BacklogScan, PIECES_PER_SECOND},
-    budget_watch::{self, BudgetWatch},
-};
+use super::budget_watch::{self, BudgetWatch};
+use crate::queues::backlog::{BacklogScan, PIECES_PER_SECOND};
 use crate::{engine::Engine, events::count_loss};
 use futures::future::join_all;
 use parking_lot::Mutex;

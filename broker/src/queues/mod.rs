@@ -13,6 +13,7 @@
 //! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
 //! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
 
+pub mod backlog;
 mod chosen_ends;
 mod duties;
 mod ends;

@@ -1,9 +1,17 @@
 //! Converts files in a temporary folder, and loads the result as a node does.
 
-use super::*;
-use crate::passwords::hash::tests::SALTED;
+use raftmq::{
+    convert::{self, Members, Request},
+    node,
+};
 use raftmq_config::{self as config, Config, QueueLength, Sources};
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
+
+/// A password hash in the form of mosquitto 1.
+const SALTED: &str = concat!(
+    "$6$tDroSFausOi8VWsx$8Dt7uu3Riamu2ST8Yrss6tzVl+aJssx2GFvCIMEK",
+    "u7MmzZsdMBE9sjXYYWFOy4ne5MXh+hKuLatkKI8MaPvKyA=="
+);
 
 /// A folder with files, of which the first is converted.
 struct Case {
@@ -39,11 +47,14 @@ impl Case {
 
     /// The output, without the folder's path.
     fn run(&self) -> Result<String, String> {
-        let mut report = Report::default();
-        let result = convert(&self.request, &mut report);
+        let check = |loaded: &_| node::check(loaded).map_err(|error| error.to_string());
+        let outcome = convert::run(&self.request, check);
         let prefix = format!("{}/", self.folder.path().display());
-        let told = |last: String| format!("{report}{last}").replace(prefix.as_str(), "");
-        result.map(told).map_err(told)
+        let told = |last: &str| format!("{}{last}", outcome.output).replace(prefix.as_str(), "");
+        outcome
+            .failure
+            .as_deref()
+            .map_or(Ok(told("")), |why| Err(told(why)))
     }
 
     fn out(&self, name: &str) -> PathBuf {

@@ -3,7 +3,7 @@
 //! A round visits all sessions, a bounded number in each second. So the message path keeps no index for these figures,
 //! and a million sessions make them older, not more expensive.
 
-use raftmq_api::node::{Backlog, QueueMark};
+use raftmq_proto::v1::{Backlog, QueueMark};
 use raftmq_store::{
     queues::{Growth, Queue, Queues},
     table::{Session, Table},
@@ -12,12 +12,12 @@ use raftmq_store::{
 /// Sessions read per lock, so that neither log waits for long.
 const PIECE_SESSIONS: usize = 1_024;
 /// A round over a million sessions takes about a minute.
-pub(super) const PIECES_PER_SECOND: usize = 16;
+pub const PIECES_PER_SECOND: usize = 16;
 /// A session is about to expire when less than its expiry interval divided by this is left.
 const EXPIRING_DIVISOR: u64 = 4;
 
 #[derive(Default)]
-pub(super) struct BacklogScan {
+pub struct BacklogScan {
     /// The last session that this round has visited.
     after: Option<String>,
     so_far: Backlog,

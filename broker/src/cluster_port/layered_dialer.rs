@@ -3,12 +3,12 @@
 use std::error::Error;
 use std::time::Duration;
 
-use hyper::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use raftmq_store::Dialer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tonic::transport::Uri;
 use tower::{ServiceExt, service_fn};
 
 /// Limit for a whole attempt, including the name lookup. TCP and the layer have shorter limits of their own.
