@@ -29,7 +29,8 @@ struct BySubject {
     /// The rules that name a user, but no client.
     users: FxHashMap<String, Positions>,
     general: Positions,
-    restricts_reading: bool,
+    /// The rules for `"receive"` with an index of their own, if one of them denies. Connections share them.
+    reading: Option<Arc<AccessRules>>,
 }
 
 /// The rules of one subject. All lists of positions are ascending.
@@ -37,6 +38,8 @@ struct BySubject {
 struct Positions {
     all: Vec<usize>,
     by_topic: Option<Box<ByTopic>>,
+    /// Whether a rule for `"receive"` names a password.
+    reads_by_password: bool,
 }
 
 #[derive(Debug, Default)]
@@ -54,7 +57,23 @@ struct ByTopic {
 
 impl RuleIndex {
     pub fn new(rules: &[Rule]) -> RuleIndex {
-        let mut index = BySubject::default();
+        let reading = rules.iter().any(Rule::restricts_reading).then(|| {
+            let receiving = rules.iter().filter(|rule| rule.is_for_receiving());
+            let rules: Vec<_> = receiving.cloned().collect();
+            Arc::new(AccessRules {
+                index: Some(RuleIndex::with(&rules, None)),
+                rules,
+                ..AccessRules::default()
+            })
+        });
+        RuleIndex::with(rules, reading)
+    }
+
+    fn with(rules: &[Rule], reading: Option<Arc<AccessRules>>) -> RuleIndex {
+        let mut index = BySubject {
+            reading,
+            ..BySubject::default()
+        };
         for (at, rule) in rules.iter().enumerate() {
             let positions = match (&rule.subject.client_id, &rule.subject.user_name) {
                 (Some(client), _) => index.clients.entry(client.clone()).or_default(),
@@ -62,7 +81,7 @@ impl RuleIndex {
                 (None, None) => &mut index.general,
             };
             positions.all.push(at);
-            index.restricts_reading |= rule.restricts_reading();
+            positions.reads_by_password |= rule.reads_by_password();
         }
         let named = index.clients.values_mut().chain(index.users.values_mut());
         for positions in named.chain([&mut index.general]) {
@@ -77,8 +96,13 @@ impl RuleIndex {
         RuleIndex(Arc::new(index))
     }
 
-    pub(super) fn restricts_reading(&self) -> bool {
-        self.0.restricts_reading
+    pub(super) fn reading(&self) -> Option<&Arc<AccessRules>> {
+        self.0.reading.as_ref()
+    }
+
+    pub(super) fn reads_by_password(&self, client_id: &str, user_name: Option<&str>) -> bool {
+        let mut subjects = self.of(client_id, user_name).into_iter().flatten();
+        subjects.any(|positions| positions.reads_by_password)
     }
 
     fn of(&self, client_id: &str, user_name: Option<&str>) -> [Option<&Positions>; 3] {

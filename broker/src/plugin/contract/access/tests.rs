@@ -268,6 +268,32 @@ fn a_request_tries_few_of_many_rules_about_other_clients_and_topics() {
     }
 }
 
+#[test]
+fn a_delivery_tries_few_of_many_rules_for_receiving() {
+    let allow = |n| {
+        rule(
+            Permission::Allow,
+            all(),
+            Action::Receive,
+            &format!("t/{n}/%c"),
+        )
+    };
+    let deny = rule(Permission::Deny, all(), Action::Receive, "t/#");
+    let rules = indexed((0..20_000).map(allow).chain([deny]).collect());
+    let filter = ReadFilter::of(Some(&rules), &who("c", None), "").expect("a filter");
+    let client = raftmq_proto::v1::ClientAttributes {
+        peer_address: "10.0.0.7:1".into(),
+        listener: "mqtt".into(),
+        ..Default::default()
+    };
+    for (name, is_allowed) in [("t/19999/c", true), ("t/19999/d", false), ("other", true)] {
+        read_filter::TRIED.set(0);
+        assert_eq!(filter.allows(name), is_allowed, "{name}");
+        assert_eq!(rules.withholds("c", &client, name), !is_allowed, "{name}");
+        assert!(read_filter::TRIED.get() <= 6, "{name}");
+    }
+}
+
 mod index {
     use super::*;
     use proptest::{collection::vec, prelude::*, sample::select};
@@ -304,6 +330,24 @@ mod index {
     }
 
     proptest! {
+        #[test]
+        fn the_index_allows_the_same_deliveries_as_a_list_of_filters(
+            all in vec(any_rule(), 12..60),
+            asked in vec(filter(&["a", "x", "", "$SYS", "$a", "ax", "%c"]), 10),
+        ) {
+            let all: Vec<_> = all.into_iter().map(|rule| Rule { action: Action::Receive, ..rule }).collect();
+            let both = [rules(all.clone()), indexed(all)];
+            let clients = [("a", Some("x")), ("x", None), ("a/x", Some("$SYS")), ("$SYS", Some("+"))];
+            for (client_id, user_name) in clients {
+                let c = who(client_id, user_name);
+                let filters = both.each_ref().map(|rules| ReadFilter::of(Some(rules), &c, ""));
+                for name in asked.iter().map(|filter| filter.replace('#', "a")) {
+                    let [plain, indexed] = filters.each_ref().map(|it| it.as_ref().is_none_or(|it| it.allows(&name)));
+                    prop_assert_eq!(indexed, plain, "{:?} {}", c, name);
+                }
+            }
+        }
+
         #[test]
         fn the_index_finds_the_same_rule_as_a_scan(
             all in vec(any_rule(), 12..30),
