@@ -30,7 +30,7 @@ pub struct ApiConfig {
     pub peer_timeout: Duration,
     /// Maximum size of a request body. Default 2 MiB: a 1 MiB payload in base64 fits.
     pub max_body_bytes: usize,
-    /// Connections served at a time, 1 to 1,000,000. A further one replaces the one idle longest. Default 1,024.
+    /// Connections served at a time, 1 to 1,000,000. A further one replaces another. Default 1,024.
     pub max_connections: usize,
     /// How long a client may take for the header of a request, and how long a connection may be idle
     /// between two. Default 30 s.

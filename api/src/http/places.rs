@@ -3,7 +3,11 @@
 //! Bytes count when they arrive, so a body that is only announced takes nothing from others. A connection whose client
 //! keeps the node waiting is closed when a new connection needs its place, or a request needs its memory. A request
 //! whose handler runs is never closed. Instead, large requests wait for their turn.
+//!
+//! A new connection takes a place only from its own address, or from one that holds more. So no address can displace
+//! the others, and a proxy that is the only address can use all places.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,6 +17,7 @@ use raftmq_mqtt::budget::{Account, Holding};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::head;
+use super::rate::Network;
 
 /// A connection up to this size counts as empty, and never waits. `http.max_connections` bounds the sum.
 const SMALL_BYTES: u64 = 16 << 10;
@@ -22,6 +27,10 @@ const STALLED: Duration = Duration::from_secs(1);
 const BURST_FACTOR: u64 = 2;
 /// The time that a client has for its next step before a new connection takes its place.
 const GRACE: Duration = Duration::from_millis(250);
+/// An address that holds more than this multiple of a newcomer's places gets no [`GRACE`].
+const UNFAIR_FACTOR: usize = 2;
+/// The most accepted connections without a place. In the listener's queue their addresses would be unknown.
+const WAITING_MAX: usize = 256;
 /// How often a new connection looks for a place while all are busy.
 const RETRY: Duration = Duration::from_millis(20);
 /// The shortest time between two log lines of one cause.
@@ -31,6 +40,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct Places {
     limit: u32,
     free: Arc<Semaphore>,
+    /// One permit for each further connection that may wait for a place.
+    waiting: Arc<Semaphore>,
     /// Held by the connection that is next to get a place.
     entering: tokio::sync::Mutex<()>,
     /// Held by the large request that is next to run.
@@ -70,8 +81,24 @@ enum Cause {
     Memory,
 }
 
+/// How urgently a new connection needs a place. Each level may take the places of those before it.
+#[derive(Clone, Copy)]
+enum Need {
+    /// It takes the place of a connection that is silent, or whose address holds an unfair share.
+    New,
+    /// The line is full and hides other addresses. It takes the place of any connection older than [`GRACE`].
+    Crowded,
+    /// It has been first in line for [`GRACE`].
+    Overdue,
+}
+
+/// A connection hands its permit to the one that replaces it.
+type Permit = Arc<OwnedSemaphorePermit>;
+
 struct Occupant {
     from: SocketAddr,
+    permit: Permit,
+    entered: Instant,
     step: Step,
     /// The last progress. The bytes of a header are none, because a client can stretch it.
     since: Instant,
@@ -131,7 +158,7 @@ impl Ledger {
         let (from, bytes, closed) = (occupant.from, occupant.bytes(), std::mem::take(closed));
         match cause {
             Cause::Connections => tracing::warn!(
-                %from, closed, "HTTP: http.max_connections is reached: closed the connection that was idle longest"
+                %from, closed, "HTTP: http.max_connections is reached: closed a connection for a new one"
             ),
             Cause::Memory => tracing::warn!(
                 %from, bytes, closed, "HTTP: the memory for requests is used up: closed one of its largest holders"
@@ -159,14 +186,38 @@ impl Ledger {
         }
     }
 
-    /// Closes the connection that has been idle longest, or else the most silent one. Returns whether there was one
-    /// whose silence has lasted for `least`.
-    fn free_place(&mut self, least: Duration) -> bool {
-        let now = Instant::now();
-        let silent = self.closable().filter(|(_, it)| now - it.since >= least);
-        let worst = silent.min_by_key(|(_, it)| (it.step != Step::Idle, it.since));
-        let worst = worst.map(|(id, _)| id);
-        worst.map(|id| self.close(id, Cause::Connections)).is_some()
+    /// Closes a connection for a new one of `from`, and returns its permit. Connections that have been idle for
+    /// [`GRACE`] go first. Then the address with the most places decides, and then the longest silence.
+    fn free_place(&mut self, from: SocketAddr, need: Need) -> Option<Permit> {
+        let (now, own) = (Instant::now(), Network::of(from.ip()));
+        let mut held = HashMap::from([(own, 0_usize)]);
+        for occupant in self.occupants.values() {
+            *held.entry(Network::of(occupant.from.ip())).or_default() += 1;
+        }
+        let own_places = held[&own];
+        let ranked = self.closable().filter_map(|(id, it)| {
+            let network = Network::of(it.from.ip());
+            let places = held[&network];
+            let (is_idle, is_silent) = (it.step == Step::Idle, now - it.since >= GRACE);
+            let is_unfair = places > UNFAIR_FACTOR * (own_places + 1);
+            let is_due = match need {
+                Need::New => is_silent || is_unfair,
+                Need::Crowded => now - it.entered >= GRACE || is_unfair,
+                Need::Overdue => true,
+            };
+            let rank = (
+                is_idle && is_silent,
+                places,
+                is_silent,
+                is_idle,
+                Reverse((it.since, id)),
+            );
+            (is_due && (network == own || places > own_places)).then_some((rank, id))
+        });
+        let (_, id) = ranked.max()?;
+        let permit = self.occupants[&id].permit.clone();
+        self.close(id, Cause::Connections);
+        Some(permit)
     }
 }
 
@@ -175,6 +226,7 @@ impl Places {
         Arc::new(Places {
             limit,
             free: Arc::new(Semaphore::new(limit as usize)),
+            waiting: Arc::new(Semaphore::new(WAITING_MAX)),
             entering: tokio::sync::Mutex::default(),
             next_to_work: tokio::sync::Mutex::default(),
             work_ended: Notify::new(),
@@ -194,20 +246,68 @@ impl Places {
         self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place for a new connection. Waits longer than [`GRACE`] only while every connection runs a handler.
+    /// Waits until another connection may be accepted. The caller keeps the result until it has a place.
+    pub(crate) async fn room_to_wait(&self) -> Option<OwnedSemaphorePermit> {
+        self.waiting.clone().acquire_owned().await.ok()
+    }
+
+    /// A place for a new connection. The first in line waits longer than [`GRACE`] only while every connection that it
+    /// may replace runs a handler.
     pub(crate) async fn enter(self: Arc<Self>, from: SocketAddr) -> Arc<Place> {
-        let permit = self.permit().await;
-        let closing = Arc::new(Notify::new());
+        if let Some(place) = self.try_enter(from, Need::New) {
+            return place;
+        }
+        let _turn = self.entering.lock().await;
+        let began = Instant::now();
+        loop {
+            let need = match (began.elapsed() >= GRACE, self.waiting.available_permits()) {
+                (true, _) => Need::Overdue,
+                (false, 0) => Need::Crowded,
+                (false, _) => Need::New,
+            };
+            if let Some(place) = self.try_enter(from, need) {
+                return place;
+            }
+            let permit = self.free.clone().acquire_owned();
+            if let Ok(Ok(permit)) = tokio::time::timeout(RETRY, permit).await {
+                return self.occupy(&mut self.ledger(), from, Arc::new(permit));
+            }
+        }
+    }
+
+    fn try_enter(self: &Arc<Self>, from: SocketAddr, need: Need) -> Option<Arc<Place>> {
+        let mut ledger = self.ledger();
+        let permit = match self.free.clone().try_acquire_owned() {
+            Ok(permit) => Arc::new(permit),
+            // A closed connection is about to return its permit.
+            Err(_)
+                if ledger.occupants.len() < self.limit as usize && !matches!(need, Need::New) =>
+            {
+                return None;
+            }
+            Err(_) => ledger.free_place(from, need)?,
+        };
+        Some(self.occupy(&mut ledger, from, permit))
+    }
+
+    fn occupy(
+        self: &Arc<Self>,
+        ledger: &mut Ledger,
+        from: SocketAddr,
+        permit: Permit,
+    ) -> Arc<Place> {
+        let (closing, now) = (Arc::new(Notify::new()), Instant::now());
         let occupant = Occupant {
             from,
+            permit: permit.clone(),
+            entered: now,
             step: Step::Idle,
-            since: Instant::now(),
+            since: now,
             received: 0,
             buffer_bytes: 0,
             content_bytes: 0,
             closing: closing.clone(),
         };
-        let mut ledger = self.ledger();
         ledger.last_id += 1;
         let id = ledger.last_id;
         ledger.occupants.insert(id, occupant);
@@ -217,29 +317,6 @@ impl Places {
             closing,
             _permit: permit,
         })
-    }
-
-    /// The semaphore is never closed, so this is always `Some`.
-    async fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        let _turn = self.entering.lock().await;
-        let began = Instant::now();
-        loop {
-            let least = match began.elapsed() < GRACE {
-                true => GRACE,
-                false => Duration::ZERO,
-            };
-            let comes_free = {
-                let mut ledger = self.ledger();
-                ledger.occupants.len() < self.limit as usize || ledger.free_place(least)
-            };
-            let permit = self.free.clone().acquire_owned();
-            if comes_free {
-                return permit.await.ok();
-            }
-            if let Ok(permit) = tokio::time::timeout(RETRY, permit).await {
-                return permit.ok();
-            }
-        }
     }
 
     /// Resolves when all connections have closed.
@@ -253,7 +330,7 @@ pub(crate) struct Place {
     places: Arc<Places>,
     id: u64,
     closing: Arc<Notify>,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: Permit,
 }
 
 impl Place {
@@ -371,10 +448,14 @@ mod tests {
 
     const SHARE: usize = 1 << 20;
 
+    fn host(number: u8) -> SocketAddr {
+        ([127, 0, 0, number], 1).into()
+    }
+
     async fn three() -> (Arc<Account>, Arc<Places>, [Arc<Place>; 3]) {
         let account = Arc::new(Account::new(SHARE as u64));
         let places = Places::new(3, &account);
-        let enter = || places.clone().enter(([127, 0, 0, 1], 1).into());
+        let enter = || places.clone().enter(host(1));
         let three = [enter().await, enter().await, enter().await];
         (account, places, three)
     }
@@ -419,8 +500,52 @@ mod tests {
         reading.begin_answer(0);
         idle.end_answer();
         idle.flushed();
-        assert!(places.ledger().free_place(Duration::ZERO) && is_closed(&idle));
-        assert!(places.ledger().free_place(Duration::ZERO) && is_closed(&reading));
-        assert!(!places.ledger().free_place(Duration::ZERO));
+        let frees = || places.ledger().free_place(host(1), Need::Overdue).is_some();
+        assert!(frees() && is_closed(&idle));
+        assert!(frees() && is_closed(&reading));
+        assert!(!frees());
+    }
+
+    #[tokio::test]
+    async fn another_address_takes_a_busy_place_of_the_largest_holder_without_waiting_in_line() {
+        let (_, places, held) = three().await;
+        held.iter().for_each(|place| place.wait_with(1));
+        let _first_in_line = places.entering.lock().await;
+        let other = places.clone().enter(host(2)).now_or_never();
+        assert!(other.is_some());
+        assert_eq!(held.iter().filter(|place| is_closed(place)).count(), 1);
+    }
+
+    #[tokio::test]
+    async fn the_largest_holder_replaces_only_its_own_connections() {
+        let (_, places, [gone, uploading, streaming]) = three().await;
+        drop(gone);
+        let idle = places.clone().enter(host(2)).await;
+        uploading.wait_with(1);
+        streaming.begin_answer(0);
+        let mut newer = Vec::new();
+        for _ in 0..10 {
+            let place = places.try_enter(host(1), Need::Overdue).expect("a place");
+            place.wait_with(1);
+            newer.push(place);
+        }
+        assert!(is_closed(&uploading) && is_closed(&streaming) && !is_closed(&idle));
+        assert_eq!(places.ledger().occupants.len(), 3);
+    }
+
+    #[tokio::test]
+    async fn a_full_line_does_not_wait_for_old_connections_that_stay_busy() {
+        let (_, places, _held) = three().await;
+        let later = Instant::now() + Duration::from_secs(3_600);
+        for occupant in places.ledger().occupants.values_mut() {
+            (occupant.step, occupant.since) = (Step::Answering, later);
+            occupant.entered -= GRACE;
+        }
+        assert!(places.clone().enter(host(1)).now_or_never().is_none());
+        let _line = places
+            .waiting
+            .try_acquire_many(WAITING_MAX as u32)
+            .expect("room");
+        assert!(places.clone().enter(host(1)).now_or_never().is_some());
     }
 }

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use raftmq_mqtt::budget::Part;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_rustls::server::TlsStream;
 
 use super::code::Code;
@@ -46,7 +46,7 @@ const PLAIN_REFUSED: &str = concat!(
 
 /// Serves requests on `listener` until `shutdown` resolves. Then finishes the requests in flight within
 /// [`ApiConfig::drain_timeout`](crate::ApiConfig) and closes all connections. Serves at most `max_connections`
-/// connections; a further one replaces the connection that has been idle longest.
+/// connections; a further one replaces an idle one, or one of the address that holds the most.
 ///
 /// A listener received from `later` replaces the current one. The old listener's connections are served to their end,
 /// including those in its accept queue. With `tls`, the server serves only TLS. It polls the certificate files, and new
@@ -71,28 +71,37 @@ pub async fn serve(
         router: crate::router::router(api),
         config: config.clone(),
     });
+    let start = |(stream, from): (TcpStream, SocketAddr), room: Option<OwnedSemaphorePermit>| {
+        let (server, mut stopped) = (server.clone(), stopped.clone());
+        let place = places.clone().enter(from);
+        tokio::spawn(async move {
+            let place = tokio::select! {
+                biased;
+                place = place => place,
+                _ = stopped.wait_for(|stopped| *stopped) => return,
+            };
+            drop(room);
+            server.run(stream, from, place, stopped).await;
+        });
+    };
     let mut shutdown = pin!(shutdown);
     loop {
-        let accepted = tokio::select! {
+        let next_connection = async {
+            let room = places.room_to_wait().await;
+            (accept(&listener).await, room)
+        };
+        let next = tokio::select! {
             () = &mut shutdown => break,
-            Some(next) = later.recv() => {
-                tracing::info!(address = ?next.local_addr().ok(), "the HTTP API has moved");
-                for (stream, from) in close(std::mem::replace(&mut listener, next)) {
-                    let (server, stopped) = (server.clone(), stopped.clone());
-                    let place = places.clone().enter(from);
-                    tokio::spawn(async move { server.run(stream, from, place.await, stopped).await });
-                }
+            Some(next) = later.recv() => next,
+            (accepted, room) = next_connection => {
+                start(accepted, room);
                 continue;
             }
-            accepted = accept(&listener) => accepted,
         };
-        let (stream, from) = accepted;
-        let place = tokio::select! {
-            () = &mut shutdown => break,
-            place = places.clone().enter(from) => place,
-        };
-        let (server, stopped) = (server.clone(), stopped.clone());
-        tokio::spawn(async move { server.run(stream, from, place, stopped).await });
+        tracing::info!(address = ?next.local_addr().ok(), "the HTTP API has moved");
+        for accepted in close(std::mem::replace(&mut listener, next)) {
+            start(accepted, None);
+        }
     }
     drop(listener);
     let _ = stop.send(true);

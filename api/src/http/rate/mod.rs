@@ -23,7 +23,8 @@ use super::code::Code;
 use super::connection::ClientAddress;
 use super::error::ApiError;
 use crate::api::{Api, ApiConfig};
-use addresses::{Addresses, Network};
+use addresses::Addresses;
+pub(super) use addresses::Network;
 use bucket::{Bucket, Rate};
 
 /// Capacity of each of the two address tables. Together they take less than 2 MiB.
