@@ -10,7 +10,7 @@
 //! | `attributes` | compact client attributes |
 //! | `persistence` | which sessions have replicated queues, and since when |
 //! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
-//! | `wills` | the recipients of a will |
+//! | `wills`, `candidates` | the recipients of a will; the members of large groups that can be one |
 //! | `query`, `listing` | routing and single rows; paginated lists |
 //! | `snapshot`, `backup` | the state as a file; as the items of a backup |
 //! | `recovery` | the first table of a recovered cluster |
@@ -25,6 +25,7 @@ mod attributes;
 mod backup;
 mod bans;
 mod bytes;
+mod candidates;
 mod counts;
 mod delayed;
 mod hash;

@@ -129,19 +129,15 @@ impl Table {
         }
     }
 
-    /// The share groups of a topic name, each with the members that can receive, in order of client identifier.
-    pub(super) fn for_each_share_group(
-        &self,
-        topic: &str,
-        mut visit: impl FnMut(&Arc<str>, Vec<ShareMember<'_>>),
-    ) {
-        self.subscribers.for_each_match(topic, |entry| {
-            for group in entry.groups() {
-                let able = group.members.iter().filter(|m| self.can_receive(m));
-                let members: Vec<_> = able.map(|m| self.share_member(entry, m)).collect();
-                visit(&group.share, members);
-            }
-        });
+    /// The member, unless it cannot receive.
+    pub(super) fn able_member<'a>(
+        &'a self,
+        entry: Entry<'a>,
+        member: &'a Member,
+    ) -> Option<ShareMember<'a>> {
+        #[cfg(test)]
+        super::tests::MEMBERS_VISITED.set(super::tests::MEMBERS_VISITED.get() + 1);
+        (self.can_receive(member)).then(|| self.share_member(entry, member))
     }
 
     /// Members of the share groups of a topic name, with their group, whether their nodes are up or

@@ -10,6 +10,7 @@ use raftmq_proto::v1::{self, ClientAttributes, Will};
 use rustc_hash::{FxHashMap, FxHasher};
 
 use super::attributes::{Attributes, ConnectionKinds};
+use super::candidates::Candidates;
 use super::sorted::{Position, Sorted};
 use super::subscribers::{Granted, Route};
 use super::{Epoch, NodeId, SessionId, bytes::of_session};
@@ -197,6 +198,8 @@ pub(super) struct Sessions {
     /// Without the subscriptions.
     bytes: u64,
     pub kinds: ConnectionKinds,
+    /// Every method that can change a session notes it here.
+    pub candidates: Candidates,
 }
 
 impl Default for Sessions {
@@ -209,6 +212,7 @@ impl Default for Sessions {
             persistent: 0,
             bytes: 0,
             kinds: ConnectionKinds::default(),
+            candidates: Candidates::default(),
         }
     }
 }
@@ -240,8 +244,9 @@ impl Sessions {
     pub fn get_mut(&mut self, client_id: &str) -> Option<&mut Session> {
         let hash = hash_of(client_id);
         let shard = Arc::make_mut(&mut self.shards[shard_at(hash)]);
-        let found = shard.find_mut(hash, |session| *session.client_id == *client_id);
-        found.map(Arc::make_mut)
+        let session = shard.find_mut(hash, |session| *session.client_id == *client_id)?;
+        self.candidates.note(&session.client_id);
+        Some(Arc::make_mut(session))
     }
 
     /// Changes a session and updates the indexes.
@@ -270,6 +275,7 @@ impl Sessions {
     /// Inserts a session, replacing any with the same client identifier. Returns the new session.
     pub fn insert(&mut self, session: Session) -> Arc<Session> {
         let (key, after, node) = (session.client_id.clone(), session.due_ms(), session.node);
+        self.candidates.note(&key);
         let session = Arc::new(session);
         let hash = hash_of(&key);
         let shard = Arc::make_mut(&mut self.shards[shard_at(hash)]);
@@ -302,6 +308,7 @@ impl Sessions {
         let shard = Arc::make_mut(&mut self.shards[shard_at(hash)]);
         let found = shard.find_entry(hash, |session| *session.client_id == *client_id);
         let (session, _) = found.ok()?.remove();
+        self.candidates.note(&session.client_id);
         self.order.remove(client_id);
         self.bytes -= of_session(&session);
         self.persistent -= usize::from(session.is_persistent);

@@ -22,6 +22,11 @@ pub(super) struct Group {
 }
 
 impl Group {
+    pub fn member(&self, client_id: &str) -> Option<&Member> {
+        let at = self.members.find(|known| (*known.client_id).cmp(client_id));
+        Some(&self.members[at.ok()?])
+    }
+
     /// Client identifiers of the members in their order.
     pub fn behind<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a Arc<str>> {
         let is_before = move |member: &Member| !is_behind(&member.client_id, from);

@@ -70,6 +70,15 @@ impl<T> Sorted<T> {
         chunks[from.chunk][from.at..].iter().chain(later)
     }
 
+    /// The item that has `rank` items before it. Takes one step for each chunk.
+    pub(super) fn nth(&self, mut rank: usize) -> Option<&T> {
+        self.chunks().iter().find_map(|items| {
+            let found = items.get(rank);
+            rank = rank.saturating_sub(items.len());
+            found
+        })
+    }
+
     /// Like [`slice::binary_search_by`].
     #[inline]
     pub(super) fn find(&self, order: impl Fn(&T) -> Ordering) -> Result<Position, Position> {
@@ -219,6 +228,7 @@ mod tests {
                 assert!(list.chunks().iter().all(|items| items.len() <= CHUNK_MAX));
                 if number % 50 == 0 {
                     assert!(list.iter().eq(&set));
+                    assert_eq!(list.nth(number), set.iter().nth(number));
                     assert!(list.iter_from(|n| *n < number).eq(set.range(number..)));
                 }
             }

@@ -23,6 +23,11 @@ mod snapshots;
 mod successors;
 mod wills;
 
+thread_local! {
+    /// The members of share groups that wills have looked at.
+    pub(super) static MEMBERS_VISITED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 /// A table with its log.
 #[derive(Clone, Default)]
 struct World {

@@ -6,7 +6,11 @@ use std::sync::Arc;
 use raftmq_mqtt::share::{self, Choice, Member};
 use raftmq_proto::v1::Message;
 
+use super::candidates::Candidates;
 use super::{NodeId, ShareMember, Table};
+
+/// A will visits every member of a group up to this size. Larger groups keep lists of their [`Candidates`].
+const SCANNED_MAX: usize = 32;
 
 /// A will that is to be published.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,23 +41,39 @@ pub struct ChosenMember {
 
 impl Table {
     /// Chooses the recipients of a will. `turn` differs for each will, which spreads wills over the members of a group.
-    pub(super) fn due_will(&self, message: Arc<Message>, turn: u64) -> DueWill {
+    pub(super) fn due_will(&mut self, message: Arc<Message>, turn: u64) -> DueWill {
         let up = self.nodes().filter(|(_, entry)| entry.is_up);
         let nodes: Vec<_> = up.map(|(id, _)| id).collect();
+        let mut candidates = std::mem::take(&mut self.sessions.candidates);
+        candidates.follow_nodes(&nodes);
+        let chosen = self.choose_members(&message.topic, turn, &mut candidates);
+        self.sessions.candidates = candidates;
         DueWill {
-            chosen: self.choose_members(&message.topic, turn),
+            chosen,
             nodes,
             message,
         }
     }
 
     /// Chooses one member of each group. The strategy is a setting of each node, so it cannot decide here.
-    fn choose_members(&self, topic: &str, turn: u64) -> Vec<ChosenMember> {
+    fn choose_members(&self, topic: &str, turn: u64, large: &mut Candidates) -> Vec<ChosenMember> {
         let mut chosen: Vec<ChosenMember> = Vec::new();
-        self.for_each_share_group(topic, |share, members| {
-            let candidates = share::candidates(members, |member| member.connected);
-            let member = Choice::in_turn(turn).among(&candidates);
-            chosen.extend(member.map(|member| chosen_member(share, member)));
+        self.subscribers.for_each_match(topic, |entry| {
+            for group in entry.groups() {
+                let member = if group.members.len() > SCANNED_MAX {
+                    let able = |client_id: &str| self.able_member(entry, group.member(client_id)?);
+                    large.choose(entry.filter, group, turn, able)
+                } else {
+                    let able = group
+                        .members
+                        .iter()
+                        .filter_map(|member| self.able_member(entry, member));
+                    let candidates =
+                        share::candidates(Vec::from_iter(able), |member| member.connected);
+                    Choice::in_turn(turn).among(&candidates).copied()
+                };
+                chosen.extend(member.map(|member| chosen_member(&group.share, &member)));
+            }
         });
         // The routing index has the groups in another order after it was read from a snapshot.
         chosen.sort_unstable_by(|one, other| one.group.cmp(&other.group));

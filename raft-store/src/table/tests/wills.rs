@@ -150,3 +150,71 @@ fn wills_of_a_restarted_node_are_assigned_to_one_node_that_is_up() {
         assert!(late[0].nodes.contains(&NodeId(1)));
     }
 }
+
+#[test]
+fn the_wills_of_a_large_group_visit_each_member_a_few_times() {
+    const MEMBERS: usize = 2_000;
+    let mut world = World::with_nodes(&[1, 2]);
+    let mut claims = Vec::new();
+    for client in (0..MEMBERS).map(|number| number.to_string()) {
+        let node = 1 + claims.len() as u64 % 2;
+        let (epoch, ..) = world.claim_with_will(node, &client, true, 60, Some(0));
+        world.subscribe(node, &client, epoch, "will", "group");
+        claims.push((client, epoch));
+    }
+    MEMBERS_VISITED.set(0);
+    let mut count = due(world.down(1, 2)).len();
+    for (client, epoch) in claims.iter().step_by(2) {
+        count += due(world.release(1, client, *epoch, false).1).len();
+    }
+    assert_eq!(count, MEMBERS);
+    assert!(
+        MEMBERS_VISITED.get() < 6 * MEMBERS,
+        "{}",
+        MEMBERS_VISITED.get()
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// All versions must choose the same member: the one that a scan of the whole group finds.
+    #[test]
+    fn a_large_group_chooses_as_a_scan_does(
+        steps in prop::collection::vec((0..40_u8, 0..60_u64, 1..=3_u64, any::<bool>()), 1..150),
+        are_connected in any::<bool>(),
+    ) {
+        use raftmq_mqtt::share::{Choice, candidates};
+        let mut world = World::with_nodes(&[1, 2, 3]);
+        for number in 0..60 {
+            let (node, client) = (1 + number % 3, number.to_string());
+            let (epoch, ..) = world.claim_with_will(node, &client, true, 60, Some(0));
+            world.subscribe(node, &client, epoch, "will", "group");
+            if !are_connected {
+                world.release(node, &client, epoch, true);
+            }
+        }
+        for (step, number, node, flag) in steps {
+            let client = number.to_string();
+            let epoch = world.table.session(&client).map_or(0, |session| session.epoch.0);
+            let node = if world.table.is_node_up(NodeId(node)) { node } else { 1 };
+            match step {
+                0 => _ = world.down(1, 3),
+                1 => _ = world.up(3, world.index),
+                2..=12 => _ = world.claim_with_will(node, &client, step == 2, 60, Some(0)),
+                13..=15 => _ = world.claim_with_will(node, &client, false, 0, Some(0)),
+                16..=22 => _ = world.subscribe(1, &client, epoch, "will", "group"),
+                _ => _ = world.release(1, &client, epoch, flag),
+            }
+            let turn = world.index;
+            let will = world.table.due_will(Arc::new(message("will", "gone")), turn);
+            let table = &world.table;
+            let able = table.share_members("will", "group").filter(|member| {
+                table.is_node_up(member.node) || world.session(member.client_id).is_persistent
+            });
+            let scanned = candidates(Vec::from_iter(able), |member| member.connected);
+            let expected = Choice::in_turn(turn).among(&scanned).map(|member| &**member.client_id);
+            prop_assert_eq!(names(&will), Vec::from_iter(expected));
+        }
+    }
+}
