@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use raftmq_mqtt::budget::{Budget, Part};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use crate::http::bookmarks::Bookmarks;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::page::Consistency;
@@ -153,6 +154,8 @@ struct Inner {
     listeners: Arc<Semaphore>,
     comparing: Semaphore,
     rate_limits: RateLimits,
+    retained_bookmarks: Bookmarks<String>,
+    delayed_bookmarks: Bookmarks<(u64, u64)>,
 }
 
 /// The parts of an [`Api`].
@@ -210,6 +213,8 @@ impl Api {
         let inner = Inner {
             listeners: Arc::new(Semaphore::new(parts.config.max_listeners)),
             rate_limits: RateLimits::new(&parts.config),
+            retained_bookmarks: Bookmarks::default(),
+            delayed_bookmarks: Bookmarks::default(),
             config: RwLock::new(Arc::new(parts.config)),
             replicated: parts.replicated,
             identity: parts.identity,
@@ -250,6 +255,14 @@ impl Api {
     /// The rate limits, fixed at startup.
     pub(crate) fn rate_limits(&self) -> &RateLimits {
         &self.inner.rate_limits
+    }
+
+    pub(crate) fn retained_bookmarks(&self) -> &Bookmarks<String> {
+        &self.inner.retained_bookmarks
+    }
+
+    pub(crate) fn delayed_bookmarks(&self) -> &Bookmarks<(u64, u64)> {
+        &self.inner.delayed_bookmarks
     }
 
     pub(crate) fn replicated(&self) -> &dyn ReplicatedView {

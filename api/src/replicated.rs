@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
-    table::{Ban, BanOf},
+    table::{Ban, BanOf, Direction, Lists},
 };
 
 use crate::cleanup::{CleanupError, OfflineChange, QueuePiece};
@@ -34,32 +34,49 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn applied_index(&self) -> u64;
     /// All nodes that the table knows, in ascending order of identifier.
     fn nodes(&self) -> Vec<KnownNode>;
+    /// The sizes and last changes of the lists.
+    fn lists(&self) -> Lists;
+    /// The number of subscriptions in a scope.
+    fn subscription_count(&self, scope: &SubscriptionScope) -> usize;
     /// One client's session.
     fn session(&self, client_id: &str) -> Option<KnownSession>;
-    /// At most `count` sessions following `after`, in ascending order of client identifier.
-    fn sessions_after(&self, after: Option<&str>, count: usize) -> Vec<KnownSession>;
+    /// At most `count` sessions following `after`, in order of client identifier.
+    fn sessions_after(
+        &self,
+        direction: Direction,
+        after: Option<&str>,
+        count: usize,
+    ) -> Vec<KnownSession>;
     /// Scans `count` sessions following `after`, in the same order, and returns the ones that are not on `nodes`.
     fn sessions_elsewhere(
         &self,
         nodes: &BTreeSet<u64>,
+        direction: Direction,
         after: Option<&str>,
         count: usize,
     ) -> SessionPiece;
-    /// At most `count` subscriptions following `after`, in ascending order of (client identifier, filter, share group).
+    /// At most `count` subscriptions following `after`, in order of (client identifier, filter, share group).
     /// A short piece need not be the last: check [`SubscriptionPiece::next`].
     fn subscriptions_after(
         &self,
         scope: &SubscriptionScope,
+        direction: Direction,
         after: Option<&SubscriptionPlace>,
         count: usize,
     ) -> SubscriptionPiece;
-    /// At most `count` routes following `after`, in ascending order of (filter, node).
-    fn routes_after(&self, after: Option<&(String, u64)>, count: usize) -> Vec<(String, u64)>;
-    /// At most `count` routes whose filter matches a topic name, in ascending order of (filter, node),
+    /// At most `count` routes following `after`, in order of (filter, node).
+    fn routes_after(
+        &self,
+        direction: Direction,
+        after: Option<&(String, u64)>,
+        count: usize,
+    ) -> Vec<(String, u64)>;
+    /// At most `count` routes whose filter matches a topic name, in order of (filter, node),
     /// following `after`.
     fn routes_matching(
         &self,
         topic: &str,
+        direction: Direction,
         after: Option<&(String, u64)>,
         count: usize,
     ) -> Vec<(String, u64)>;
@@ -72,9 +89,15 @@ pub trait ReplicatedView: Send + Sync + 'static {
         client_id: &str,
         epoch: u64,
     ) -> BoxFuture<'_, Result<bool, ReplicationError>>;
-    /// Scans up to `count` retained messages following `after`, in ascending order of topic, and returns the ones that
+    /// Scans up to `count` retained messages following `after`, in order of topic, and returns the ones that
     /// match `filter`, even if they have expired.
-    fn retained_after(&self, filter: &str, after: Option<&str>, count: usize) -> RetainedPiece;
+    fn retained_after(
+        &self,
+        filter: &str,
+        direction: Direction,
+        after: Option<&str>,
+        count: usize,
+    ) -> RetainedPiece;
     /// The retained message of a topic, also when it has expired.
     fn retained(&self, topic: &str) -> Option<KnownRetained>;
     /// Deletes the retained message of a topic. Completes when the command is committed and applied here.
@@ -107,7 +130,12 @@ pub trait ReplicatedView: Send + Sync + 'static {
         order: Option<DrainOrder>,
     ) -> BoxFuture<'_, Result<(), DrainRefusal>>;
     /// At most `count` bans following `after`, in order of (kind, target).
-    fn bans_after(&self, after: Option<(BanOf, &str)>, count: usize) -> Vec<Arc<Ban>>;
+    fn bans_after(
+        &self,
+        direction: Direction,
+        after: Option<(BanOf, &str)>,
+        count: usize,
+    ) -> Vec<Arc<Ban>>;
     /// Adds a ban. Completes when every serving node enforces it.
     fn set_ban(&self, ban: Ban) -> BoxFuture<'_, Result<(), BanRefusal>>;
     /// Lifts a ban, and returns whether it existed.
@@ -229,7 +257,7 @@ pub struct KnownSession {
 /// The matches in one piece of the sessions.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SessionPiece {
-    /// In ascending order of client identifier.
+    /// In order of client identifier.
     pub found: Vec<KnownSession>,
     /// The client identifier after which the next piece begins; `None` for the last piece.
     pub next: Option<String>,
@@ -238,7 +266,7 @@ pub struct SessionPiece {
 /// The matches in one piece of the retained messages.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RetainedPiece {
-    /// In ascending order of topic.
+    /// In order of topic.
     pub found: Vec<KnownRetained>,
     /// The topic after which the next piece begins; `None` for the last piece.
     pub next: Option<String>,
@@ -288,11 +316,15 @@ impl KnownRetained {
         self.topic.len() + self.payload.len() + self.client_id.len() + properties
     }
 
+    /// When it expires, Unix milliseconds; `None`: it never does.
+    pub fn expires_at_ms(&self) -> Option<u64> {
+        let lifetime_ms = u64::from(self.properties.expiry_seconds?) * 1_000;
+        Some(self.received_at_ms.saturating_add(lifetime_ms))
+    }
+
     /// Seconds until it expires, 0 when it has; `None`: it never does.
     pub fn seconds_left(&self, now_ms: u64) -> Option<u64> {
-        let lifetime_ms = u64::from(self.properties.expiry_seconds?) * 1_000;
-        let expires_at_ms = self.received_at_ms.saturating_add(lifetime_ms);
-        Some(expires_at_ms.saturating_sub(now_ms).div_ceil(1_000))
+        Some(self.expires_at_ms()?.saturating_sub(now_ms).div_ceil(1_000))
     }
 }
 
@@ -307,7 +339,7 @@ pub enum SubscriptionScope {
     Filter(String),
     /// Subscriptions whose filter matches this topic name.
     Matching(String),
-    /// All subscriptions, but in ascending order of (filter, client identifier, share group).
+    /// All subscriptions, but in order of (filter, client identifier, share group). Only the filters can descend.
     AllByFilter,
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod access;
 pub(crate) mod administrator;
 pub(crate) mod auth;
 pub(crate) mod body;
+pub(crate) mod bookmarks;
 mod client_address;
 pub(crate) mod code;
 pub(crate) mod connection;

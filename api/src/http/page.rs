@@ -26,12 +26,26 @@ pub(crate) struct Page<K, R> {
     /// A page that reaches this memory ends early, and its cursor continues from there.
     bytes_max: usize,
     count_all: bool,
-    /// Whether the rows are offered in the order of the page.
-    is_in_order: bool,
+    /// The total, if it need not be counted.
+    known_total: Option<u64>,
+    offered: Offered,
+    /// Whether a row was offered whose value sorts behind all of a full page.
+    is_passed: bool,
     rows: BinaryHeap<Row<K, R>>,
     bytes: usize,
     more: bool,
     selected: u64,
+}
+
+/// The order in which a page gets its rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Offered {
+    /// Any order.
+    Unordered,
+    /// The values are in the order of the page, but not the rows that have the same value.
+    ByValue,
+    /// The order of the page.
+    InOrder,
 }
 
 impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
@@ -59,7 +73,11 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
             limit,
             bytes_max,
             count_all: false,
-            is_in_order: order.is_of_table(),
+            known_total: None,
+            offered: order
+                .in_table()
+                .map_or(Offered::Unordered, |_| Offered::InOrder),
+            is_passed: false,
             rows: BinaryHeap::new(),
             bytes: 0,
             more: false,
@@ -67,11 +85,22 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
         }
     }
 
-    /// Promises that the rows are offered in the order of the page, although that is not the order of the table.
-    pub(crate) fn in_order(self) -> Self {
-        Self {
-            is_in_order: true,
-            ..self
+    /// Promises an order of the rows, although the page is not sorted by the table's key.
+    pub(crate) fn offered(self, offered: Offered) -> Self {
+        Self { offered, ..self }
+    }
+
+    /// Takes the total from a count that is kept, so that the page can end early.
+    pub(crate) fn with_total(mut self, total: impl FnOnce() -> usize) -> Self {
+        self.known_total = std::mem::take(&mut self.count_all).then(|| total() as u64);
+        self
+    }
+
+    /// The direction in which to read the table.
+    pub(crate) fn direction(&self) -> Direction {
+        match self.sorting {
+            Sorting::ByKey(direction) => direction,
+            Sorting::ByValue(_) => Direction::Ascending,
         }
     }
 
@@ -87,13 +116,18 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
         after.map(|(_, key)| key)
     }
 
-    fn ends_early(&self) -> bool {
-        self.is_in_order && !self.count_all
+    /// Whether the reader has to begin with the first row that has the cursor's value.
+    pub(crate) fn is_offered_by_value(&self) -> bool {
+        self.offered == Offered::ByValue
     }
 
-    /// Whether further rows make no difference, if they are offered in the order of the table.
+    fn ends_early(&self) -> bool {
+        self.offered != Offered::Unordered && !self.count_all
+    }
+
+    /// Whether further rows make no difference, if they are offered as promised.
     pub(crate) fn is_complete(&self) -> bool {
-        self.more && self.ends_early()
+        self.more && self.ends_early() && (self.offered == Offered::InOrder || self.is_passed)
     }
 
     /// Offers a row of about `bytes` bytes. The page keeps the row if it sorts among the first.
@@ -107,6 +141,11 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
         };
         if self.after.as_ref().is_some_and(is_before) {
             return;
+        }
+        if self.more && self.offered == Offered::ByValue {
+            let is_behind =
+                |last: &Row<K, R>| sorting.compare((&value, &key), (&last.value, &key)).is_gt();
+            self.is_passed |= self.rows.peek().is_some_and(is_behind);
         }
         self.bytes += bytes;
         self.rows.push(Row {
@@ -126,7 +165,7 @@ impl<K: Ord + Serialize + DeserializeOwned, R> Page<K, R> {
 
     /// The rows, with the next cursor and the total.
     pub(crate) fn finish(self) -> Finished<R> {
-        let total = self.count_all.then_some(self.selected);
+        let total = self.known_total.or(self.count_all.then_some(self.selected));
         let last = self.rows.peek().filter(|_| self.more);
         let next_cursor = last.and_then(|last| match &self.sort {
             None => encode_cursor(&last.key),

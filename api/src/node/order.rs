@@ -1,31 +1,11 @@
 //! The order of a list: by one of its fields, in one of two directions.
 
-use std::cmp::Ordering;
+pub use raftmq_store::table::Direction;
 
 /// A field by which a list can be sorted. The default is the order in which the replicated table has the rows.
 pub trait OrderField: Copy + Default + PartialEq + 'static {
     /// All fields, with their names in the HTTP API.
     const NAMED: &'static [(&'static str, Self)];
-}
-
-/// Which end of a sorted list comes first.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Direction {
-    /// The smallest value.
-    #[default]
-    Ascending,
-    /// The largest value.
-    Descending,
-}
-
-impl Direction {
-    /// The order of two values whose natural order is `ordering`.
-    pub(crate) fn of(self, ordering: Ordering) -> Ordering {
-        match self {
-            Self::Ascending => ordering,
-            Self::Descending => ordering.reverse(),
-        }
-    }
 }
 
 /// The order of a list.
@@ -59,6 +39,11 @@ impl<F: OrderField> Order<F> {
         };
         let named = F::NAMED.iter().find(|(_, field)| *field == self.field);
         format!("{sign}{}", named.map_or("", |(name, _)| name))
+    }
+
+    /// The direction in which the table has the rows in this order; `None` if it has them in neither.
+    pub fn in_table(self) -> Option<Direction> {
+        (self.field == F::default()).then_some(self.direction)
     }
 
     /// Whether it is the order of the replicated table.

@@ -71,7 +71,7 @@ impl PageBuilder {
         }
     }
 
-    /// Whether further rows make no difference, if they are offered in ascending order of client identifier.
+    /// Whether further rows make no difference, if they are offered in the [direction](ClientQuery::direction).
     pub fn is_complete(&self) -> bool {
         self.more && self.query.ends_early()
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::{ClientFilter, ClientOrder, ClientPlace, ClientRow};
+use super::{ClientFilter, ClientOrder, ClientPlace, ClientRow, Direction};
 
 /// The placeholder for a missing username, in responses and in filters.
 pub(crate) const NO_USERNAME: &str = "undefined";
@@ -55,9 +55,14 @@ impl ClientQuery {
         after.map(|place| place.client_id.as_str())
     }
 
-    /// Whether a scan in the order of the table can stop at a full page.
+    /// The direction in which to read the table.
+    pub fn direction(&self) -> Direction {
+        self.order.in_table().unwrap_or_default()
+    }
+
+    /// Whether a scan in that direction can stop at a full page.
     pub(super) fn ends_early(&self) -> bool {
-        self.order.is_of_table() && !self.count_all
+        self.order.in_table().is_some() && !self.count_all
     }
 
     /// Whether the conditions or the order need live state from the sessions' nodes.

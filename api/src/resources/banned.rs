@@ -265,13 +265,16 @@ fn whom(named_as: As, who: &str) -> Result<String, ApiError> {
 
 async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, ApiError> {
     let order = query.sort::<BanField>()?;
-    let mut page: Page<Key, Arc<Ban>> = Page::new(&query, order)?;
-    let mut after = page.read_after().map(|key| (key.0.of(), key.1.clone()));
+    let page: Page<Key, Arc<Ban>> = Page::new(&query, order)?;
     api.freshen(query.consistency()?).await?;
+    let mut page = page.with_total(|| api.replicated().lists().bans);
+    let mut after = page.read_after().map(|key| (key.0.of(), key.1.clone()));
     let applied_index = Some(api.replicated().applied_index());
     loop {
         let behind = after.as_ref().map(|(of, who)| (*of, who.as_str()));
-        let bans = api.replicated().bans_after(behind, PIECE_ROWS);
+        let bans = api
+            .replicated()
+            .bans_after(page.direction(), behind, PIECE_ROWS);
         let is_last = bans.len() < PIECE_ROWS;
         after = bans.last().map(|ban| (ban.of, ban.who.to_string()));
         for ban in bans {

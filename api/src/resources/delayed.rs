@@ -14,10 +14,12 @@ use serde::Serialize;
 
 use super::topics::{plain_filter, topic_name};
 use crate::api::Api;
+use crate::http::bookmarks::List;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
+use crate::node::Direction;
 use crate::openapi::{Header, Operation, TOPIC_FILTER, TOPIC_NAME, query};
 use crate::replicated::{KnownDelayed, PIECE_ROWS};
 use crate::router::Endpoints;
@@ -138,35 +140,48 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
         .text("topic_filter")
         .unwrap_or_else(|| "#".into());
     plain_filter(&filter)?;
-    let mut to_skip: u64 = parameters.number("offset")?.unwrap_or(0);
+    let offset: u64 = parameters.number("offset")?.unwrap_or(0);
     let limit = parameters.bounded("limit")? as usize;
     let count_all = parameters.total()?;
     api.freshen(parameters.consistency()?).await?;
     let applied_index = Some(api.replicated().applied_index());
-    let (mut page, mut total) = (Page::default(), 0);
+    let list = List {
+        filter: filter.clone(),
+        direction: Direction::Ascending,
+        changed_at: api.replicated().lists().delayed_changed_at,
+    };
+    // A delayed message leaves the list only by a log entry, so the time does not matter.
+    let mut mark = api.delayed_bookmarks().find(list, offset, 0);
+    let reads_all = count_all && mark.total.is_none();
+    let (mut page, mut seen) = (Page::default(), mark.offset);
     let mut bytes_left = api.config().message_page_bytes();
-    each(&api, None, |message| {
+    each(&api, mark.after, |message| {
         if !topic::matches(&filter, &message.topic) {
             return ControlFlow::Continue(());
         }
-        total += 1;
-        if to_skip > 0 {
-            to_skip -= 1;
-        } else if page.items.len() < limit && bytes_left > 0 {
+        seen += 1;
+        if seen <= offset {
+            return ControlFlow::Continue(());
+        }
+        if page.items.len() < limit && bytes_left > 0 {
             bytes_left = bytes_left.saturating_sub(message.topic.len() + message.client_id.len());
             page.items.push(Item::new(api.own_id(), &message));
+            (mark.offset, mark.after) = (seen, Some((message.due_ms, message.id)));
         } else {
             page.has_more = true;
         }
-        match page.has_more && !count_all {
+        match page.has_more && !reads_all {
             true => ControlFlow::Break(()),
             false => ControlFlow::Continue(()),
         }
     })
     .await;
+    mark.total = mark.total.or(reads_all.then_some(seen));
+    let total = mark.total.filter(|_| count_all);
+    api.delayed_bookmarks().keep(mark);
     let qualifiers = Qualifiers {
         applied_index,
-        total: count_all.then_some(total),
+        total,
         ..Default::default()
     };
     Ok(qualifiers.attach(reply::json(&page)))

@@ -19,6 +19,7 @@ use crate::http::error::ApiError;
 use crate::http::page::Consistency;
 use crate::http::parameters::Parameters;
 use crate::http::reply;
+use crate::node::Direction;
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::replicated::{PIECE_RETAINED, PIECE_ROWS};
 use crate::router::Endpoints;
@@ -131,7 +132,12 @@ async fn retained(State(api): State<Api>, parameters: Parameters) -> Result<Resp
     let mut deletion = Deletion::begin(&api, &parameters).await?;
     let (table, mut after) = (api.replicated(), None);
     loop {
-        let piece = table.retained_after(&deletion.filter, after.as_deref(), PIECE_RETAINED);
+        let piece = table.retained_after(
+            &deletion.filter,
+            Direction::Ascending,
+            after.as_deref(),
+            PIECE_RETAINED,
+        );
         let (mut found, now_ms) = (piece.found, time::now_ms());
         found.retain(|message| message.seconds_left(now_ms) != Some(0));
         if !deletion.done.dry_run {

@@ -16,6 +16,7 @@ use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
+use crate::node::Direction;
 use crate::openapi::{Header, Operation, query};
 use crate::replicated::PIECE_ROWS;
 use crate::router::Endpoints;
@@ -148,7 +149,9 @@ async fn found(api: &Api, wanted: &Wanted) -> Vec<Arc<Ban>> {
     let mut after: Option<Arc<str>> = None;
     loop {
         let behind = after.as_deref().map(|who| (BanOf::Client, who));
-        let bans = api.replicated().bans_after(behind, PIECE_ROWS);
+        let bans = api
+            .replicated()
+            .bans_after(Direction::Ascending, behind, PIECE_ROWS);
         let last = bans.last().filter(|ban| ban.of == BanOf::Client);
         after = last
             .filter(|_| bans.len() == PIECE_ROWS)

@@ -12,7 +12,10 @@ use std::sync::Arc;
 
 use super::client_json::ShownClient;
 use crate::api::{Api, Asked, Member};
-use crate::node::{ClientPage, ClientPlace, ClientQuery, ClientRow, Node, PageBuilder, merge};
+use crate::node::{
+    ClientFilter, ClientOrder, ClientPage, ClientPlace, ClientQuery, ClientRow, Direction, Node,
+    PageBuilder, merge,
+};
 use crate::replicated::{PIECE_SESSIONS, SessionPiece};
 
 /// A page, and where the next one begins.
@@ -37,16 +40,16 @@ pub(super) async fn read(api: &Api, query: ClientQuery) -> Listing {
 }
 
 async fn by_table(api: &Api, query: ClientQuery) -> Listing {
-    let page = page_from_table(api, &query, &Sessions::All).await;
-    let last = page.rows.last();
-    let next = last.filter(|_| page.more).map(|row| query.order.place(row));
-    // An empty page requests no rows, but the query still finds the unreachable nodes.
-    let until = last.map_or_else(String::new, |row| row.client_id.clone());
-    let live = ClientQuery {
-        until: Some(until).filter(|_| query.order.is_of_table()),
-        count_all: false,
+    let is_counted = query.count_all && query.filter == ClientFilter::default();
+    let total = is_counted.then(|| api.replicated().lists().sessions as u64);
+    let of_table = ClientQuery {
+        count_all: query.count_all && !is_counted,
         ..query.clone()
     };
+    let page = page_from_table(api, &of_table, &Sessions::All).await;
+    let last = page.rows.last();
+    let next = last.filter(|_| page.more).map(|row| query.order.place(row));
+    let live = live_query(api, &query, &page.rows);
     let answers = ask(api, &live, api.members()).await;
     if !answers.unreachable.is_empty() && query.filter.connected.is_some() {
         return by_nodes(api, &query, answers.answering).await;
@@ -67,8 +70,31 @@ async fn by_table(api: &Api, query: ClientQuery) -> Listing {
         rows: rows.filter(|client| is_wanted(&client.row)).collect(),
         next,
         unreachable: answers.unreachable,
-        total: page.total,
+        total: total.or(page.total),
     }
+}
+
+/// The query for the live state of `rows`. It names their range where the order has one, so that no node reads beyond.
+fn live_query(api: &Api, query: &ClientQuery, rows: &[ClientRow]) -> ClientQuery {
+    let mut live = ClientQuery {
+        count_all: false,
+        ..query.clone()
+    };
+    // An empty page requests no rows, but the query still finds the unreachable nodes.
+    let id = |row: Option<&ClientRow>| row.map_or_else(String::new, |row| row.client_id.clone());
+    match query.order.in_table() {
+        Some(Direction::Ascending) => live.until = Some(id(rows.last())),
+        // Nodes of older versions understand a range only in ascending order.
+        Some(Direction::Descending) => {
+            let below =
+                (api.replicated()).sessions_after(Direction::Descending, Some(&id(rows.last())), 1);
+            live.order = ClientOrder::default();
+            live.after = below.first().map(|session| live.order.place(&session.row));
+            live.until = Some(id(rows.first()));
+        }
+        None => {}
+    }
+    live
 }
 
 /// Lets the nodes select the rows, because only they know the queues of connected clients. Omits sessions
@@ -205,16 +231,18 @@ impl Sessions<'_> {
     }
 
     /// The piece of the table following `after`.
-    fn piece(&self, api: &Api, after: Option<&str>) -> SessionPiece {
+    fn piece(&self, api: &Api, direction: Direction, after: Option<&str>) -> SessionPiece {
         let table = api.replicated();
         match self {
             Self::All => {
-                let found = table.sessions_after(after, PIECE_SESSIONS);
+                let found = table.sessions_after(direction, after, PIECE_SESSIONS);
                 let last = found.last().filter(|_| found.len() == PIECE_SESSIONS);
                 let next = last.map(|session| session.row.client_id.clone());
                 SessionPiece { found, next }
             }
-            Self::Elsewhere(nodes) => table.sessions_elsewhere(nodes, after, PIECE_SESSIONS),
+            Self::Elsewhere(nodes) => {
+                table.sessions_elsewhere(nodes, direction, after, PIECE_SESSIONS)
+            }
         }
     }
 }
@@ -229,7 +257,7 @@ async fn page_from_table(api: &Api, query: &ClientQuery, sessions: &Sessions<'_>
     }
     let mut after = query.read_after().map(str::to_owned);
     loop {
-        let piece = sessions.piece(api, after.as_deref());
+        let piece = sessions.piece(api, query.direction(), after.as_deref());
         let rows = piece.found.into_iter();
         let rows = rows.filter_map(|session| sessions.take(session.row, query));
         rows.for_each(|row| page.offer(row));

@@ -17,7 +17,7 @@ use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::integer;
 use crate::http::reply;
-use crate::node::NodeError;
+use crate::node::{Direction, NodeError};
 use crate::openapi::{Operation, TOPIC_FILTER, TOPIC_FILTERS, Text};
 use crate::replicated::{PIECE_ROWS, SubscriptionScope};
 use crate::router::Endpoints;
@@ -203,9 +203,12 @@ fn shares(api: &Api, client_id: &str, filter: &str) -> Vec<Arc<str>> {
     let scope = SubscriptionScope::Client(client_id.to_owned());
     let (mut shares, mut after) = (Vec::new(), None);
     loop {
-        let piece = api
-            .replicated()
-            .subscriptions_after(&scope, after.as_ref(), PIECE_ROWS);
+        let piece = api.replicated().subscriptions_after(
+            &scope,
+            Direction::Ascending,
+            after.as_ref(),
+            PIECE_ROWS,
+        );
         let found = piece.rows.into_iter().filter(|row| *row.filter == *filter);
         shares.extend(found.filter_map(|row| row.share));
         after = piece.next;

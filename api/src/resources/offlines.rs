@@ -17,7 +17,7 @@ use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
-use crate::node::{ClientField, ClientFilter, ClientQuery};
+use crate::node::{ClientField, ClientFilter, ClientQuery, Direction};
 use crate::openapi::{Header, Operation};
 use crate::replicated::{KnownSession, PIECE_SESSIONS, ReplicationError};
 use crate::router::Endpoints;
@@ -97,9 +97,9 @@ async fn end(State(api): State<Api>, parameters: Parameters) -> Result<Response,
     let mut ended = Ended::default();
     let mut after: Option<String> = None;
     loop {
-        let sessions = api
-            .replicated()
-            .sessions_after(after.as_deref(), PIECE_SESSIONS);
+        let sessions =
+            api.replicated()
+                .sessions_after(Direction::Ascending, after.as_deref(), PIECE_SESSIONS);
         let is_last_piece = sessions.len() < PIECE_SESSIONS;
         after = sessions.last().map(|session| session.row.client_id.clone());
         let matching = sessions.into_iter().filter(|s| query.selects(&s.row));

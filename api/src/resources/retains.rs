@@ -15,11 +15,12 @@ use serde::Serialize;
 use super::topics::{plain_filter, topic_name};
 use crate::api::{Api, ApiConfig};
 use crate::http;
+use crate::http::bookmarks::List;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
 use crate::http::parameters::Parameters;
 use crate::http::reply::{self, Qualifiers};
-use crate::node::{Order, OrderField, PublishProperties, UserProperty};
+use crate::node::{Direction, Order, OrderField, PublishProperties, UserProperty};
 use crate::openapi::{Header, Operation, TOPIC_FILTER, TOPIC_NAME, Text, query};
 use crate::replicated::{KnownRetained, PIECE_RETAINED, ReplicationError};
 use crate::router::Endpoints;
@@ -284,9 +285,12 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
         count_all,
         ..PageBuilder::new(offset, limit, api.config().message_page_bytes())
     };
-    let builder = match order.is_of_table() {
-        true => read(&api, &filter, builder).await,
-        false => sorted(&api, &filter, order, builder).await?,
+    // Downwards the table cannot skip the topics that fail behind a `+`.
+    let is_in_table =
+        |direction: &Direction| *direction == Direction::Ascending || !filter.contains('+');
+    let builder = match order.in_table().filter(is_in_table) {
+        Some(direction) => read(&api, &filter, direction, builder).await?,
+        None => sorted(&api, &filter, order, builder).await?,
     };
     let qualifiers = Qualifiers {
         applied_index,
@@ -296,19 +300,54 @@ async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response
     Ok(qualifiers.attach(reply::json(&builder.page)))
 }
 
-async fn read(api: &Api, filter: &str, mut builder: PageBuilder) -> PageBuilder {
-    let now_ms = time::now_ms();
-    each(api, filter, |message| builder.offer(message, now_ms)).await;
-    builder
+/// Reads the table in its own order, from the end of an earlier page if that is still valid.
+async fn read(
+    api: &Api,
+    filter: &str,
+    direction: Direction,
+    mut builder: PageBuilder,
+) -> Result<PageBuilder, ApiError> {
+    let (offset, now_ms) = (builder.to_skip, time::now_ms());
+    if direction == Direction::Descending {
+        builder.limit = builder.limit.min(SORTED_MAX - sorted_offset(offset)?);
+    }
+    let list = List {
+        filter: filter.to_owned(),
+        direction,
+        changed_at: api.replicated().lists().retained_changed_at,
+    };
+    let mut mark = api.retained_bookmarks().find(list, offset, now_ms);
+    (builder.to_skip, builder.total) = (offset - mark.offset, mark.offset);
+    builder.count_all &= mark.total.is_none();
+    each(api, filter, direction, mark.after.clone(), |message| {
+        if let Some(end_ms) = message.expires_at_ms().filter(|end_ms| *end_ms > now_ms) {
+            mark.valid_ms.end = mark.valid_ms.end.min(end_ms);
+        }
+        builder.offer(message, now_ms)
+    })
+    .await;
+    if let Some(last) = builder.page.items.last() {
+        mark.offset = offset + builder.page.items.len() as u64;
+        mark.after = Some(last.topic.clone());
+    }
+    mark.total = mark.total.or(builder.count_all.then_some(builder.total));
+    builder.total = mark.total.unwrap_or_default();
+    api.retained_bookmarks().keep(mark);
+    Ok(builder)
 }
 
-/// Passes the messages that match a filter to `offer`, in topic order, until it returns `Break`.
-async fn each(api: &Api, filter: &str, mut offer: impl FnMut(KnownRetained) -> ControlFlow<()>) {
-    let mut after = None;
+/// Passes the messages that match a filter and follow `after` to `offer`, until it returns `Break`.
+async fn each(
+    api: &Api,
+    filter: &str,
+    direction: Direction,
+    mut after: Option<String>,
+    mut offer: impl FnMut(KnownRetained) -> ControlFlow<()>,
+) {
     loop {
-        let piece = api
-            .replicated()
-            .retained_after(filter, after.as_deref(), PIECE_RETAINED);
+        let piece =
+            api.replicated()
+                .retained_after(filter, direction, after.as_deref(), PIECE_RETAINED);
         let seen = piece.found.into_iter().try_for_each(&mut offer);
         after = piece.next;
         if seen.is_break() || after.is_none() {
@@ -325,15 +364,13 @@ async fn sorted(
     order: Order<RetainedField>,
     mut builder: PageBuilder,
 ) -> Result<PageBuilder, ApiError> {
-    let offset = usize::try_from(std::mem::take(&mut builder.to_skip)).ok();
-    let offset = offset.filter(|offset| *offset < SORTED_MAX);
-    let offset = offset.ok_or_else(|| sorted_end(SORTED_MAX))?;
+    let offset = sorted_offset(std::mem::take(&mut builder.to_skip))?;
     let end = offset.saturating_add(builder.limit).min(SORTED_MAX);
     let now_ms = time::now_ms();
     let bytes_max = ApiConfig::row_page_bytes(&api.config().budget);
     let mut first = http::page::Page::<String, String>::first(order, end, bytes_max);
     let mut total = 0;
-    each(api, filter, |message| {
+    each(api, filter, Direction::Ascending, None, |message| {
         if message.seconds_left(now_ms) != Some(0) {
             total += 1;
             let value = match order.field {
@@ -364,6 +401,13 @@ async fn sorted(
     builder.page.has_more |= total > sorted as u64;
     builder.total = total;
     Ok(builder)
+}
+
+fn sorted_offset(offset: u64) -> Result<usize, ApiError> {
+    let offset = usize::try_from(offset)
+        .ok()
+        .filter(|offset| *offset < SORTED_MAX);
+    offset.ok_or_else(|| sorted_end(SORTED_MAX))
 }
 
 fn sorted_end(messages: usize) -> ApiError {

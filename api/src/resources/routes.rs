@@ -79,22 +79,22 @@ impl OrderField for RouteField {
     ];
 }
 
-/// Reads the piece of the list that follows a route.
-type ReadPiece<'a> = dyn Fn(Option<&(String, u64)>) -> Vec<(String, u64)> + Send + Sync + 'a;
-
-/// Responds with one page and the next cursor. `piece` returns at most [`PIECE_ROWS`] rows.
-async fn answer(
-    api: &Api,
-    query: &Parameters,
-    piece: &ReadPiece<'_>,
-) -> Result<Response, ApiError> {
+/// Responds with one page of all routes, or of those that match `topic`, and the next cursor.
+async fn answer(api: &Api, query: &Parameters, topic: Option<&str>) -> Result<Response, ApiError> {
     let order = query.sort::<RouteField>()?;
     let mut page: Page<(String, u64), (String, u64)> = Page::new(query, order)?;
-    let mut after = page.read_after().cloned();
     api.freshen(query.consistency()?).await?;
-    let applied_index = Some(api.replicated().applied_index());
+    let table = api.replicated();
+    let applied_index = Some(table.applied_index());
+    if topic.is_none() {
+        page = page.with_total(|| table.lists().routes);
+    }
+    let (direction, mut after) = (page.direction(), page.read_after().cloned());
     loop {
-        let routes = piece(after.as_ref());
+        let routes = match topic {
+            None => table.routes_after(direction, after.as_ref(), PIECE_ROWS),
+            Some(topic) => table.routes_matching(topic, direction, after.as_ref(), PIECE_ROWS),
+        };
         let is_last = routes.len() < PIECE_ROWS;
         after = routes.last().cloned();
         for route in routes {
@@ -123,8 +123,7 @@ async fn answer(
 }
 
 async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, ApiError> {
-    let piece = |after: Option<&_>| api.replicated().routes_after(after, PIECE_ROWS);
-    answer(&api, &query, &piece).await
+    answer(&api, &query, None).await
 }
 
 async fn of_topic(
@@ -133,6 +132,5 @@ async fn of_topic(
     query: Parameters,
 ) -> Result<Response, ApiError> {
     let topic = topic_name(&topic)?;
-    let piece = |after: Option<&_>| api.replicated().routes_matching(topic, after, PIECE_ROWS);
-    answer(&api, &query, &piece).await
+    answer(&api, &query, Some(topic)).await
 }

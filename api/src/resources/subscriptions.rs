@@ -12,7 +12,7 @@ use super::topics::topic_name;
 use crate::api::Api;
 use crate::http::code::Code;
 use crate::http::error::ApiError;
-use crate::http::page::{Consistency, Finished, Page, Value};
+use crate::http::page::{Consistency, Finished, Offered, Page, Value};
 use crate::http::parameters::Parameters;
 use crate::http::reply::Qualifiers;
 use crate::http::rows::{WriteRow, rows};
@@ -165,6 +165,14 @@ impl Key {
         }
     }
 
+    /// The place directly above all rows with this client and filter. No filter contains U+0000 [MQTT-4.7.3-2].
+    fn above_filter(&self) -> SubscriptionPlace {
+        SubscriptionPlace {
+            client_id: self.client_id.clone(),
+            within: Some((format!("{}\0", self.filter).into(), "".into())),
+        }
+    }
+
     fn place(&self) -> SubscriptionPlace {
         let share = self.share.clone().unwrap_or_else(|| "".into());
         SubscriptionPlace {
@@ -261,6 +269,12 @@ impl Filter {
         }
     }
 
+    /// Whether every row of the scope meets the conditions.
+    fn is_scope(&self) -> bool {
+        let looked_up = [&self.client_id, &self.topic, &self.match_topic];
+        looked_up.into_iter().flatten().count() <= 1 && self.qos.is_none() && self.share.is_none()
+    }
+
     fn keeps(&self, row: &KnownSubscription) -> bool {
         let is = |wanted: &Option<String>, value: Option<&str>| {
             wanted.as_deref().is_none_or(|wanted| value == Some(wanted))
@@ -314,28 +328,51 @@ impl Question {
         api: &Api,
         query: &Parameters,
     ) -> Result<Finished<KnownSubscription>, ApiError> {
-        let (scope, mut page) = (self.filter.scope(), Page::new(query, self.order)?);
-        match (self.order.field, self.order.direction, &scope) {
-            (SubscriptionField::Topic, Direction::Ascending, SubscriptionScope::All) => {
+        let scope = self.filter.scope();
+        let empty_page = || -> Result<Page<Key, KnownSubscription>, ApiError> {
+            let mut page = Page::new(query, self.order)?;
+            if self.filter.is_scope() {
+                page = page.with_total(|| api.replicated().subscription_count(&scope));
+            }
+            Ok(page)
+        };
+        let (mut page, direction) = (empty_page()?, self.order.direction);
+        match (self.order.field, &scope) {
+            (SubscriptionField::Topic, SubscriptionScope::All) => {
+                let (scope, page) = (
+                    SubscriptionScope::AllByFilter,
+                    page.offered(Offered::InOrder),
+                );
+                return Ok(self.read(api, &scope, direction, page, None).await);
+            }
+            (SubscriptionField::Topic, SubscriptionScope::Client(_)) => {
+                let offered = match direction {
+                    Direction::Ascending => Offered::InOrder,
+                    Direction::Descending => Offered::ByValue,
+                };
                 return Ok(self
-                    .read(api, &SubscriptionScope::AllByFilter, page.in_order(), None)
+                    .read(api, &scope, direction, page.offered(offered), None)
                     .await);
             }
-            (SubscriptionField::Topic, Direction::Ascending, SubscriptionScope::Client(_))
-            | (SubscriptionField::Topic, _, SubscriptionScope::Filter(_)) => page = page.in_order(),
+            (SubscriptionField::Topic, SubscriptionScope::Filter(_)) => {
+                page = page.offered(Offered::InOrder)
+            }
             // Rows with one value are in the order of the table. Only a page that reaches the next value needs a scan.
-            (SubscriptionField::Qos | SubscriptionField::NodeId, ..) => {
+            (SubscriptionField::Qos | SubscriptionField::NodeId, _) => {
                 if let Some(value) = page.value_before() {
-                    let equal = self.read(api, &scope, page.in_order(), Some(value)).await;
+                    let in_order = page.offered(Offered::InOrder);
+                    let equal = self
+                        .read(api, &scope, Direction::Ascending, in_order, Some(value))
+                        .await;
                     if equal.next_cursor.is_some() {
                         return Ok(equal);
                     }
-                    page = Page::new(query, self.order)?;
+                    page = empty_page()?;
                 }
             }
             _ => {}
         }
-        Ok(self.read(api, &scope, page, None).await)
+        Ok(self.read(api, &scope, page.direction(), page, None).await)
     }
 
     /// Fills the page. With `only`, it takes just the rows with that sort value.
@@ -343,14 +380,20 @@ impl Question {
         &self,
         api: &Api,
         scope: &SubscriptionScope,
+        direction: Direction,
         mut page: Page<Key, KnownSubscription>,
         only: Option<Value>,
     ) -> Finished<KnownSubscription> {
-        let mut after = page.read_after().map(Key::place);
+        let mut after = page
+            .read_after()
+            .map(|key| match page.is_offered_by_value() {
+                true => key.above_filter(),
+                false => key.place(),
+            });
         loop {
-            let piece = api
-                .replicated()
-                .subscriptions_after(scope, after.as_ref(), PIECE_ROWS);
+            let piece =
+                api.replicated()
+                    .subscriptions_after(scope, direction, after.as_ref(), PIECE_ROWS);
             for row in piece.rows.into_iter().filter(|row| self.filter.keeps(row)) {
                 let (value, bytes) = (self.order.field.value(&row), weight(&row));
                 if only.as_ref().is_none_or(|only| *only == value) {

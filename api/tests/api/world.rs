@@ -15,7 +15,7 @@ use raftmq_api::{
     ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
     SubscriptionPlace, SubscriptionScope, query_server, serve,
 };
-use raftmq_store::table::{Ban, BanOf};
+use raftmq_store::table::{Ban, BanOf, Lists};
 use raftmq_store::{MembershipChange, MembershipError, Mode};
 use raftmq_telemetry::counters::{Metric, Metrics, Sample, Stat, Stats};
 use raftmq_telemetry::event::{EventFilter, Told};
@@ -60,8 +60,8 @@ pub struct View {
     pub membership: Result<MembershipChange, MembershipError>,
     /// Changes of the membership that were asked for.
     pub asked: Mutex<Vec<String>>,
-    /// Subscriptions that were handed out in pieces.
-    pub subscriptions_read: Mutex<usize>,
+    /// Rows that were handed out in pieces.
+    pub rows_read: Mutex<usize>,
 }
 
 impl Default for View {
@@ -83,9 +83,24 @@ impl Default for View {
             members: BTreeMap::new(),
             membership: Ok(MembershipChange::default()),
             asked: Mutex::default(),
-            subscriptions_read: Mutex::default(),
+            rows_read: Mutex::default(),
         }
     }
+}
+
+/// The ascending `rows` in a direction, behind the key `after`.
+fn following<R, K: Ord>(
+    rows: impl DoubleEndedIterator<Item = R>,
+    direction: Direction,
+    after: Option<K>,
+    key: impl Fn(&R) -> K,
+) -> impl Iterator<Item = R> {
+    let is_behind = move |row: &R| {
+        after
+            .as_ref()
+            .is_none_or(|after| direction.of(key(row).cmp(after)).is_gt())
+    };
+    direction.walk(rows).filter(is_behind)
 }
 
 impl ReplicatedView for View {
@@ -105,27 +120,42 @@ impl ReplicatedView for View {
         }
         nodes
     }
+    fn lists(&self) -> Lists {
+        let sessions = self.sessions.lock().unwrap().len();
+        Lists {
+            sessions,
+            routes: self.routes().len(),
+            bans: self.bans.lock().unwrap().len(),
+            // Requests can only delete messages.
+            retained_changed_at: u64::MAX - self.retained.lock().unwrap().len() as u64,
+            delayed_changed_at: 0,
+        }
+    }
+    fn subscription_count(&self, scope: &SubscriptionScope) -> usize {
+        self.subscriptions_in(scope).len()
+    }
     fn session(&self, client_id: &str) -> Option<KnownSession> {
         self.sessions.lock().unwrap().get(client_id).cloned()
     }
-    fn sessions_after(&self, after: Option<&str>, count: usize) -> Vec<KnownSession> {
+    fn sessions_after(
+        &self,
+        direction: Direction,
+        after: Option<&str>,
+        count: usize,
+    ) -> Vec<KnownSession> {
         let sessions = self.sessions.lock().unwrap();
-        let behind = |id: &str| after.is_none_or(|after| id > after);
-        sessions
-            .iter()
-            .filter(|(id, _)| behind(id))
-            .map(|(_, s)| s.clone())
-            .take(count)
-            .collect()
+        let rows = following(sessions.values(), direction, after, |s| &*s.row.client_id);
+        self.handed_out(rows.take(count).cloned())
     }
     fn sessions_elsewhere(
         &self,
         nodes: &BTreeSet<u64>,
+        direction: Direction,
         after: Option<&str>,
         _: usize,
     ) -> SessionPiece {
         // Pieces of one row check that the caller continues after an empty piece.
-        let looked_at = self.sessions_after(after, 1);
+        let looked_at = self.sessions_after(direction, after, 1);
         let next = looked_at
             .last()
             .map(|session| session.row.client_id.clone());
@@ -138,15 +168,10 @@ impl ReplicatedView for View {
     fn subscriptions_after(
         &self,
         scope: &SubscriptionScope,
+        direction: Direction,
         after: Option<&SubscriptionPlace>,
         count: usize,
     ) -> SubscriptionPiece {
-        let is_in_scope = |s: &KnownSubscription| match scope {
-            SubscriptionScope::All | SubscriptionScope::AllByFilter => true,
-            SubscriptionScope::Client(id) => **id == *s.client.client_id,
-            SubscriptionScope::Filter(filter) => **filter == *s.filter,
-            SubscriptionScope::Matching(topic) => raftmq_mqtt::topic::matches(&s.filter, topic),
-        };
         let by_filter = *scope == SubscriptionScope::AllByFilter;
         let key = |client_id: &Arc<str>, within: Option<(Arc<str>, Arc<str>)>| {
             let first = within
@@ -159,15 +184,26 @@ impl ReplicatedView for View {
             let share = s.share.clone().unwrap_or_else(|| "".into());
             key(&s.client.client_id, Some((s.filter.clone(), share)))
         };
-        let is_behind = |s: &KnownSubscription| {
-            after.is_none_or(|after| key_of(s) > key(&after.client_id, after.within.clone()))
+        let within = if by_filter {
+            Direction::Ascending
+        } else {
+            direction
         };
-        let all = self.all_subscriptions().into_iter();
-        let mut rows: Vec<_> = all.filter(|s| is_in_scope(s) && is_behind(s)).collect();
-        rows.sort_by_key(key_of);
+        let order = |a: (Option<_>, _, _), b: (Option<_>, _, _)| {
+            direction
+                .of(Ord::cmp(&a.0, &b.0))
+                .then(within.of(Ord::cmp(&a, &b)))
+        };
+        let mut rows = self.subscriptions_in(scope);
+        rows.retain(|s| {
+            after.is_none_or(|after| {
+                order(key_of(s), key(&after.client_id, after.within.clone())).is_gt()
+            })
+        });
+        rows.sort_by(|a, b| order(key_of(a), key_of(b)));
         let more = rows.len() > count;
         rows.truncate(count);
-        *self.subscriptions_read.lock().unwrap() += rows.len();
+        *self.rows_read.lock().unwrap() += rows.len();
         let place = |s: &KnownSubscription| SubscriptionPlace {
             client_id: s.client.client_id.clone(),
             within: Some((
@@ -178,28 +214,27 @@ impl ReplicatedView for View {
         let next = rows.last().filter(|_| more).map(place);
         SubscriptionPiece { rows, next }
     }
-    fn routes_after(&self, after: Option<&(String, u64)>, count: usize) -> Vec<(String, u64)> {
+    fn routes_after(
+        &self,
+        direction: Direction,
+        after: Option<&(String, u64)>,
+        count: usize,
+    ) -> Vec<(String, u64)> {
         let routes = self.routes();
-        routes
-            .into_iter()
-            .filter(|r| after.is_none_or(|after| r > after))
-            .take(count)
-            .collect()
+        let rows = following(routes.iter(), direction, after, |route| *route);
+        self.handed_out(rows.take(count).cloned())
     }
     fn routes_matching(
         &self,
         topic: &str,
+        direction: Direction,
         after: Option<&(String, u64)>,
         count: usize,
     ) -> Vec<(String, u64)> {
-        let wanted = |r: &(String, u64)| {
-            raftmq_mqtt::topic::matches(&r.0, topic) && after.is_none_or(|after| r > after)
-        };
-        self.routes()
-            .into_iter()
-            .filter(wanted)
-            .take(count)
-            .collect()
+        let routes = self.routes();
+        let rows = following(routes.iter(), direction, after, |route| *route);
+        let matching = rows.filter(|route| raftmq_mqtt::topic::matches(&route.0, topic));
+        self.handed_out(matching.take(count).cloned())
     }
     fn end_session(&self, client_id: &str) -> BoxFuture<'_, Result<(), ReplicationError>> {
         let ended = self.replicated().map(|()| {
@@ -237,10 +272,15 @@ impl ReplicatedView for View {
         };
         Box::pin(async move { set })
     }
-    fn bans_after(&self, after: Option<(BanOf, &str)>, count: usize) -> Vec<Arc<Ban>> {
+    fn bans_after(
+        &self,
+        direction: Direction,
+        after: Option<(BanOf, &str)>,
+        count: usize,
+    ) -> Vec<Arc<Ban>> {
         let bans = self.bans.lock().unwrap();
-        let behind = |ban: &&Arc<Ban>| after.is_none_or(|after| (ban.of, &*ban.who) > after);
-        bans.values().filter(behind).take(count).cloned().collect()
+        let rows = following(bans.values(), direction, after, |ban| (ban.of, &*ban.who));
+        self.handed_out(rows.take(count).cloned())
     }
     fn set_ban(&self, ban: Ban) -> BoxFuture<'_, Result<(), BanRefusal>> {
         let set = self.ban_refusal.clone().map_or(Ok(()), Err).map(|()| {
@@ -288,12 +328,17 @@ impl ReplicatedView for View {
         });
         Box::pin(async move { answer })
     }
-    fn retained_after(&self, filter: &str, after: Option<&str>, _: usize) -> RetainedPiece {
+    fn retained_after(
+        &self,
+        filter: &str,
+        direction: Direction,
+        after: Option<&str>,
+        _: usize,
+    ) -> RetainedPiece {
         // Pieces of one row check that the caller continues after an empty piece.
         let retained = self.retained.lock().unwrap();
-        let mut behind = retained
-            .values()
-            .filter(|m| after.is_none_or(|after| m.topic.as_str() > after));
+        let mut behind = following(retained.values(), direction, after, |m| &*m.topic);
+        *self.rows_read.lock().unwrap() += 1;
         let Some(first) = behind.next().cloned() else {
             return RetainedPiece::default();
         };
@@ -310,7 +355,7 @@ impl ReplicatedView for View {
     fn delayed_after(&self, after: Option<(u64, u64)>, count: usize) -> Vec<KnownDelayed> {
         let behind = |m: &&KnownDelayed| after.is_none_or(|after| (m.due_ms, m.id) > after);
         let behind = self.delayed.iter().filter(behind);
-        behind.take(count).cloned().collect()
+        self.handed_out(behind.take(count).cloned())
     }
     fn delete_retained(&self, topic: &str) -> BoxFuture<'_, Result<(), ReplicationError>> {
         let deleted = self.replicated().map(|()| {
@@ -392,6 +437,23 @@ impl View {
         } else {
             Ok(())
         }
+    }
+
+    fn handed_out<R>(&self, rows: impl Iterator<Item = R>) -> Vec<R> {
+        let rows: Vec<_> = rows.collect();
+        *self.rows_read.lock().unwrap() += rows.len();
+        rows
+    }
+
+    fn subscriptions_in(&self, scope: &SubscriptionScope) -> Vec<KnownSubscription> {
+        let mut rows = self.all_subscriptions();
+        rows.retain(|s| match scope {
+            SubscriptionScope::All | SubscriptionScope::AllByFilter => true,
+            SubscriptionScope::Client(id) => **id == *s.client.client_id,
+            SubscriptionScope::Filter(filter) => **filter == *s.filter,
+            SubscriptionScope::Matching(topic) => raftmq_mqtt::topic::matches(&s.filter, topic),
+        });
+        rows
     }
 
     fn all_subscriptions(&self) -> Vec<KnownSubscription> {

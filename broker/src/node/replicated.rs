@@ -13,7 +13,7 @@ use raftmq_api::{
 use raftmq_proto::v1;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,
-    table::{Ban, BanOf, Outcome, Session},
+    table::{Ban, BanOf, Direction, Lists, Outcome, Session},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -86,15 +86,29 @@ impl ReplicatedView for TableView {
             .collect()
     }
 
+    fn lists(&self) -> Lists {
+        self.engine.store.table().read().lists()
+    }
+
+    fn subscription_count(&self, scope: &SubscriptionScope) -> usize {
+        let table = self.engine.store.table().read();
+        table.subscriptions_counted(listing::scope(scope))
+    }
+
     fn session(&self, client_id: &str) -> Option<KnownSession> {
         let mut known = self.known(self.engine.store.table().read().session(client_id)?);
         queue_view::complete_rows(&self.engine, [&mut known.row]);
         Some(known)
     }
 
-    fn sessions_after(&self, after: Option<&str>, count: usize) -> Vec<KnownSession> {
+    fn sessions_after(
+        &self,
+        direction: Direction,
+        after: Option<&str>,
+        count: usize,
+    ) -> Vec<KnownSession> {
         let table = self.engine.store.table().read();
-        let sessions = table.sessions_from(after).take(count);
+        let sessions = table.sessions_behind(direction, after).take(count);
         let found = sessions.map(|session| self.known(session)).collect();
         drop(table);
         self.with_queues(found)
@@ -103,12 +117,17 @@ impl ReplicatedView for TableView {
     fn sessions_elsewhere(
         &self,
         nodes: &BTreeSet<u64>,
+        direction: Direction,
         after: Option<&str>,
         count: usize,
     ) -> SessionPiece {
         let table = self.engine.store.table().read();
         let mut piece = SessionPiece::default();
-        for (looked_at, session) in table.sessions_from(after).take(count).enumerate() {
+        for (looked_at, session) in table
+            .sessions_behind(direction, after)
+            .take(count)
+            .enumerate()
+        {
             if !nodes.contains(&u64::from(session.node)) {
                 piece.found.push(self.known(session));
             }
@@ -124,20 +143,27 @@ impl ReplicatedView for TableView {
     fn subscriptions_after(
         &self,
         scope: &SubscriptionScope,
+        direction: Direction,
         after: Option<&SubscriptionPlace>,
         count: usize,
     ) -> SubscriptionPiece {
         let after = after.map(listing::place_in_table);
         let table = self.engine.store.table().read();
-        let piece = table.subscriptions_listed(listing::scope(scope), after.as_ref(), count);
+        let piece =
+            table.subscriptions_listed(listing::scope(scope), direction, after.as_ref(), count);
         listing::known(piece)
     }
 
-    fn routes_after(&self, after: Option<&(String, u64)>, count: usize) -> Vec<(String, u64)> {
+    fn routes_after(
+        &self,
+        direction: Direction,
+        after: Option<&(String, u64)>,
+        count: usize,
+    ) -> Vec<(String, u64)> {
         let table = self.engine.store.table().read();
         let after = after.map(|(filter, node)| (filter.as_str(), (*node).into()));
         table
-            .routes_from(after)
+            .routes_from(direction, after)
             .take(count)
             .map(|(filter, node)| (filter.to_string(), node.into()))
             .collect()
@@ -146,12 +172,13 @@ impl ReplicatedView for TableView {
     fn routes_matching(
         &self,
         topic: &str,
+        direction: Direction,
         after: Option<&(String, u64)>,
         count: usize,
     ) -> Vec<(String, u64)> {
         let after = after.map(|(filter, node)| (filter.as_str(), (*node).into()));
         let table = self.engine.store.table().read();
-        let routes = table.routes_matching(topic, after, count);
+        let routes = table.routes_matching(topic, direction, after, count);
         routes
             .into_iter()
             .map(|(filter, node)| (filter.to_string(), node.into()))
@@ -183,9 +210,18 @@ impl ReplicatedView for TableView {
         Box::pin(drain::set(&self.engine, node_id, order))
     }
 
-    fn bans_after(&self, after: Option<(BanOf, &str)>, count: usize) -> Vec<Arc<Ban>> {
+    fn bans_after(
+        &self,
+        direction: Direction,
+        after: Option<(BanOf, &str)>,
+        count: usize,
+    ) -> Vec<Arc<Ban>> {
         let table = self.engine.store.table().read();
-        table.bans_behind(after).take(count).cloned().collect()
+        table
+            .bans_behind(direction, after)
+            .take(count)
+            .cloned()
+            .collect()
     }
 
     fn set_ban(&self, ban: Ban) -> BoxFuture<'_, Result<(), BanRefusal>> {
@@ -238,9 +274,15 @@ impl ReplicatedView for TableView {
         })
     }
 
-    fn retained_after(&self, filter: &str, after: Option<&str>, count: usize) -> RetainedPiece {
+    fn retained_after(
+        &self,
+        filter: &str,
+        direction: Direction,
+        after: Option<&str>,
+        count: usize,
+    ) -> RetainedPiece {
         let table = self.engine.store.table().read();
-        retained::piece(&table, filter, after, count)
+        retained::piece(&table, filter, direction, after, count)
     }
 
     fn retained(&self, topic: &str) -> Option<KnownRetained> {

@@ -6,7 +6,7 @@ use raftmq_api::{
 };
 use raftmq_mqtt::codec::{self, PayloadFormat, Property};
 use raftmq_proto::v1;
-use raftmq_store::table::Table;
+use raftmq_store::table::{Direction, Table};
 use std::sync::Arc;
 
 /// A piece ends when it has copied this much. Payloads are shared, not copied.
@@ -16,10 +16,11 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(super) fn piece(
     table: &Table,
     filter: &str,
+    direction: Direction,
     after: Option<&str>,
     count: usize,
 ) -> RetainedPiece {
-    let (found, next) = table.retained_found(filter, after, count);
+    let (found, next) = table.retained_behind(direction, filter, after, count);
     let (mut piece, mut bytes) = (RetainedPiece::default(), 0);
     for message in found {
         piece.found.push(known(message));

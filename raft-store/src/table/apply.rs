@@ -52,6 +52,8 @@ impl Table {
             applied.events.push(TableEvent::Outgoing);
         }
         self.applied_index = index;
+        self.retained.changed_at.get_or_insert(index);
+        self.delayed.changed_at.get_or_insert(index);
         applied
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use raftmq_proto::v1;
 
-use super::{Refusal, Table, bytes::of_ban};
+use super::{Direction, Refusal, Table, bytes::of_ban};
 
 /// Limit on the number of bans; further bans are refused.
 pub const BANS_MAX: usize = 100_000;
@@ -286,14 +286,19 @@ impl Bans {
         BanOf::ALL.into_iter().flat_map(|of| self.of(of).values())
     }
 
-    fn behind<'a>(&'a self, after: Option<(BanOf, &'a str)>) -> impl Iterator<Item = &'a Arc<Ban>> {
-        BanOf::ALL.into_iter().flat_map(move |of| {
+    fn behind<'a>(
+        &'a self,
+        direction: Direction,
+        after: Option<(BanOf, &'a str)>,
+    ) -> impl Iterator<Item = &'a Arc<Ban>> {
+        direction.walk(BanOf::ALL.into_iter()).flat_map(move |of| {
             let from = match after {
-                Some((last, _)) if of < last => None,
+                Some((last, _)) if direction.of(of.cmp(&last)).is_lt() => None,
                 Some((last, who)) if of == last => Some(Bound::Excluded(who)),
                 _ => Some(Bound::Unbounded),
             };
-            let range = move |from| self.of(of).range::<str, _>((from, Bound::Unbounded));
+            let range =
+                move |from| direction.walk(self.of(of).range::<str, _>(direction.range(from)));
             from.map(range).into_iter().flatten().map(|(_, ban)| ban)
         })
     }
@@ -324,8 +329,9 @@ impl Table {
     /// The bans following `after`, ordered by kind and target.
     pub fn bans_behind<'a>(
         &'a self,
+        direction: Direction,
         after: Option<(BanOf, &'a str)>,
     ) -> impl Iterator<Item = &'a Arc<Ban>> {
-        self.bans.behind(after)
+        self.bans.behind(direction, after)
     }
 }

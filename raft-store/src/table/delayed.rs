@@ -48,6 +48,8 @@ pub(super) struct Delayed {
     due: BTreeMap<Option<NodeId>, Order>,
     len: usize,
     bytes: u64,
+    /// The last entry that changed `waiting`; `None` until that entry has been applied.
+    pub changed_at: Option<u64>,
 }
 
 impl Default for Delayed {
@@ -58,6 +60,7 @@ impl Default for Delayed {
             due: BTreeMap::new(),
             len: 0,
             bytes: 0,
+            changed_at: None,
         }
     }
 }
@@ -163,7 +166,10 @@ impl Delayed {
 
     fn order_of(&mut self, due: Due) -> &mut Order {
         match due {
-            Due::Later => &mut self.waiting,
+            Due::Later => {
+                self.changed_at = None;
+                &mut self.waiting
+            }
             Due::Now(node) => self.due.entry(node).or_default(),
         }
     }

@@ -7,8 +7,9 @@ use std::collections::BinaryHeap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
+use super::direction::Directed;
 use super::subscribers::Entry;
-use super::{NodeId, Session, Subscription, Table};
+use super::{Direction, NodeId, Session, Subscription, Table};
 
 /// Which subscriptions are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub enum Scope<'a> {
     Filter(&'a str),
     /// Subscriptions whose filter matches this topic name.
     Matching(&'a str),
-    /// All subscriptions, but ordered by (filter, client identifier, share group).
+    /// All subscriptions, but ordered by (filter, client identifier, share group). Only the filters can descend.
     AllByFilter,
 }
 
@@ -68,21 +69,22 @@ impl Table {
     pub fn subscriptions_listed<'a>(
         &'a self,
         scope: Scope<'_>,
+        direction: Direction,
         after: Option<&Place>,
         count: usize,
     ) -> Piece<'a> {
         match scope {
-            Scope::All => self.listed_of_all(after, count),
-            Scope::AllByFilter => self.listed_by_filter(after, count),
-            Scope::Client(client_id) => self.listed_of_client(client_id, after, count),
+            Scope::All => self.listed_of_all(direction, after, count),
+            Scope::AllByFilter => self.listed_by_filter(direction, after, count),
+            Scope::Client(client_id) => self.listed_of_client(client_id, direction, after, count),
             Scope::Filter(filter) => {
-                let mut first = First::new(count, after);
+                let mut first = First::new(count, direction, after);
                 let entry = self.subscribers.entry(filter);
                 entry.into_iter().for_each(|entry| first.offer_all(entry));
                 first.piece(self)
             }
             Scope::Matching(topic) => {
-                let mut first = First::new(count, after);
+                let mut first = First::new(count, direction, after);
                 self.subscribers
                     .for_each_match(topic, |entry| first.offer_all(entry));
                 first.piece(self)
@@ -90,13 +92,38 @@ impl Table {
         }
     }
 
-    fn listed_by_filter<'a>(&'a self, after: Option<&Place>, count: usize) -> Piece<'a> {
+    /// The number of rows on all pages of a list. Examines no subscription.
+    pub fn subscriptions_counted(&self, scope: Scope<'_>) -> usize {
+        let of_entry = |entry: Entry<'_>| {
+            let (ordinary, shared) = entry.counts();
+            ordinary + shared
+        };
+        match scope {
+            Scope::All | Scope::AllByFilter => self.subscribers.subscriptions(),
+            Scope::Client(client_id) => self
+                .session(client_id)
+                .map_or(0, Session::subscription_count),
+            Scope::Filter(filter) => self.subscribers.entry(filter).map_or(0, of_entry),
+            Scope::Matching(topic) => {
+                let mut count = 0;
+                (self.subscribers).for_each_match(topic, |entry| count += of_entry(entry));
+                count
+            }
+        }
+    }
+
+    fn listed_by_filter<'a>(
+        &'a self,
+        direction: Direction,
+        after: Option<&Place>,
+        count: usize,
+    ) -> Piece<'a> {
         let within = after.and_then(|after| after.within.as_ref());
-        let from = within.map_or("", |(filter, _)| filter);
+        let from = within.map(|(filter, _)| &**filter);
         let mut piece = Piece::default();
-        for entry in self.subscribers.entries_from(from) {
-            let after = after.filter(|_| **entry.filter == *from);
-            let mut first = First::new(count - piece.rows.len(), after);
+        for entry in self.subscribers.entries_from(direction, from) {
+            let after = after.filter(|_| from == Some(&**entry.filter));
+            let mut first = First::new(count - piece.rows.len(), Direction::Ascending, after);
             first.offer_all(entry);
             piece.rows.extend(first.piece(self).rows);
             if piece.rows.len() >= count {
@@ -110,20 +137,27 @@ impl Table {
     fn listed_of_client<'a>(
         &'a self,
         client_id: &str,
+        direction: Direction,
         after: Option<&Place>,
         count: usize,
     ) -> Piece<'a> {
         let mut piece = Piece::default();
-        let after = after.filter(|after| *after.client_id >= *client_id);
+        let after =
+            after.filter(|after| direction.reaches(Bound::Included(client_id), &after.client_id));
         let begun = after.is_none_or(|after| *after.client_id == *client_id);
         let within = after.and_then(|after| after.within.as_ref());
         if begun && (after.is_none() || within.is_some()) {
-            self.list_session(client_id, within, count, &mut piece);
+            self.list_session(client_id, direction, within, count, &mut piece);
         }
         piece
     }
 
-    fn listed_of_all<'a>(&'a self, after: Option<&Place>, count: usize) -> Piece<'a> {
+    fn listed_of_all<'a>(
+        &'a self,
+        direction: Direction,
+        after: Option<&Place>,
+        count: usize,
+    ) -> Piece<'a> {
         let mut piece = Piece::default();
         // The cursor's client may have more subscriptions.
         if let Some(Place {
@@ -131,14 +165,16 @@ impl Table {
             within: Some(within),
         }) = after
         {
-            self.list_session(client_id, Some(within), count, &mut piece);
+            self.list_session(client_id, direction, Some(within), count, &mut piece);
         }
-        let sessions = self.sessions.behind(after.map(|after| &*after.client_id));
+        let sessions = self
+            .sessions
+            .behind(direction, after.map(|after| &*after.client_id));
         for (looked_at, session) in sessions.enumerate() {
             if piece.next.is_some() {
                 break;
             }
-            self.list_session(&session.client_id, None, count, &mut piece);
+            self.list_session(&session.client_id, direction, None, count, &mut piece);
             if piece.next.is_none() && looked_at + 1 >= count {
                 piece.next = Some(Place {
                     client_id: session.client_id.clone(),
@@ -153,6 +189,7 @@ impl Table {
     fn list_session<'a>(
         &'a self,
         client_id: &str,
+        direction: Direction,
         within: Option<&(Arc<str>, Option<Arc<str>>)>,
         count: usize,
         piece: &mut Piece<'a>,
@@ -161,7 +198,7 @@ impl Table {
             return;
         };
         let after = within.map(|(filter, share)| (&**filter, share.as_deref()));
-        for subscription in self.subscriptions_behind(client_id, after) {
+        for subscription in self.subscriptions_behind(client_id, direction, after) {
             if piece.rows.len() >= count {
                 piece.next = piece.rows.last().map(Listed::place);
                 return;
@@ -177,43 +214,51 @@ impl Table {
     pub fn routes_matching(
         &self,
         topic: &str,
+        direction: Direction,
         after: Option<(&str, NodeId)>,
         count: usize,
     ) -> Vec<(Arc<str>, NodeId)> {
         let mut first = BinaryHeap::new();
         self.for_each_route_matching(topic, |filter, node| {
-            if after.is_none_or(|after| (&**filter, node) > after) {
-                first.push((filter.clone(), node));
+            if after.is_none_or(|after| direction.of((&**filter, node).cmp(&after)).is_gt()) {
+                first.push(Directed(direction, (filter.clone(), node)));
             }
             if first.len() > count {
                 first.pop();
             }
         });
-        first.into_sorted_vec()
+        first
+            .into_sorted_vec()
+            .into_iter()
+            .map(|route| route.1)
+            .collect()
     }
 }
 
 /// Client identifier, filter, share group.
 type Key<'a> = (&'a Arc<str>, &'a Arc<str>, Option<&'a Arc<str>>);
 
-/// Collects the `count` smallest keys of several sorted lists.
+/// Collects the first `count` keys of several sorted lists.
 struct First<'a, 'p> {
-    keys: BinaryHeap<Key<'a>>,
+    keys: BinaryHeap<Directed<Key<'a>>>,
+    direction: Direction,
     count: usize,
     after: Option<&'p Place>,
 }
 
 impl<'a, 'p> First<'a, 'p> {
-    fn new(count: usize, after: Option<&'p Place>) -> Self {
+    fn new(count: usize, direction: Direction, after: Option<&'p Place>) -> Self {
         First {
             keys: BinaryHeap::new(),
+            direction,
             count: count.max(1),
             after,
         }
     }
 
-    /// Keeps `key` if it is among the smallest. `Break` means that no later key of its list can be.
+    /// Keeps `key` if it is among the first. `Break` means that no later key of its list can be.
     fn offer(&mut self, key: Key<'a>) -> ControlFlow<()> {
+        let key = Directed(self.direction, key);
         if self.keys.len() >= self.count {
             if self.keys.peek().is_some_and(|last| *last <= key) {
                 return ControlFlow::Break(());
@@ -224,15 +269,15 @@ impl<'a, 'p> First<'a, 'p> {
         ControlFlow::Continue(())
     }
 
-    /// The lower bound on client identifiers for the subscribers of a filter that follow the cursor.
+    /// The first bound on client identifiers for the subscribers of a filter that follow the cursor.
     fn from(&self, filter: &str, share: Option<&str>) -> Bound<&'p str> {
         let Some(after) = self.after else {
             return Bound::Unbounded;
         };
-        let is_behind = after
-            .within
-            .as_ref()
-            .is_some_and(|(last, last_share)| (filter, share) > (&**last, last_share.as_deref()));
+        let is_behind = after.within.as_ref().is_some_and(|(last, last_share)| {
+            let order = (filter, share).cmp(&(&**last, last_share.as_deref()));
+            self.direction.of(order).is_gt()
+        });
         match is_behind {
             true => Bound::Included(&*after.client_id),
             false => Bound::Excluded(&*after.client_id),
@@ -243,14 +288,14 @@ impl<'a, 'p> First<'a, 'p> {
         let from = self.from(entry.filter, None);
         for (_, clients) in entry.nodes() {
             let _ = clients
-                .behind(from)
+                .behind(self.direction, from)
                 .try_for_each(|client_id| self.offer((client_id, entry.filter, None)));
         }
         for group in entry.groups() {
             let share = Some(&group.share);
             let from = self.from(entry.filter, share.map(|share| &**share));
             let _ = group
-                .behind(from)
+                .behind(self.direction, from)
                 .try_for_each(|client_id| self.offer((client_id, entry.filter, share)));
         }
     }
@@ -269,7 +314,7 @@ impl<'a, 'p> First<'a, 'p> {
             .keys
             .into_sorted_vec()
             .into_iter()
-            .filter_map(row)
+            .filter_map(|key| row(key.1))
             .collect();
         let next = rows.last().filter(|_| is_full).map(Listed::place);
         Piece { rows, next }

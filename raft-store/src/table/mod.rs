@@ -11,7 +11,7 @@
 //! | `persistence` | which sessions have replicated queues, and since when |
 //! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
 //! | `wills`, `candidates` | the recipients of a will; the members of large groups that can be one |
-//! | `query`, `listing` | routing and single rows; paginated lists |
+//! | `query`, `listing`, `direction` | routing and single rows; paginated lists, from either end |
 //! | `snapshot`, `backup` | the state as a file; as the items of a backup |
 //! | `recovery` | the first table of a recovered cluster |
 //! | `bytes`, `room` | the memory of the items; whether a node may propose more |
@@ -28,6 +28,7 @@ mod bytes;
 mod candidates;
 mod counts;
 mod delayed;
+mod direction;
 mod hash;
 mod ids;
 mod limits;
@@ -58,8 +59,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
-pub use counts::Counts;
+pub use counts::{Counts, Lists};
 pub use delayed::DelayedMessage;
+pub use direction::Direction;
 pub use ids::{Epoch, Incarnation, NodeId, SessionId};
 pub use listing::{Listed, Piece, Place, Scope};
 pub use outbox::{Outgoing, OutgoingKind};

@@ -6,7 +6,7 @@ use raftmq_proto::v1::Message;
 
 use super::share_groups::Member;
 use super::subscribers::Entry;
-use super::{DelayedMessage, NodeEntry, NodeId, Session, Subscription, Table};
+use super::{DelayedMessage, Direction, NodeEntry, NodeId, Session, Subscription, Table};
 
 /// An ordinary subscriber on the asking node.
 #[derive(Clone, Copy, Debug)]
@@ -225,7 +225,16 @@ impl Table {
         &'a self,
         after: Option<&'a str>,
     ) -> impl Iterator<Item = &'a Session> {
-        self.sessions.behind(after)
+        self.sessions.behind(Direction::Ascending, after)
+    }
+
+    /// Like [`Table::sessions_from`], in either direction.
+    pub fn sessions_behind<'a>(
+        &'a self,
+        direction: Direction,
+        after: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Session> {
+        self.sessions.behind(direction, after)
     }
 
     /// A client's subscriptions in order of (filter, share group).
@@ -240,30 +249,34 @@ impl Table {
     pub fn subscriptions_behind(
         &self,
         client_id: &str,
+        direction: Direction,
         after: Option<(&str, Option<&str>)>,
     ) -> impl Iterator<Item = &Subscription> {
         let session = self.sessions.get(client_id);
-        let is_before = move |known: &Subscription| {
+        let is_reached = move |known: &Subscription| {
             let share = known.share().map(|share| &**share);
-            after.is_some_and(|after| (&*known.filter, share) <= after)
+            after.is_none_or(|after| direction.of((&*known.filter, share).cmp(&after)).is_gt())
         };
         session
             .into_iter()
-            .flat_map(move |session| session.subscriptions.iter_from(is_before))
+            .flat_map(move |session| session.subscriptions.iter_from(direction, is_reached))
     }
 
     /// The routes following `after`, ordered by (filter, node): one for each filter and node that is up and has a
     /// subscriber.
     pub fn routes_from<'a>(
         &'a self,
+        direction: Direction,
         after: Option<(&'a str, NodeId)>,
     ) -> impl Iterator<Item = (&'a Arc<str>, NodeId)> {
-        let from = after.map_or("", |(filter, _)| filter);
-        let routes = self.subscribers.entries_from(from).flat_map(|entry| {
-            let nodes = self.up_nodes_of(entry).into_iter();
+        let entries = (self.subscribers).entries_from(direction, after.map(|(filter, _)| filter));
+        let routes = entries.flat_map(move |entry| {
+            let nodes = direction.walk(self.up_nodes_of(entry).into_iter());
             nodes.map(move |node| (entry.filter, node))
         });
-        routes.filter(move |(filter, node)| after.is_none_or(|after| (&***filter, *node) > after))
+        routes.filter(move |(filter, node)| {
+            after.is_none_or(|after| direction.of((&***filter, *node).cmp(&after)).is_gt())
+        })
     }
 
     /// Routes whose filter matches a topic name, in no particular order.
@@ -295,7 +308,19 @@ impl Table {
         after: Option<&str>,
         steps: usize,
     ) -> (Vec<&Arc<Message>>, Option<&Arc<str>>) {
-        self.retained.found(filter, after, steps)
+        self.retained
+            .found(Direction::Ascending, filter, after, steps)
+    }
+
+    /// Like [`Table::retained_found`], in either direction.
+    pub fn retained_behind(
+        &self,
+        direction: Direction,
+        filter: &str,
+        after: Option<&str>,
+        steps: usize,
+    ) -> (Vec<&Arc<Message>>, Option<&Arc<str>>) {
+        self.retained.found(direction, filter, after, steps)
     }
 
     /// Delayed messages that a node is to publish now, in their order.

@@ -8,6 +8,7 @@ use raftmq_proto::v1::Message;
 use rustc_hash::FxHashMap;
 
 use super::{
+    Direction,
     bytes::of_retained,
     retained_search,
     sessions::{SHARDS, shard_of},
@@ -21,6 +22,8 @@ pub(super) struct Retained {
     order: BTreeSet<Arc<str>>,
     expiring: BTreeSet<(u64, Arc<str>)>,
     bytes: u64,
+    /// The last entry that changed the topics or their expiry; `None` until that entry has been applied.
+    pub changed_at: Option<u64>,
 }
 
 impl Default for Retained {
@@ -30,6 +33,7 @@ impl Default for Retained {
             order: BTreeSet::new(),
             expiring: BTreeSet::new(),
             bytes: 0,
+            changed_at: None,
         }
     }
 }
@@ -66,11 +70,13 @@ impl Retained {
             None => {
                 let key: Arc<str> = message.topic.as_str().into();
                 self.order.insert(key.clone());
+                self.changed_at = None;
                 shard.insert(key, message.clone());
                 None
             }
         };
         if before != after {
+            self.changed_at = None;
             let key = |at| (at, message.topic.as_str().into());
             if let Some(at) = before {
                 self.expiring.remove(&key(at));
@@ -88,6 +94,7 @@ impl Retained {
             self.expiring.remove(&(at, topic.into()));
         }
         self.order.remove(topic);
+        self.changed_at = None;
         self.bytes -= of_retained(&old);
         Arc::make_mut(&mut self.shards[shard_of(topic)]).remove(topic);
     }
@@ -113,11 +120,17 @@ impl Retained {
     /// See [`super::Table::retained_found`].
     pub fn found(
         &self,
+        direction: Direction,
         filter: &str,
         after: Option<&str>,
         steps: usize,
     ) -> (Vec<&Arc<Message>>, Option<&Arc<str>>) {
-        let (topics, next) = retained_search::search(&self.order, filter, after, steps);
+        let (topics, next) = match direction {
+            Direction::Ascending => retained_search::search(&self.order, filter, after, steps),
+            Direction::Descending => {
+                retained_search::search_down(&self.order, filter, after, steps)
+            }
+        };
         let messages = topics.into_iter().filter_map(|topic| self.get(topic));
         (messages.collect(), next)
     }

@@ -51,6 +51,29 @@ pub(super) fn search<'a>(
     (found, last)
 }
 
+/// Like [`search`], in descending order. It examines every topic that begins with the filter's first fixed levels.
+pub(super) fn search_down<'a>(
+    topics: &'a BTreeSet<Arc<str>>,
+    filter: &str,
+    after: Option<&str>,
+    steps: usize,
+) -> Matching<'a> {
+    let fixed = filter.split(['+', '#']).next().unwrap_or_default();
+    // `a/#` also matches `a`.
+    let fixed = fixed.strip_suffix('/').unwrap_or(fixed);
+    let beyond = (!fixed.is_empty()).then(|| behind(fixed));
+    let end = after.into_iter().chain(beyond.as_deref()).min();
+    let below = topics.range::<str, _>((
+        Bound::Unbounded,
+        end.map_or(Bound::Unbounded, Bound::Excluded),
+    ));
+    let within = below.rev().take_while(|topic| topic.starts_with(fixed));
+    let mut examined: Vec<_> = within.take(steps).collect();
+    let next = examined.last().copied().filter(|_| examined.len() == steps);
+    examined.retain(|topic| topic::matches(filter, topic));
+    (examined, next)
+}
+
 /// A lower bound for the next match after the non-matching `topic`; `None` if there can be none.
 fn next_possible(filter: &str, topic: &str) -> Option<String> {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
@@ -165,7 +188,18 @@ mod tests {
                     break;
                 }
             }
-            prop_assert_eq!(found, expected);
+            prop_assert_eq!(&found, &expected);
+            loop {
+                let (piece, next) = search_down(&all, &filter, after, steps);
+                for topic in texts(&piece) {
+                    prop_assert_eq!(found.pop(), Some(topic));
+                }
+                after = next.map(|topic| &**topic);
+                if after.is_none() {
+                    break;
+                }
+            }
+            prop_assert!(found.is_empty());
         }
     }
 }

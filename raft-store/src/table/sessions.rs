@@ -13,7 +13,7 @@ use super::attributes::{Attributes, ConnectionKinds};
 use super::candidates::Candidates;
 use super::sorted::{Position, Sorted};
 use super::subscribers::{Granted, Route};
-use super::{Epoch, NodeId, SessionId, bytes::of_session};
+use super::{Direction, Epoch, NodeId, SessionId, bytes::of_session};
 
 /// The Session Expiry Interval that means "never expires" (MQTT 5 §3.1.2.11.2).
 pub(super) const NEVER: u32 = u32::MAX;
@@ -320,7 +320,7 @@ impl Sessions {
     /// Client identifiers that are connected on a node, in order.
     pub fn connected_on(&self, node: NodeId) -> Vec<Arc<str>> {
         let connected = self
-            .behind(None)
+            .behind(Direction::Ascending, None)
             .filter(|session| session.node == node && session.connected);
         connected.map(|session| session.client_id.clone()).collect()
     }
@@ -357,11 +357,14 @@ impl Sessions {
     }
 
     /// The sessions following `after`, ordered by client identifier.
-    pub fn behind<'a>(&'a self, after: Option<&'a str>) -> impl Iterator<Item = &'a Session> {
+    pub fn behind<'a>(
+        &'a self,
+        direction: Direction,
+        after: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Session> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.order
-            .range::<str, _>((from, Bound::Unbounded))
-            .filter_map(|id| self.get(id))
+        let range = self.order.range::<str, _>(direction.range(from));
+        direction.walk(range).filter_map(|id| self.get(id))
     }
 
     /// The earliest deadline of any session expiry or will.

@@ -3,9 +3,9 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::NodeId;
 use super::sorted::Sorted;
-use super::subscribers::{Granted, is_behind};
+use super::subscribers::Granted;
+use super::{Direction, NodeId};
 
 #[derive(Clone)]
 pub(super) struct Member {
@@ -27,10 +27,14 @@ impl Group {
         Some(&self.members[at.ok()?])
     }
 
-    /// Client identifiers of the members in their order.
-    pub fn behind<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a Arc<str>> {
-        let is_before = move |member: &Member| !is_behind(&member.client_id, from);
-        let members = self.members.iter_from(is_before);
+    /// Client identifiers of the members in a direction.
+    pub fn behind<'a>(
+        &'a self,
+        direction: Direction,
+        from: Bound<&str>,
+    ) -> impl Iterator<Item = &'a Arc<str>> {
+        let is_reached = move |member: &Member| direction.reaches(from, &member.client_id);
+        let members = self.members.iter_from(direction, is_reached);
         members.map(|member| &member.client_id)
     }
 }

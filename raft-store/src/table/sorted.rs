@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::ops::{Index, IndexMut};
 
+use super::Direction;
+
 /// The most items in one allocation. An insertion or removal moves at most this many.
 const CHUNK_MAX: usize = 256;
 
@@ -55,19 +57,24 @@ impl<T> Sorted<T> {
         self.chunks().iter().flatten()
     }
 
-    /// The items from the first one for which `is_before` is false.
+    /// The items in a direction, from the first one that `is_reached` on.
     pub(super) fn iter_from<F: Fn(&T) -> bool>(
         &self,
-        is_before: F,
+        direction: Direction,
+        is_reached: F,
     ) -> impl Iterator<Item = &T> + use<'_, T, F> {
-        let order = |item: &T| match is_before(item) {
-            true => Ordering::Less,
-            false => Ordering::Greater,
+        let order = |item: &T| match is_reached(item) {
+            true => direction.of(Ordering::Greater),
+            false => direction.of(Ordering::Less),
         };
         let (Ok(from) | Err(from)) = self.find(order);
         let chunks = self.chunks();
-        let later = chunks[from.chunk + 1..].iter().flatten();
-        chunks[from.chunk][from.at..].iter().chain(later)
+        let (lower, upper) = chunks[from.chunk].split_at(from.at);
+        let (first, whole, last) = match direction {
+            Direction::Ascending => (upper, &chunks[from.chunk + 1..], &[][..]),
+            Direction::Descending => (&[][..], &chunks[..from.chunk], lower),
+        };
+        direction.walk(first.iter().chain(whole.iter().flatten()).chain(last))
     }
 
     /// The item that has `rank` items before it. Takes one step for each chunk.
@@ -229,7 +236,12 @@ mod tests {
                 if number % 50 == 0 {
                     assert!(list.iter().eq(&set));
                     assert_eq!(list.nth(number), set.iter().nth(number));
-                    assert!(list.iter_from(|n| *n < number).eq(set.range(number..)));
+                    assert!(
+                        list.iter_from(Direction::Ascending, |n| *n >= number)
+                            .eq(set.range(number..))
+                    );
+                    let down = list.iter_from(Direction::Descending, |n| *n < number);
+                    assert!(down.eq(set.range(..number).rev()));
                 }
             }
         }

@@ -8,7 +8,7 @@ use raftmq_mqtt::topic::FilterTree;
 use rustc_hash::FxHashMap;
 
 use super::share_groups::{Group, Groups, Member};
-use super::{NodeId, bytes, limits::Limits};
+use super::{Direction, NodeId, bytes, limits::Limits};
 
 /// Up to this many subscribers are kept in an unsorted list. More are kept sorted, so that listings can be paginated.
 const FEW: usize = 16;
@@ -79,14 +79,6 @@ impl Clients {
 
     fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-}
-
-pub(super) fn is_behind(client_id: &str, from: Bound<&str>) -> bool {
-    match from {
-        Bound::Unbounded => true,
-        Bound::Included(first) => client_id >= first,
-        Bound::Excluded(last) => client_id > last,
     }
 }
 
@@ -345,20 +337,24 @@ impl<'a> Ordinary<'a> {
         }
     }
 
-    /// Client identifiers in their order.
-    pub fn behind(self, from: Bound<&str>) -> Box<dyn Iterator<Item = &'a Arc<str>> + 'a> {
+    /// Client identifiers in a direction.
+    pub fn behind(
+        self,
+        direction: Direction,
+        from: Bound<&str>,
+    ) -> Box<dyn Iterator<Item = &'a Arc<str>> + 'a> {
         match self {
-            Ordinary::All(Clients::Many(map)) => Box::new(
-                map.range::<str, _>((from, Bound::Unbounded))
-                    .map(|(client_id, _)| client_id),
-            ),
+            Ordinary::All(Clients::Many(map)) => {
+                let range = map.range::<str, _>(direction.range(from));
+                Box::new(direction.walk(range).map(|(client_id, _)| client_id))
+            }
             few => {
                 let mut behind = Vec::new();
                 few.for_each(|client_id, _| {
-                    behind.extend(Some(client_id).filter(|id| is_behind(id, from)));
+                    behind.extend(Some(client_id).filter(|id| direction.reaches(from, id)));
                 });
                 behind.sort_unstable();
-                Box::new(behind.into_iter())
+                Box::new(direction.walk(behind.into_iter()))
             }
         }
     }
@@ -448,9 +444,16 @@ impl Subscribers {
         })
     }
 
-    /// Filters in their order, from `from` on.
-    pub fn entries_from<'a>(&'a self, from: &str) -> impl Iterator<Item = Entry<'a>> + use<'a> {
-        let entries = self.tree.range_from(from);
+    /// Filters in a direction, from `from` on; `None`: all.
+    pub fn entries_from<'a>(
+        &'a self,
+        direction: Direction,
+        from: Option<&str>,
+    ) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+        let entries: Box<dyn Iterator<Item = _>> = match direction {
+            Direction::Ascending => Box::new(self.tree.range_from(from.unwrap_or_default())),
+            Direction::Descending => Box::new(self.tree.range_down_from(from)),
+        };
         entries.map(|(filter, subscribers)| Entry {
             filter,
             subscribers,
@@ -459,6 +462,14 @@ impl Subscribers {
 
     pub fn filters(&self) -> usize {
         self.tree.len()
+    }
+
+    /// The number of subscriptions on all nodes.
+    pub fn subscriptions(&self) -> usize {
+        self.numbers
+            .values()
+            .map(|numbers| numbers.subscriptions)
+            .sum()
     }
 
     pub fn numbers(&self, node: NodeId) -> NodeNumbers {

@@ -217,7 +217,7 @@ impl World {
 
     fn routes(&self) -> Vec<(String, u64)> {
         self.table
-            .routes_from(None)
+            .routes_from(Direction::Ascending, None)
             .map(|(filter, node)| (filter.to_string(), node.0))
             .collect()
     }
@@ -744,7 +744,7 @@ fn check_against_sessions(table: &Table) -> Result<(), TestCaseError> {
         }
     }
     let listed: Vec<_> = table
-        .routes_from(None)
+        .routes_from(Direction::Ascending, None)
         .map(|(filter, node)| (filter.to_string(), node.0))
         .collect();
     let expected: Vec<_> = routes.into_iter().collect();
@@ -815,7 +815,7 @@ fn a_clients_subscriptions_are_paged_without_repeating_or_skipping() {
         let from = after.as_deref().map(|filter| (filter, None));
         let next = world
             .table
-            .subscriptions_behind("c", from)
+            .subscriptions_behind("c", Direction::Ascending, from)
             .next()
             .map(|s| s.filter.clone());
         let Some(next) = next else { break };

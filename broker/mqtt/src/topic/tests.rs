@@ -356,6 +356,9 @@ proptest! {
             let listed: Vec<_> = tree.range_from(filter).map(|(filter, ())| *filter).collect();
             let expected: Vec<_> = stored.range::<&str, _>(filter..).copied().collect();
             prop_assert_eq!(listed, expected);
+            let down: Vec<_> = tree.range_down_from(Some(filter)).map(|(filter, ())| *filter).collect();
+            let expected: Vec<_> = stored.range::<&str, _>(..=filter).rev().copied().collect();
+            prop_assert_eq!(down, expected);
             prop_assert_eq!(tree.get(filter).is_some(), stored.contains(filter));
             prop_assert_eq!(tree.get_mut(filter).is_some(), stored.contains(filter));
         }

@@ -1,5 +1,6 @@
 //! The tree of topic filters, which are looked up by a topic name.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use super::incremental_match::Name;
@@ -176,7 +177,24 @@ impl<K: AsRef<str>, V> FilterTree<K, V> {
         &'a self,
         first: &str,
     ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
-        let text = first.as_bytes();
+        self.seek(first, Ordering::Less)
+    }
+
+    /// Filters in descending order, from `last` on; `None`: all.
+    pub fn range_down_from<'a>(
+        &'a self,
+        last: Option<&str>,
+    ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
+        let all = || Filters {
+            ahead: vec![self.root.children.iter()],
+            is_descending: true,
+        };
+        last.map_or_else(all, |last| self.seek(last, Ordering::Greater))
+    }
+
+    /// The filters from `start` on, without those that compare to it as `passed`.
+    fn seek(&self, start: &str, passed: Ordering) -> Filters<'_, K, V> {
+        let (text, is_descending) = (start.as_bytes(), passed == Ordering::Greater);
         let (mut branch, mut at) = (&self.root, 0);
         let mut ahead = Vec::new();
         loop {
@@ -185,7 +203,10 @@ impl<K: AsRef<str>, V> FilterTree<K, V> {
             let mut later = branch.children[from..].iter();
             at += 1;
             let child = branch.place(byte).and_then(|_| later.next());
-            ahead.push(later);
+            ahead.push(match is_descending {
+                true => branch.children[..from].iter(),
+                false => later,
+            });
             let Some(child) = child else {
                 break;
             };
@@ -198,8 +219,8 @@ impl<K: AsRef<str>, V> FilterTree<K, V> {
                 }
             };
             match (order, child) {
-                (std::cmp::Ordering::Less, _) => break,
-                (std::cmp::Ordering::Equal, Node::Branch(next)) => {
+                _ if order == passed => break,
+                (Ordering::Equal, Node::Branch(next)) => {
                     branch = next;
                     at += next.common.len();
                 }
@@ -209,7 +230,10 @@ impl<K: AsRef<str>, V> FilterTree<K, V> {
                 }
             }
         }
-        Filters { ahead }
+        Filters {
+            ahead,
+            is_descending,
+        }
     }
 
     /// Whether no branch is left: pruning leaves nothing behind.
@@ -223,6 +247,7 @@ impl<K: AsRef<str>, V> FilterTree<K, V> {
 struct Filters<'a, K, V> {
     /// A stack of the unvisited children of each branch, the deepest branch last.
     ahead: Vec<std::slice::Iter<'a, Node<K, V>>>,
+    is_descending: bool,
 }
 
 impl<'a, K, V> Iterator for Filters<'a, K, V> {
@@ -230,7 +255,12 @@ impl<'a, K, V> Iterator for Filters<'a, K, V> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            match self.ahead.last_mut()?.next() {
+            let children = self.ahead.last_mut()?;
+            let child = match self.is_descending {
+                true => children.next_back(),
+                false => children.next(),
+            };
+            match child {
                 None => {
                     self.ahead.pop();
                 }

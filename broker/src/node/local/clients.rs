@@ -7,7 +7,7 @@ use crate::{
     shard::LiveSession,
 };
 use futures::future::join_all;
-use raftmq_api::node::{ClientPage, ClientQuery, ClientRow, PageBuilder};
+use raftmq_api::node::{ClientPage, ClientQuery, ClientRow, Direction, PageBuilder};
 use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     collections::{HashMap, HashSet},
@@ -28,7 +28,7 @@ impl LocalNode {
         }
         let mut after = query.read_after().map(str::to_owned);
         loop {
-            let (mut rows, next) = self.piece(after.as_deref());
+            let (mut rows, next) = self.piece(query.direction(), after.as_deref());
             rows.retain(|row| query.may_select(row));
             self.complete(&mut rows).await;
             rows.into_iter().for_each(|row| page.offer(row));
@@ -61,13 +61,13 @@ impl LocalNode {
     }
 
     /// The next batch of this node's sessions after `after`, and the cursor for the following batch.
-    fn piece(&self, after: Option<&str>) -> (Vec<ClientRow>, Option<String>) {
+    fn piece(&self, direction: Direction, after: Option<&str>) -> (Vec<ClientRow>, Option<String>) {
         let now_ms = wall_clock_ms();
         let table = self.engine.store.table().read();
         let mut rows = Vec::new();
         let mut last = None;
         let mut count = 0;
-        for session in table.sessions_from(after).take(PIECE_SESSIONS) {
+        for session in table.sessions_behind(direction, after).take(PIECE_SESSIONS) {
             count += 1;
             last = Some(session.client_id.to_string());
             if u64::from(session.node) == self.engine.node_id {

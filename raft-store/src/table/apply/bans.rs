@@ -76,7 +76,7 @@ impl Run<'_> {
                 one.into_iter().map(client_id).collect()
             }
             _ => sessions
-                .behind(None)
+                .behind(super::super::Direction::Ascending, None)
                 .filter(is_named)
                 .map(client_id)
                 .collect(),

@@ -63,7 +63,7 @@ impl World {
     }
 
     fn bans(&self) -> Vec<String> {
-        let bans = self.table.bans_behind(None);
+        let bans = self.table.bans_behind(Direction::Ascending, None);
         bans.map(|ban| ban.who.to_string()).collect()
     }
 }
@@ -176,7 +176,12 @@ fn bans_outlive_a_snapshot_and_are_part_of_the_hash() {
     world.table.freeze().write_to(&mut bytes).expect("memory");
     let restored = Table::read_from(&mut &bytes[..]).expect("whole");
     assert_eq!(restored.hash(), world.table.hash());
-    let bans = |table: &Table| table.bans_behind(None).cloned().collect::<Vec<_>>();
+    let bans = |table: &Table| {
+        table
+            .bans_behind(Direction::Ascending, None)
+            .cloned()
+            .collect::<Vec<_>>()
+    };
     assert_eq!(bans(&restored), bans(&world.table));
     world.table = restored;
     assert!(!world.comes_in("c", "", "10.9.9.9:1"));
@@ -233,10 +238,18 @@ fn a_listing_can_resume_after_any_ban() {
     ] {
         world.set_ban(of, who, None);
     }
-    let all: Vec<_> = world.table.bans_behind(None).cloned().collect();
+    let all: Vec<_> = world
+        .table
+        .bans_behind(Direction::Ascending, None)
+        .cloned()
+        .collect();
     for at in 0..all.len() {
         let after = Some((all[at].of, &*all[at].who));
-        let rest: Vec<_> = world.table.bans_behind(after).cloned().collect();
+        let rest: Vec<_> = world
+            .table
+            .bans_behind(Direction::Ascending, after)
+            .cloned()
+            .collect();
         assert_eq!(rest, all[at + 1..]);
     }
 }

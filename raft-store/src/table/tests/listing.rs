@@ -29,11 +29,19 @@ fn line(listed: &Listed<'_>) -> String {
     )
 }
 
-/// All rows, read in pages of `count`.
+/// All rows, read in pages of `count`. They are the same backwards, and as many as were counted.
 fn read(table: &Table, scope: Scope<'_>, count: usize) -> Vec<String> {
+    let lines = read_in(table, scope, Direction::Ascending, count);
+    let backwards = read_in(table, scope, Direction::Descending, count);
+    assert!(lines.iter().rev().eq(&backwards), "{scope:?} by {count}");
+    assert_eq!(table.subscriptions_counted(scope), lines.len());
+    lines
+}
+
+fn read_in(table: &Table, scope: Scope<'_>, direction: Direction, count: usize) -> Vec<String> {
     let (mut lines, mut after) = (Vec::new(), None);
     loop {
-        let piece = table.subscriptions_listed(scope, after.as_ref(), count);
+        let piece = table.subscriptions_listed(scope, direction, after.as_ref(), count);
         assert!(piece.rows.len() <= count);
         lines.extend(piece.rows.iter().map(line));
         let Some(next) = piece.next else {
@@ -90,7 +98,9 @@ fn sessions_without_subscriptions_count_towards_the_page_limit() {
     for number in 0..5 {
         world.claim(1, &format!("c{number}"), true, 60);
     }
-    let piece = world.table.subscriptions_listed(Scope::All, None, 3);
+    let piece = world
+        .table
+        .subscriptions_listed(Scope::All, Direction::Ascending, None, 3);
     assert!(piece.rows.is_empty());
     assert_eq!(
         piece.next.map(|next| next.client_id.to_string()),
@@ -106,7 +116,9 @@ fn removing_a_client_between_two_pages_skips_no_other() {
         world.subscribe(1, client, epoch, "t", "");
         world.subscribe(1, client, epoch, "u", "");
     }
-    let first = world.table.subscriptions_listed(Scope::All, None, 3);
+    let first = world
+        .table
+        .subscriptions_listed(Scope::All, Direction::Ascending, None, 3);
     let next = first.next;
     assert_eq!(next.as_ref().map(|next| &*next.client_id), Some("b"));
     let end = v1::EndSession {
@@ -115,9 +127,10 @@ fn removing_a_client_between_two_pages_skips_no_other() {
         offline_epoch: None,
     };
     world.run(1, Kind::EndSession(end));
-    let second = world
-        .table
-        .subscriptions_listed(Scope::All, next.as_ref(), 3);
+    let second =
+        world
+            .table
+            .subscriptions_listed(Scope::All, Direction::Ascending, next.as_ref(), 3);
     assert_eq!(
         second.rows.iter().map(line).collect::<Vec<_>>(),
         ["c t -", "c u -"]
@@ -127,11 +140,15 @@ fn removing_a_client_between_two_pages_skips_no_other() {
 #[test]
 fn routes_of_a_topic_are_read_in_pages() {
     let world = world();
-    let all = world.table.routes_matching("x/1", None, 100);
+    let all = world
+        .table
+        .routes_matching("x/1", Direction::Ascending, None, 100);
     let mut read: Vec<(Arc<str>, NodeId)> = Vec::new();
     loop {
         let after = read.last().map(|(filter, node)| (&**filter, *node));
-        let piece = world.table.routes_matching("x/1", after, 1);
+        let piece = world
+            .table
+            .routes_matching("x/1", Direction::Ascending, after, 1);
         if piece.is_empty() {
             break;
         }
@@ -139,4 +156,64 @@ fn routes_of_a_topic_are_read_in_pages() {
     }
     assert_eq!(read, all);
     assert_eq!(all.len(), 6);
+}
+
+#[test]
+fn filters_descend_while_the_subscribers_of_each_ascend() {
+    let table = world().table;
+    let mut expected = scanned(&table, |_| true);
+    expected.sort_by_key(|line| std::cmp::Reverse(line.split(' ').nth(1).map(str::to_owned)));
+    for count in [1, 2, 7, 100] {
+        let lines = read_in(&table, Scope::AllByFilter, Direction::Descending, count);
+        assert_eq!(lines, expected, "by {count}");
+    }
+}
+
+#[test]
+fn routes_are_read_backwards_from_any_route() {
+    let table = world().table;
+    let all: Vec<_> = table.routes_from(Direction::Ascending, None).collect();
+    assert_eq!(table.lists().routes, all.len());
+    for (at, (filter, node)) in all.iter().enumerate() {
+        let after = Some((&***filter, *node));
+        let earlier = all[..at].iter().rev().copied();
+        assert!(
+            table
+                .routes_from(Direction::Descending, after)
+                .eq(earlier.clone())
+        );
+        let matching = earlier.filter(|(filter, _)| raftmq_mqtt::topic::matches(filter, "x/1"));
+        let expected = matching
+            .map(|(filter, node)| (filter.clone(), node))
+            .take(2);
+        assert_eq!(
+            table.routes_matching("x/1", Direction::Descending, after, 2),
+            Vec::from_iter(expected)
+        );
+    }
+}
+
+#[test]
+fn the_list_of_retained_messages_changes_with_its_topics_and_their_expiry() {
+    let mut world = World::with_nodes(&[1]);
+    for (topic, payload, expiry_seconds, changes) in [
+        ("a", "new", None, true),
+        ("a", "replaced", None, false),
+        ("a", "expiring", Some(9), true),
+        ("b", "", None, false),
+        ("a", "", None, true),
+    ] {
+        let message = Some(Message {
+            expiry_seconds,
+            ..message(topic, payload)
+        });
+        world.run(1, Kind::SetRetained(v1::SetRetained { message, epoch: 0 }));
+        let changed_at = world.table.lists().retained_changed_at;
+        assert_eq!(changed_at == world.index, changes, "{topic} {payload}");
+    }
+    world.tick(1, 1);
+    assert_eq!(
+        world.restored().table.lists().retained_changed_at,
+        world.index
+    );
 }
