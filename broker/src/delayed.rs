@@ -1,6 +1,6 @@
 //! Publishes the delayed messages that the replicated table assigns to this node.
 //!
-//! The table assigns a node to each due message (`raft-store/src/table/apply/delayed.rs`). This task reads the
+//! The table assigns a node to each due message (`raft-store/state/src/table/apply/delayed.rs`). This task reads the
 //! assignments from the table, so it handles an elapsed delay, the failure of another node and a restart alike. A QoS 1
 //! or 2 message leaves the table once it is stored for all recipients. A QoS 0 message leaves the table before it is
 //! published, so that a crash cannot duplicate it. The number of messages in flight is bounded; the rest wait in the

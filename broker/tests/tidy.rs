@@ -106,7 +106,7 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     ),
     // Applying the log is a function of (table, entry).
     (
-        "raft-store/src/table",
+        "raft-store/state/src/table",
         &[
             "openraft",
             "sled",
@@ -120,7 +120,7 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     ),
     // The same holds for the queues, to which a message is opaque bytes.
     (
-        "raft-store/src/queues",
+        "raft-store/state/src/queues",
         &[
             "openraft",
             "sled",
@@ -179,16 +179,16 @@ const FILE_LINES_MAX: usize = 500;
 /// Files that may be longer, with their limits.
 const LONGER_FILES: [(&str, usize); 1] = [
     // One function per command of the replicated table: they are read, and reviewed, side by side.
-    ("raft-store/src/table/apply.rs", 560),
+    ("raft-store/state/src/table/apply.rs", 560),
 ];
 
 /// Files without a module doc, because the doc comment of their only type describes them.
 const WITHOUT_MODULE_DOC: [&str; 5] = [
     "api/src/counters/metric.rs",
     "api/src/counters/stat.rs",
-    "raft-store/src/table/counts.rs",
-    "raft-store/src/table/ids.rs",
-    "raft-store/src/table/outcome.rs",
+    "raft-store/state/src/table/counts.rs",
+    "raft-store/state/src/table/ids.rs",
+    "raft-store/state/src/table/outcome.rs",
 ];
 
 /// File names that do not describe their content.

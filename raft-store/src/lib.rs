@@ -3,7 +3,7 @@
 //!
 //! The public interface is small: [`Store::propose`] changes the table, [`Store::table`] reads it, [`Store::lease`]
 //! says whether this node may serve. openraft and sled are not exposed. This crate knows nothing of client sockets,
-//! MQTT packets or HTTP; it uses only MQTT's topic rules (`raftmq_mqtt::topic`).
+//! MQTT packets or HTTP. The state machines themselves are in `raftmq-state`.
 
 // openraft's errors are large, and its traits return them by value.
 #![allow(clippy::result_large_err)]
@@ -18,14 +18,12 @@ mod liveness;
 mod membership;
 mod network;
 mod queue_log;
-pub mod queues;
 mod raft;
 mod rollback;
 mod status;
 mod stopped;
 mod storage;
 mod store;
-pub mod table;
 
 pub use commands::applied::{Observer, Phase};
 pub use commands::batcher::{Proposal, Proposals, client_of};
@@ -43,6 +41,7 @@ pub use network::service::RaftService;
 pub use queue_log::{
     Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
 };
+pub use raftmq_state::{queues, table};
 pub use status::{ClusterStatus, LOG_DOUBTED, MemberStatus, Readiness, Role};
 pub use stopped::{LogEnd, RecoverableDir, Recovered, StoppedDir, StoppedError, StoppedNode};
 pub use storage::identity::{Identity, IdentityError};

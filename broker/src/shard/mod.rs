@@ -35,7 +35,7 @@
 //! | [`sessions`] | the sessions by client identifier, their ownership and their memory |
 //! | [`handle`] | the way back into the shard for tasks |
 //!
-//! No shard expires sessions. The table does, in `raft-store/src/table/apply`, and the shard gets an event.
+//! No shard expires sessions. The table does, in `raft-store/state/src/table/apply`, and the shard gets an event.
 
 mod admin;
 pub(crate) mod connect;

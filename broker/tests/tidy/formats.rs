@@ -26,12 +26,12 @@ const FORMATS: [(&str, &str, &str); 10] = [
     ),
     (
         "table_snapshot",
-        "raft-store/src/table/snapshot_format.rs",
+        "raft-store/state/src/table/snapshot_format.rs",
         r"const FORMAT_VERSION: u32 = ",
     ),
     (
         "queues",
-        "raft-store/src/queues/snapshot.rs",
+        "raft-store/state/src/queues/snapshot.rs",
         r"const QUEUES_FORMAT: u16 = ",
     ),
     (

@@ -1,0 +1,177 @@
+//! The queues and QoS 2 packet identifiers of all persistent sessions: the state of Raft group 1.
+//!
+//! Pure, like the table: the same records give the same state on every node. A message is opaque bytes here.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `record`, `target`, `reader` | the records and their encoding |
+//! | `batches` | which batches of the log count |
+//! | `apply` | the effect of each record |
+//! | `enqueue` | whether a new message enters a queue |
+//! | `room` | the memory of all queues together |
+//! | `removal` | records that take waiting deliveries out of a queue |
+//! | `queue`, `limits` | one session: its claim, its limit, and the deliveries that its client may have seen |
+//! | `recent` | the bounded map of publishers |
+//! | `packet_ids` | packet identifiers, equal on all nodes |
+//! | `messages`, `frame` | message bodies, stored once for all their deliveries |
+//! | `counts` | message counts for operators |
+//! | `snapshot`, `backup` | the state as bytes; one queue in a backup |
+
+mod apply;
+mod backup;
+mod batches;
+mod counts;
+mod enqueue;
+mod frame;
+mod limits;
+mod messages;
+mod packet_ids;
+mod queue;
+mod reader;
+mod recent;
+mod record;
+mod removal;
+mod room;
+mod slots;
+mod snapshot;
+mod target;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+pub use self::batches::{BatchId, Batches};
+pub use self::counts::Counts;
+use self::counts::Offline;
+pub use self::frame::Frame;
+pub use self::limits::{DropPolicy, Growth, QueueLimits};
+use self::messages::Messages;
+pub use self::messages::{Delivery, Message, Stage};
+pub use self::packet_ids::IdSpace;
+pub use self::queue::Queue;
+pub use self::reader::Malformed;
+pub use self::recent::Recent;
+pub use self::record::{Claim, ImportedDelivery, Owner, Record, Records, Source};
+use self::room::Pressure;
+pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
+pub use self::snapshot::QUEUES_FORMAT;
+pub use self::target::{Options, Path, Target};
+pub use crate::table::SessionId;
+
+/// The `log` of [`Source::Carried`] for wills and delayed messages.
+pub const TABLE_LOG: u64 = 0;
+
+/// The state. A clone shares the queues and the message bodies until they change.
+#[derive(Clone, Debug, Default)]
+pub struct Queues {
+    sessions: FxHashMap<SessionId, Arc<Queue>>,
+    messages: Messages,
+    /// Deliveries of share groups whose chosen member has ended or is full, by ascending number.
+    orphans: VecDeque<Delivery>,
+    last_orphan: u64,
+    /// The last place that was carried from each log.
+    carried: BTreeMap<u64, u64>,
+    /// The highest epoch under which each client has published.
+    publishers: Recent<u64>,
+    offline: Offline,
+    id_space: IdSpace,
+    /// `None` until the first [`Record::Room`].
+    pressure: Option<Pressure>,
+    /// See [`Queues::may_refuse`].
+    has_refusing: bool,
+}
+
+/// Why a queue lost a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The queue was at its limit.
+    QueueFull,
+    /// The session ended before the message was sent.
+    SessionEnded,
+    /// An operator emptied the queue.
+    Purged,
+    /// The message's expiry interval passed while it waited.
+    Expired,
+    /// All queues together were short of memory, and this one was among the largest.
+    NoRoom,
+}
+
+/// Receives the effects of records while they are applied. It cannot influence the state.
+pub trait Effects {
+    /// A queue was created. Its session may have ended in the table already.
+    fn created(&mut self, _session: SessionId) {}
+    /// A message was added to a queue.
+    fn queued(&mut self, _queue: &Queue, _message: &Message, _options: Options<'_>) {}
+    /// This queue of a connected client has a new message, or more of it can be sent.
+    fn sendable(&mut self, _session: SessionId, _queue: &Queue) {}
+    /// A message will never reach this queue's client.
+    fn lost(&mut self, _queue: &Queue, _message: &Message, _loss: Loss) {}
+    /// A new message is for a target with [`Path::Direct`].
+    fn passed(&mut self, _target: Target<'_>, _message: &Message) {}
+    /// A delivery was added to [`Queues::orphans`].
+    fn orphaned(&mut self) {}
+}
+
+impl Effects for () {}
+
+impl Queues {
+    /// An empty state. Simulations use few packet identifiers, so that these are soon reused.
+    pub fn with_id_space(id_space: IdSpace) -> Queues {
+        Queues {
+            id_space,
+            ..Queues::default()
+        }
+    }
+
+    /// The queue of a session.
+    pub fn queue(&self, session: SessionId) -> Option<&Queue> {
+        self.sessions.get(&session).map(Arc::as_ref)
+    }
+
+    /// The queue of a session, if the connection of this claim may be served from it.
+    pub fn served(&self, claim: Claim) -> Option<&Queue> {
+        let queue = self.queue(claim.session)?;
+        (queue.epoch() == claim.epoch && queue.is_connected()).then_some(queue)
+    }
+
+    /// All queues, in an order that differs between nodes.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Queue)> {
+        self.sessions.iter().map(|(id, queue)| (*id, &**queue))
+    }
+
+    /// The message of a delivery of this state.
+    pub fn message(&self, delivery: &Delivery) -> &Message {
+        self.messages.get(delivery.slot)
+    }
+
+    /// Deliveries of share groups that need another member: see [`Record::Reassigned`].
+    pub fn orphans(&self) -> impl Iterator<Item = &Delivery> {
+        self.orphans.iter()
+    }
+
+    /// The last place that was carried from a log; 0: none.
+    pub fn carried(&self, log: u64) -> u64 {
+        self.carried.get(&log).copied().unwrap_or(0)
+    }
+
+    /// The latest position of the table's log that the state names, as an epoch; 0: none.
+    pub fn highest_epoch(&self) -> u64 {
+        let claims = self.iter().map(|(id, queue)| id.0.max(queue.epoch()));
+        let generations = self.publishers.generations.iter();
+        let publishers = generations.flat_map(|generation| generation.values().copied());
+        claims.chain(publishers).max().unwrap_or(0)
+    }
+
+    /// `false` if no queue has [`DropPolicy::Refuse`]. `true` is only a hint, and can differ between nodes.
+    pub fn may_refuse(&self) -> bool {
+        self.has_refusing
+    }
+
+    /// The memory of all messages and deliveries. Equal on all nodes.
+    pub fn message_bytes(&self) -> u64 {
+        self.messages.bytes()
+    }
+}

@@ -1,0 +1,310 @@
+//! The queues as a stream of items, each a 32-bit length, a tag byte and fields.
+//!
+//! Equal states give equal bytes, so a hash of the stream compares replicas. A message stands once, before its first
+//! delivery. The orphans come before the first queue, and the publishers before the orphans.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+use super::packet_ids::IdCounter;
+use super::queue::Presence;
+use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
+use super::recent::GENERATION_MAX;
+use super::room::Pressure;
+use super::slots::Slot;
+use super::{
+    Claim, Delivery, DropPolicy, Growth, IdSpace, Options, Owner, Queue, Queues, SessionId, Stage,
+};
+
+/// The version of the records and of the snapshot.
+pub const QUEUES_FORMAT: u16 = 3;
+/// The format of a state without anything of protocol version 7. Nodes of version 6 read and hash only this one and 1.
+const WITHOUT_ROOM: u16 = 2;
+/// The format of a state without publishers. Nodes of protocol versions 4 and 5 read and hash only this one.
+const WITHOUT_PUBLISHERS: u16 = 1;
+
+const HEADER: u8 = 1;
+const QUEUE: u8 = 2;
+const MESSAGE: u8 = 3;
+const DELIVERY: u8 = 4;
+const END: u8 = 5;
+const PUBLISHERS: u8 = 6;
+const PRESSURE: u8 = 7;
+
+fn is_known(format: u16) -> bool {
+    (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
+}
+
+impl Queues {
+    /// Whether this program reads the format that the first item names.
+    pub fn knows_format(input: &mut dyn Read) -> io::Result<bool> {
+        let mut start = [0; 7];
+        input.read_exact(&mut start)?;
+        let [.., tag, low, high] = start;
+        Ok(tag == HEADER && is_known(u16::from_le_bytes([low, high])))
+    }
+
+    /// Writes the state.
+    pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
+        let mut writer = Writer {
+            out,
+            item: Vec::new(),
+            written: FxHashMap::default(),
+        };
+        let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
+        let format = match self.publishers.is_empty() {
+            _ if self.pressure.is_some() || self.iter().any(states_growth) => QUEUES_FORMAT,
+            true => WITHOUT_PUBLISHERS,
+            false => WITHOUT_ROOM,
+        };
+        writer.item(HEADER, |out| {
+            put_u16(out, format);
+            put_u16(out, self.id_space.highest);
+            put_u16(out, self.id_space.front as u16);
+            put_u64(out, self.last_orphan);
+            for (log, place) in &self.carried {
+                put_u64(out, *log);
+                put_u64(out, *place);
+            }
+        })?;
+        if let Some(pressure) = &self.pressure {
+            writer.item(PRESSURE, |out| pressure.append_to(out))?;
+        }
+        for generation in self
+            .publishers
+            .generations
+            .iter()
+            .filter(|all| !all.is_empty())
+        {
+            let mut publishers = Vec::from_iter(generation.iter());
+            publishers.sort_unstable();
+            writer.item(PUBLISHERS, |out| {
+                for (client, epoch) in publishers {
+                    put_u64(out, *client);
+                    put_u64(out, *epoch);
+                }
+            })?;
+        }
+        self.orphans()
+            .try_for_each(|orphan| writer.delivery(self, orphan))?;
+        let mut sessions: Vec<_> = self.iter().collect();
+        sessions.sort_unstable_by_key(|(session, _)| *session);
+        for (session, queue) in sessions {
+            writer.item(QUEUE, |out| put_queue(out, session, queue))?;
+            queue
+                .after(0)
+                .try_for_each(|delivery| writer.delivery(self, delivery))?;
+        }
+        writer.item(END, |_| {})
+    }
+
+    /// Reads a state, and nothing behind it.
+    pub fn read_from(input: &mut impl Read) -> io::Result<Queues> {
+        let (mut loader, mut item) = (Loader::default(), Vec::new());
+        loop {
+            let mut length = [0; 4];
+            input.read_exact(&mut length)?;
+            let length = u32::from_le_bytes(length);
+            item.clear();
+            if input.by_ref().take(length.into()).read_to_end(&mut item)? != length as usize {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            if item == [END] && loader.has_header {
+                return Ok(loader.finish());
+            }
+            let loaded = loader.item(&mut Reader(&item));
+            loaded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        }
+    }
+}
+
+struct Writer<'w, W> {
+    out: &'w mut W,
+    item: Vec<u8>,
+    /// The position of each message among those written.
+    written: FxHashMap<Slot, u32>,
+}
+
+impl<W: Write> Writer<'_, W> {
+    fn item(&mut self, tag: u8, fill: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+        self.item.clear();
+        self.item.push(tag);
+        fill(&mut self.item);
+        self.out
+            .write_all(&(self.item.len() as u32).to_le_bytes())?;
+        self.out.write_all(&self.item)
+    }
+
+    fn delivery(&mut self, queues: &Queues, delivery: &Delivery) -> io::Result<()> {
+        let next = self.written.len() as u32;
+        let position = *self.written.entry(delivery.slot).or_insert(next);
+        if position == next {
+            let message = queues.message(delivery);
+            self.item(MESSAGE, |out| {
+                put_u64(out, message.at_ms);
+                put_bytes(out, &message.frame);
+            })?;
+        }
+        self.item(DELIVERY, |out| {
+            out.extend_from_slice(&position.to_le_bytes());
+            delivery.options().append_to(out);
+            put_u64(out, delivery.number);
+            put_u16(out, delivery.packet_id);
+            out.push(delivery.stage as u8);
+        })
+    }
+}
+
+fn put_queue(out: &mut Vec<u8>, session: SessionId, queue: &Queue) {
+    let owner = Owner {
+        claim: Claim {
+            session,
+            epoch: queue.epoch(),
+        },
+        client_id: queue.client_id(),
+        node: queue.node(),
+        limits: queue.limits(),
+    };
+    owner.append_to(out);
+    out.push(queue.presence as u8);
+    put_u64(out, queue.last_number);
+    put_u16(out, queue.ids.last);
+    queue
+        .unreleased()
+        .for_each(|packet_id| put_u16(out, packet_id));
+}
+
+fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
+    let owner = Owner::read(from)?;
+    let mut queue = Queue::unclaimed(owner.client_id);
+    queue.set_owner(&owner);
+    let all = [
+        Presence::Offline,
+        Presence::Connected,
+        Presence::Acknowledging,
+    ];
+    queue.presence = *all.get(usize::from(from.u8()?)).ok_or(Malformed)?;
+    queue.last_number = read_counter(from)?;
+    queue.ids = IdCounter::after(from.u16()?);
+    while !from.is_empty() {
+        queue.unreleased.insert(from.u16()?);
+    }
+    Ok((owner.claim.session, queue))
+}
+
+/// Refuses a value so high that the counter could overflow.
+fn read_counter(from: &mut Reader<'_>) -> Result<u64, Malformed> {
+    Some(from.u64()?)
+        .filter(|value| *value <= u64::MAX / 2)
+        .ok_or(Malformed)
+}
+
+#[derive(Default)]
+struct Loader {
+    has_header: bool,
+    /// The number of the previous delivery of the current queue, or of the previous orphan.
+    previous_number: u64,
+    state: Queues,
+    slots: Vec<Slot>,
+    queues: Vec<(SessionId, Queue)>,
+}
+
+impl Loader {
+    fn item(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        match from.u8()? {
+            HEADER if !self.has_header => self.header(from)?,
+            _ if !self.has_header => return Err(Malformed),
+            PUBLISHERS => self.publishers(from)?,
+            PRESSURE => self.state.pressure = Some(Pressure::read(from)?),
+            QUEUE => self.queue(from)?,
+            MESSAGE => {
+                let at_ms = from.u64()?;
+                self.slots
+                    .push(self.state.messages.insert(from.bytes()?, at_ms));
+            }
+            DELIVERY => self.delivery(from)?,
+            _ => return Err(Malformed),
+        }
+        if from.is_empty() {
+            Ok(())
+        } else {
+            Err(Malformed)
+        }
+    }
+
+    fn publishers(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        let mut generations = self.state.publishers.generations.iter_mut();
+        let generation = Arc::make_mut(generations.find(|all| all.is_empty()).ok_or(Malformed)?);
+        while !from.is_empty() && generation.len() < GENERATION_MAX {
+            generation.insert(from.u64()?, from.u64()?);
+        }
+        Ok(())
+    }
+
+    fn queue(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        let (session, queue) = read_queue(from)?;
+        if self
+            .queues
+            .last()
+            .is_some_and(|(previous, _)| *previous >= session)
+        {
+            return Err(Malformed);
+        }
+        self.queues.push((session, queue));
+        self.previous_number = 0;
+        Ok(())
+    }
+
+    fn delivery(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
+        let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
+        delivery.number = from.u64()?;
+        delivery.packet_id = from.u16()?;
+        delivery.stage = Stage::read(from)?;
+        let highest = self
+            .queues
+            .last()
+            .map_or(self.state.last_orphan, |(_, queue)| queue.last_number);
+        if delivery.number <= self.previous_number || delivery.number > highest {
+            return Err(Malformed);
+        }
+        self.previous_number = delivery.number;
+        match self.queues.last_mut() {
+            Some((_, queue)) => queue.restore(delivery, &self.state.messages),
+            None => self.state.orphans.push_back(delivery),
+        }
+        Ok(())
+    }
+
+    fn header(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        let (format, highest, front) = (from.u16()?, from.u16()?, from.u16()?);
+        if !is_known(format) || front >= highest {
+            return Err(Malformed);
+        }
+        self.has_header = true;
+        self.state.id_space = IdSpace {
+            highest,
+            front: front.into(),
+        };
+        self.state.last_orphan = read_counter(from)?;
+        while !from.is_empty() {
+            self.state.carried.insert(from.u64()?, from.u64()?);
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> Queues {
+        for slot in self.slots {
+            self.state.messages.release(slot);
+        }
+        for (_, queue) in &self.queues {
+            self.state.offline.add(queue);
+            self.state.has_refusing |= queue.limits().policy == DropPolicy::Refuse;
+        }
+        let queues = self.queues.into_iter();
+        self.state.sessions = queues.map(|(id, queue)| (id, Arc::new(queue))).collect();
+        self.state
+    }
+}

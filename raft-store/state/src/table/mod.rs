@@ -1,0 +1,162 @@
+//! The replicated table: a pure state machine. Applying is a function of (table, log entry). It reads no clock and no
+//! random numbers, and no result depends on the iteration order of a hash map.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | [`apply`](self) | commands, one function each |
+//! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
+//! | `share_groups`, `sorted` | the groups of a filter; the list that holds them, their members, and subscriptions |
+//! | `parts` | large commands that are not complete |
+//! | `attributes` | compact client attributes |
+//! | `persistence` | which sessions have replicated queues, and since when |
+//! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
+//! | `wills`, `candidates` | the recipients of a will; the members of large groups that can be one |
+//! | `query`, `listing`, `direction` | routing and single rows; paginated lists, from either end |
+//! | `snapshot`, `backup` | the state as a file; as the items of a backup |
+//! | `recovery` | the first table of a recovered cluster |
+//! | `bytes`, `room` | the memory of the items; whether a node may propose more |
+//! | `hash` | a hash of the state |
+//! | `shared` | concurrent access: locks and generations |
+//!
+//! It knows nothing of Raft, sockets or disks.
+
+mod apply;
+mod attributes;
+mod backup;
+mod bans;
+mod bytes;
+mod candidates;
+mod counts;
+mod delayed;
+mod direction;
+mod hash;
+mod ids;
+mod limits;
+mod listing;
+mod outbox;
+mod outcome;
+mod parts;
+mod persistence;
+mod query;
+mod recovery;
+mod retained;
+mod retained_search;
+mod room;
+mod sessions;
+mod share_groups;
+mod shared;
+mod snapshot;
+mod snapshot_format;
+mod sorted;
+mod subscribers;
+mod targets;
+mod wills;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
+pub use counts::{Counts, Lists};
+pub use delayed::DelayedMessage;
+pub use direction::Direction;
+pub use ids::{Epoch, Incarnation, NodeId, SessionId};
+pub use listing::{Listed, Piece, Place, Scope};
+pub use outbox::{Outgoing, OutgoingKind};
+pub use outcome::{
+    Applied, Countable, EndReason, Ended, LostClient, Outcome, Previous, Refusal, Restored,
+    Subscribed, TableEvent,
+};
+pub use persistence::QueuesFormed;
+pub use query::{FilterId, MatchingFilter, ShareMember, Subscriber, Visitor};
+pub use recovery::Recovery;
+pub use room::TableFull;
+pub use sessions::{Session, Subscription};
+pub use shared::{Newest, NodeLife, Overflowed, SharedTable, TableGuard};
+pub use snapshot::{Frozen, RestoreError};
+pub use sorted::Sorted;
+pub use wills::{ChosenMember, DueWill};
+
+/// A node as the table knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeEntry {
+    /// Its current or last life.
+    pub incarnation: u64,
+    /// Whether that life is up.
+    pub is_up: bool,
+    /// Display name.
+    pub name: Arc<str>,
+    /// "host:port" for the other nodes.
+    pub rpc_address: Arc<str>,
+    /// Version of the program.
+    pub version: Arc<str>,
+    /// Since when it is up or down, Unix milliseconds.
+    pub since_ms: u64,
+    /// Sequence number of the node's last processed command.
+    pub last_seq: u64,
+    /// Set while the node is drained. Survives restarts of the node.
+    pub drain: Option<Drain>,
+    /// Server Reference that leads MQTT clients to it (MQTT 5 §4.13); empty: it has none.
+    pub server_reference: Arc<str>,
+    /// The Raft id of its data directory; 0 if an earlier version did not report it.
+    pub raft_id: u64,
+}
+
+/// An operator's order to move clients off a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Drain {
+    /// The highest rate of disconnects. With 0, connected clients stay and only new clients are redirected.
+    pub clients_per_second: u32,
+    /// When it was ordered, Unix milliseconds.
+    pub since_ms: u64,
+}
+
+impl NodeEntry {
+    /// Whether the node accepts clients.
+    pub fn takes_clients(&self) -> bool {
+        self.is_up && self.drain.is_none()
+    }
+}
+
+/// The replicated table.
+#[derive(Clone, Default)]
+pub struct Table {
+    applied_index: u64,
+    protocol_in_use: u32,
+    nodes: BTreeMap<NodeId, NodeEntry>,
+    /// Raft ids of permanently removed data directories: one for each node that ever left or lost its disk.
+    removed: BTreeSet<u64>,
+    sessions: sessions::Sessions,
+    subscribers: subscribers::Subscribers,
+    retained: retained::Retained,
+    /// Shared with frozen tables until it is changed.
+    bans: Arc<bans::Bans>,
+    delayed: delayed::Delayed,
+    parts: parts::Parts,
+    queues_formed: Option<QueuesFormed>,
+    outbox: outbox::Outbox,
+}
+
+impl Table {
+    /// An empty table.
+    pub fn new() -> Table {
+        Table::default()
+    }
+
+    /// Whether the data directory with this Raft id has been permanently removed from the cluster.
+    pub fn is_removed(&self, raft_id: u64) -> bool {
+        self.removed.contains(&raft_id)
+    }
+
+    /// The protocol version that every member must speak; 0: any.
+    pub fn protocol_in_use(&self) -> u32 {
+        self.protocol_in_use
+    }
+
+    /// Index of the last log entry that was applied.
+    pub fn applied_index(&self) -> u64 {
+        self.applied_index
+    }
+}
