@@ -237,7 +237,7 @@ settings! {
         /// Origins of the web pages that may call the API from a browser (CORS), such as
         /// `https://grafana.example.org`. Their requests need the token, too.
         allowed_origins: WebOrigins = WebOrigins::default();
-        /// Maximum number of connections at the same time. A further one replaces an idle one, or one of the largest holder.
+        /// Maximum number of connections at the same time. A further one replaces another, an idle one if possible.
         max_connections: usize = 1_024, 1 => 1_000_000;
         /// Time limit for a client to send the header of a request, and for the pause between two requests.
         header_timeout: Duration = seconds(30), 100 => 300 * SECOND;
