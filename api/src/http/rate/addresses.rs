@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Instant;
 
-use super::bucket::Bucket;
+use raftmq_telemetry::token_bucket::Bucket;
 
 /// The unit of rate limiting: an IPv4 address, or the /64 within which an IPv6 host can freely choose its address (RFC
 /// 4291 §2.5.4).
@@ -65,8 +65,8 @@ impl Addresses {
 
 #[cfg(test)]
 mod tests {
-    use super::super::bucket::Rate;
     use super::*;
+    use raftmq_telemetry::token_bucket::Rate;
     use std::time::Duration;
 
     fn network(text: &str) -> Network {

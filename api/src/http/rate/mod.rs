@@ -8,7 +8,6 @@
 //! table, so authenticated requests cannot evict its entries. The core reads no clock.
 
 mod addresses;
-mod bucket;
 
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,6 +17,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use raftmq_telemetry::token_bucket::{Bucket, Rate};
 
 use super::code::Code;
 use super::connection::ClientAddress;
@@ -25,7 +25,6 @@ use super::error::ApiError;
 use crate::api::{Api, ApiConfig};
 use addresses::Addresses;
 pub(super) use addresses::Network;
-use bucket::{Bucket, Rate};
 
 /// Capacity of each of the two address tables. Together they take less than 2 MiB.
 const ADDRESSES_MAX: usize = 16_384;

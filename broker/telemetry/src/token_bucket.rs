@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 /// How fast a bucket fills and how much it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Rate {
+pub struct Rate {
     /// Time to refill one token.
     interval: Duration,
     /// Tokens of a full bucket.
@@ -15,7 +15,7 @@ pub(crate) struct Rate {
 
 impl Rate {
     /// `count` tokens in each `period`, and at most `burst` (at least 1) at once; `None`: 0, no limit.
-    pub(crate) fn new(count: u32, period: Duration, burst: u32) -> Option<Self> {
+    pub fn new(count: u32, period: Duration, burst: u32) -> Option<Self> {
         (count > 0).then(|| Self {
             interval: (period / count).max(Duration::from_nanos(1)),
             burst: burst.max(1),
@@ -29,23 +29,24 @@ impl Rate {
 
 /// The tokens of one client, or of all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Bucket {
+pub struct Bucket {
     full_at: Instant,
 }
 
 impl Bucket {
-    pub(crate) fn full(now: Instant) -> Self {
+    /// A bucket that holds its whole burst at `now`.
+    pub fn full(now: Instant) -> Self {
         Self { full_at: now }
     }
 
     /// How long until there is a token; zero: there is one.
-    pub(crate) fn wait(self, rate: Rate, now: Instant) -> Duration {
+    pub fn wait(self, rate: Rate, now: Instant) -> Duration {
         let missing = self.full_at.saturating_duration_since(now) + rate.interval;
         missing.saturating_sub(rate.capacity())
     }
 
     /// Takes a token. The caller must have checked that one is available.
-    pub(crate) fn take(&mut self, rate: Rate, now: Instant) {
+    pub fn take(&mut self, rate: Rate, now: Instant) {
         self.full_at = self.full_at.max(now) + rate.interval;
     }
 }
