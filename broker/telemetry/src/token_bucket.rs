@@ -1,4 +1,4 @@
-//! A token bucket: it allows a burst of requests, and then a steady rate.
+//! A token bucket: it allows a burst, and then a steady rate.
 //!
 //! The only state is the time at which the bucket is full again, so it needs no timer. The caller passes the time in.
 
@@ -7,27 +7,39 @@ use std::time::{Duration, Instant};
 /// How fast a bucket fills and how much it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {
+    count: u32,
+    period_ns: u64,
     /// Time to refill one token.
-    interval: Duration,
-    /// Tokens of a full bucket.
-    burst: u32,
+    interval_ns: u64,
+    /// Time to refill an empty bucket.
+    capacity_ns: u64,
 }
 
 impl Rate {
     /// `count` tokens in each `period`, and at most `burst` (at least 1) at once; `None`: 0, no limit.
     pub fn new(count: u32, period: Duration, burst: u32) -> Option<Self> {
+        let period_ns = u64::try_from(period.as_nanos()).unwrap_or(u64::MAX);
         (count > 0).then(|| Self {
-            interval: (period / count).max(Duration::from_nanos(1)),
-            burst: burst.max(1),
+            count,
+            period_ns,
+            interval_ns: refill_ns(1, count, period_ns),
+            capacity_ns: refill_ns(burst.max(1), count, period_ns),
         })
     }
 
-    fn capacity(self) -> Duration {
-        self.interval.saturating_mul(self.burst)
+    /// `count` tokens in each second, and as many at once; `None`: 0, no limit.
+    pub fn per_second(count: u32) -> Option<Self> {
+        Self::new(count, Duration::from_secs(1), count)
     }
 }
 
-/// The tokens of one client, or of all.
+/// The time to refill `tokens`, at least 1 ns. It divides last, because a token of a byte rate can take less than that.
+fn refill_ns(tokens: u32, count: u32, period_ns: u64) -> u64 {
+    let time_ns = u128::from(tokens) * u128::from(period_ns) / u128::from(count);
+    u64::try_from(time_ns).unwrap_or(u64::MAX).max(1)
+}
+
+/// The tokens of one client, or of all. The caller passes the same [`Rate`] to each call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bucket {
     full_at: Instant,
@@ -40,14 +52,22 @@ impl Bucket {
     }
 
     /// How long until there is a token; zero: there is one.
+    #[inline]
     pub fn wait(self, rate: Rate, now: Instant) -> Duration {
-        let missing = self.full_at.saturating_duration_since(now) + rate.interval;
-        missing.saturating_sub(rate.capacity())
+        let missing = self.full_at.saturating_duration_since(now);
+        missing.saturating_sub(Duration::from_nanos(rate.capacity_ns - rate.interval_ns))
     }
 
-    /// Takes a token. The caller must have checked that one is available.
+    /// Takes a token. An empty bucket goes into debt, which lengthens the next wait.
+    #[inline]
     pub fn take(&mut self, rate: Rate, now: Instant) {
-        self.full_at = self.full_at.max(now) + rate.interval;
+        self.full_at = self.full_at.max(now) + Duration::from_nanos(rate.interval_ns);
+    }
+
+    /// Like [`Bucket::take`], for several tokens.
+    pub fn take_many(&mut self, tokens: u32, rate: Rate, now: Instant) {
+        let time_ns = refill_ns(tokens, rate.count, rate.period_ns);
+        self.full_at = self.full_at.max(now) + Duration::from_nanos(time_ns);
     }
 }
 
@@ -94,6 +114,15 @@ mod tests {
         let rate = Rate::new(u32::MAX, SECOND, 0).unwrap();
         let now = Instant::now();
         assert!(drain(&mut Bucket::full(now), rate, now) >= 1);
+    }
+
+    #[test]
+    fn a_debt_is_paid_at_the_rate_even_if_a_token_takes_no_whole_nanosecond() {
+        let rate = Rate::per_second(600_000_000).unwrap();
+        let now = Instant::now();
+        let mut bucket = Bucket::full(now);
+        bucket.take_many(1_800_000_000, rate, now);
+        assert_eq!(bucket.wait(rate, now).as_millis(), 2_000);
     }
 
     #[test]

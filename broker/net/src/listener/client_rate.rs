@@ -1,41 +1,43 @@
 //! Per-client rate limits for messages and bytes. Nothing is dropped: the node stops reading from a client that has no
 //! tokens left, and TCP back-pressure slows the client down.
 
+use raftmq_telemetry::token_bucket::{Bucket, Rate};
 use std::time::Instant;
 
 /// The rate limits for each client of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimits {
-    /// 0 means no limit.
-    messages_per_second: u32,
-    /// 0 means no limit.
-    bytes_per_second: usize,
+    messages: Option<Rate>,
+    bytes: Option<Rate>,
 }
 
 impl RateLimits {
-    /// Returns `None` if both limits are 0.
+    /// A limit of 0 means no limit. Returns `None` if both are 0.
     pub fn new(messages_per_second: u32, bytes_per_second: usize) -> Option<RateLimits> {
-        (messages_per_second > 0 || bytes_per_second > 0).then_some(RateLimits {
-            messages_per_second,
-            bytes_per_second,
-        })
+        let messages = Rate::per_second(messages_per_second);
+        let bytes = Rate::per_second(u32::try_from(bytes_per_second).unwrap_or(u32::MAX));
+        (messages.is_some() || bytes.is_some()).then_some(RateLimits { messages, bytes })
     }
 }
 
 /// The token buckets of one client.
 #[derive(Debug)]
 pub struct ClientRate {
-    messages: Option<Bucket>,
-    bytes: Option<Bucket>,
+    messages: Option<Limit>,
+    bytes: Option<Limit>,
 }
 
 impl ClientRate {
     /// Starts with one second's worth of tokens.
     pub fn new(limits: RateLimits, now: Instant) -> ClientRate {
-        let messages = f64::from(limits.messages_per_second);
+        let limit = |rate| Limit {
+            rate,
+            bucket: Bucket::full(now),
+            checked_at: now,
+        };
         ClientRate {
-            messages: Bucket::new(messages, now),
-            bytes: Bucket::new(limits.bytes_per_second as f64, now),
+            messages: limits.messages.map(limit),
+            bytes: limits.bytes.map(limit),
         }
     }
 
@@ -43,55 +45,42 @@ impl ClientRate {
     pub fn has_message(&mut self, now: Instant) -> bool {
         self.messages
             .as_mut()
-            .is_none_or(|bucket| bucket.at(now) >= 1.0)
+            .is_none_or(|limit| limit.has_token(now))
     }
 
     /// Consumes the token of one message.
     pub fn took_message(&mut self) {
-        if let Some(bucket) = &mut self.messages {
-            bucket.tokens -= 1.0;
+        if let Some(limit) = &mut self.messages {
+            limit.bucket.take(limit.rate, limit.checked_at);
         }
     }
 
-    /// Consumes tokens for the bytes read. The bucket may become negative.
+    /// Consumes tokens for the bytes read. The bucket may go into debt.
     pub fn took_bytes(&mut self, bytes: usize) {
-        if let Some(bucket) = &mut self.bytes {
-            bucket.tokens -= bytes as f64;
+        if let Some(limit) = &mut self.bytes {
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            limit.bucket.take_many(bytes, limit.rate, limit.checked_at);
         }
     }
 
     /// Whether anything may be read now.
     pub fn may_read(&mut self, now: Instant) -> bool {
-        let has_bytes = self
-            .bytes
-            .as_mut()
-            .is_none_or(|bucket| bucket.at(now) > 0.0);
-        has_bytes && self.has_message(now)
+        self.bytes.as_mut().is_none_or(|limit| limit.has_token(now)) && self.has_message(now)
     }
 }
 
 #[derive(Debug)]
-struct Bucket {
-    per_second: f64,
-    tokens: f64,
-    filled_at: Instant,
+struct Limit {
+    rate: Rate,
+    bucket: Bucket,
+    /// Tokens are taken as of the check that allowed them.
+    checked_at: Instant,
 }
 
-impl Bucket {
-    fn new(per_second: f64, now: Instant) -> Option<Bucket> {
-        (per_second > 0.0).then_some(Bucket {
-            per_second,
-            tokens: per_second,
-            filled_at: now,
-        })
-    }
-
-    /// Refills the bucket and returns its tokens.
-    fn at(&mut self, now: Instant) -> f64 {
-        let passed = now.saturating_duration_since(self.filled_at).as_secs_f64();
-        self.tokens = (self.tokens + passed * self.per_second).min(self.per_second);
-        self.filled_at = now;
-        self.tokens
+impl Limit {
+    fn has_token(&mut self, now: Instant) -> bool {
+        self.checked_at = now;
+        self.bucket.wait(self.rate, now).is_zero()
     }
 }
 

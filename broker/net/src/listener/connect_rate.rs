@@ -2,33 +2,22 @@
 //! empty reserves a token and waits for it. Later connections wait in the kernel meanwhile.
 
 use parking_lot::Mutex;
+use raftmq_telemetry::token_bucket::{Bucket, Rate};
 use std::time::{Duration, Instant};
 
 /// The bucket of one listener.
 #[derive(Debug)]
 pub(super) struct ConnectRate {
-    per_second: f64,
+    rate: Rate,
     bucket: Mutex<Bucket>,
-}
-
-#[derive(Debug)]
-struct Bucket {
-    /// Negative when future tokens are reserved.
-    tokens: f64,
-    filled_at: Instant,
 }
 
 impl ConnectRate {
     /// Returns `None` for 0, which means no limit.
     pub fn new(per_second: u32) -> Option<ConnectRate> {
-        let per_second = f64::from(per_second);
-        let bucket = Bucket {
-            tokens: per_second,
-            filled_at: Instant::now(),
-        };
-        (per_second > 0.0).then(|| ConnectRate {
-            per_second,
-            bucket: Mutex::new(bucket),
+        Rate::per_second(per_second).map(|rate| ConnectRate {
+            rate,
+            bucket: Mutex::new(Bucket::full(Instant::now())),
         })
     }
 
@@ -39,12 +28,9 @@ impl ConnectRate {
 
     fn take_at(&self, now: Instant) -> Duration {
         let mut bucket = self.bucket.lock();
-        let passed = now.saturating_duration_since(bucket.filled_at);
-        bucket.tokens =
-            (bucket.tokens + passed.as_secs_f64() * self.per_second).min(self.per_second);
-        bucket.filled_at = now;
-        bucket.tokens -= 1.0;
-        Duration::from_secs_f64((-bucket.tokens / self.per_second).max(0.0))
+        let wait = bucket.wait(self.rate, now);
+        bucket.take(self.rate, now);
+        wait
     }
 }
 
