@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use raftmq_mqtt::budget::{Account, Holding};
+use raftmq_telemetry::log_limit::LogLimit;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::head;
@@ -59,8 +60,8 @@ struct Ledger {
     /// The bytes of closed connections, until their tasks run and free them. A thousand other tasks can run first.
     closed: HashMap<u64, u64>,
     closed_bytes: u64,
-    /// By [`Cause`]: the time of the last line, and the connections closed since.
-    logged: [(Option<Instant>, u64); 2],
+    /// By [`Cause`].
+    log_limits: [LogLimit; 2],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -149,13 +150,10 @@ impl Ledger {
         occupant.closing.notify_one();
         self.closed.insert(id, occupant.bytes());
         self.closed_bytes += occupant.bytes();
-        let (last, closed) = &mut self.logged[cause as usize];
-        *closed += 1;
-        if last.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
+        let Some(left_out) = self.log_limits[cause as usize].admit(Instant::now()) else {
             return;
-        }
-        *last = Some(Instant::now());
-        let (from, bytes, closed) = (occupant.from, occupant.bytes(), std::mem::take(closed));
+        };
+        let (from, bytes, closed) = (occupant.from, occupant.bytes(), left_out + 1);
         match cause {
             Cause::Connections => tracing::warn!(
                 %from, closed, "HTTP: http.max_connections is reached: closed a connection for a new one"
@@ -237,7 +235,7 @@ impl Places {
                 working_bytes: 0,
                 closed: HashMap::new(),
                 closed_bytes: 0,
-                logged: Default::default(),
+                log_limits: [const { LogLimit::every(LOG_INTERVAL) }; 2],
             }),
         })
     }

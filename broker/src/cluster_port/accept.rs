@@ -6,12 +6,12 @@ use super::{
     credentials::Credentials,
     link_stream::{LINK_PREFACE, LINK_PROTOCOL, LinkStream},
 };
-use raftmq_net::listener::log_throttle::LogThrottle;
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     collections::VecDeque,
     io::{self, ErrorKind},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -34,7 +34,7 @@ pub(super) async fn run(
     admitted: mpsc::Sender<io::Result<Connection>>,
     links: impl Fn(LinkStream) + Clone + Send + 'static,
 ) {
-    let refusals = Arc::new(LogThrottle::default());
+    let refusals = Arc::new(LogLimit::new(1));
     let mut handshakes: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
         let Ok((socket, from)) = listener.accept().await else {
@@ -58,7 +58,7 @@ pub(super) async fn run(
                 (Ok(Ok(Admitted::Grpc(connection))), _) => _ = admitted.send(Ok(connection)).await,
                 (Ok(Ok(Admitted::Link(stream))), _) => links(stream),
                 (Ok(Err(error)), Some(tls)) if error.kind() == ErrorKind::InvalidData => {
-                    if let Some(left_out) = refusals.turn() {
+                    if let Some(left_out) = refusals.admit(Instant::now()) {
                         let why = tls.explain(&error);
                         tracing::warn!(%from, why, left_out, "a connection to the port for nodes was refused");
                     }

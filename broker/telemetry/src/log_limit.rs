@@ -10,25 +10,33 @@ use std::{
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The limit of one kind of line.
+#[derive(Debug)]
 pub struct LogLimit {
-    lines_per_minute: u32,
+    lines_max: u32,
+    window: Duration,
     state: Mutex<State>,
 }
 
-#[derive(Default)]
+#[derive(Debug)]
 struct State {
-    /// Start of the current one-minute window.
+    /// Start of the current window.
     since: Option<Instant>,
     lines: u32,
     left_out: u64,
 }
 
 impl State {
-    fn admit(&mut self, lines_per_minute: u32, now: Instant) -> Option<u64> {
-        if self.is_new_minute(now) {
+    const NEW: State = State {
+        since: None,
+        lines: 0,
+        left_out: 0,
+    };
+
+    fn admit(&mut self, lines_max: u32, window: Duration, now: Instant) -> Option<u64> {
+        if self.has_ended(window, now) {
             (self.since, self.lines) = (Some(now), 0);
         }
-        if self.lines >= lines_per_minute {
+        if self.lines >= lines_max {
             self.left_out += 1;
             return None;
         }
@@ -36,42 +44,61 @@ impl State {
         Some(std::mem::take(&mut self.left_out))
     }
 
-    fn is_new_minute(&self, now: Instant) -> bool {
-        let is_over = |since| now.saturating_duration_since(since) >= MINUTE;
+    fn has_ended(&self, window: Duration, now: Instant) -> bool {
+        let is_over = |since| now.saturating_duration_since(since) >= window;
         self.since.is_none_or(is_over)
     }
 }
 
 impl LogLimit {
-    /// Allows `lines_per_minute` lines in each window.
+    /// Allows `lines_per_minute` lines in each window of one minute.
     pub const fn new(lines_per_minute: u32) -> LogLimit {
-        let state = State {
-            since: None,
-            lines: 0,
-            left_out: 0,
-        };
         LogLimit {
-            lines_per_minute,
-            state: Mutex::new(state),
+            lines_max: lines_per_minute,
+            window: MINUTE,
+            state: Mutex::new(State::NEW),
+        }
+    }
+
+    /// Allows one line, and the next one after `interval`.
+    pub const fn every(interval: Duration) -> LogLimit {
+        LogLimit {
+            lines_max: 1,
+            window: interval,
+            state: Mutex::new(State::NEW),
         }
     }
 
     /// If a line may be written now, returns the number of lines suppressed since the last one.
     pub fn admit(&self, now: Instant) -> Option<u64> {
-        self.state.lock().admit(self.lines_per_minute, now)
+        self.state.lock().admit(self.lines_max, self.window, now)
     }
 }
 
-/// Allows one line a minute for each kind in a fixed set. [`LogLimits::left_out`] reports suppressed lines even if no
-/// further line of their kind follows.
+/// Allows one line in an interval for each kind. [`LogLimits::left_out`] reports suppressed lines even if no further
+/// line of their kind follows.
+#[derive(Debug)]
 pub struct LogLimits<K> {
+    interval: Duration,
+    kinds_max: usize,
     kinds: Mutex<BTreeMap<K, State>>,
 }
 
+/// One line a minute for each kind in a fixed set.
 impl<K> Default for LogLimits<K> {
     fn default() -> LogLimits<K> {
+        LogLimits::every(MINUTE, usize::MAX)
+    }
+}
+
+impl<K> LogLimits<K> {
+    /// Allows one line of each kind, and the next one after `interval`. A kind beyond `kinds_max` resets all kinds, so
+    /// a peer that chooses the kind cannot make the memory grow.
+    pub const fn every(interval: Duration, kinds_max: usize) -> LogLimits<K> {
         LogLimits {
-            kinds: Mutex::default(),
+            interval,
+            kinds_max,
+            kinds: Mutex::new(BTreeMap::new()),
         }
     }
 }
@@ -79,7 +106,12 @@ impl<K> Default for LogLimits<K> {
 impl<K: Ord + Copy> LogLimits<K> {
     /// If a line of this kind may be written now, returns the number of lines suppressed since the last one.
     pub fn admit(&self, kind: K, now: Instant) -> Option<u64> {
-        self.kinds.lock().entry(kind).or_default().admit(1, now)
+        let mut kinds = self.kinds.lock();
+        if kinds.len() >= self.kinds_max && !kinds.contains_key(&kind) {
+            kinds.clear();
+        }
+        let state = kinds.entry(kind).or_insert(State::NEW);
+        state.admit(1, self.interval, now)
     }
 
     /// Returns the number of suppressed lines for each kind whose window has ended. Each result counts as a written
@@ -88,8 +120,8 @@ impl<K: Ord + Copy> LogLimits<K> {
         let mut kinds = self.kinds.lock();
         let due = kinds
             .iter_mut()
-            .filter(|(_, state)| state.left_out > 0 && state.is_new_minute(now));
-        due.filter_map(|(kind, state)| Some((*kind, state.admit(1, now)?)))
+            .filter(|(_, state)| state.left_out > 0 && state.has_ended(self.interval, now));
+        due.filter_map(|(kind, state)| Some((*kind, state.admit(1, self.interval, now)?)))
             .collect()
     }
 }
@@ -109,6 +141,26 @@ mod tests {
         );
         assert_eq!([at(60), at(61), at(62)], [Some(2), Some(0), None]);
         assert_eq!(at(500), Some(1));
+    }
+
+    #[test]
+    fn a_cause_that_keeps_recurring_is_logged_once_in_each_interval() {
+        let interval = Duration::from_secs(30);
+        let (limit, limits) = (LogLimit::every(interval), LogLimits::every(interval, 2));
+        let start = Instant::now();
+        let lines = |admit: &dyn Fn(Instant) -> Option<u64>| -> Vec<u64> {
+            let is_written = |second: &u64| admit(start + Duration::from_secs(*second)).is_some();
+            (0..100).filter(is_written).collect()
+        };
+        assert_eq!(lines(&|now| limit.admit(now)), [0, 30, 60, 90]);
+        assert_eq!(lines(&|now| limits.admit(3, now)), [0, 30, 60, 90]);
+    }
+
+    #[test]
+    fn only_a_kind_beyond_the_maximum_resets_the_others() {
+        let (limits, now) = (LogLimits::every(MINUTE, 2), Instant::now());
+        let written = [1, 2, 1, 2, 3, 1].map(|kind| limits.admit(kind, now).is_some());
+        assert_eq!(written, [true, true, false, false, true, true]);
     }
 
     #[test]

@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use raftmq_proto::v1::RaftHeader;
+use raftmq_telemetry::log_limit::LogLimits;
 use tonic::Status;
 
-use super::refusal_log::RefusalLog;
+use super::refusal_log;
 use crate::membership::local::LocalNode;
 use crate::table::SharedTable;
 
 pub(crate) struct Admission {
     local: Arc<LocalNode>,
     table: Arc<SharedTable>,
-    log: RefusalLog,
+    log: LogLimits<u64>,
 }
 
 impl Admission {
@@ -25,7 +26,7 @@ impl Admission {
         Self {
             local,
             table,
-            log: RefusalLog::default(),
+            log: refusal_log(),
         }
     }
 
@@ -206,7 +207,7 @@ impl Admission {
         let is_expected = |own| own == header.cluster_id && self.local.is_for_predecessor(&header);
         if self.local.cluster_id().is_none_or(is_expected) {
             tracing::debug!(from, reason, "refused a request of another node");
-        } else if self.log.admits(from, Instant::now()) {
+        } else if self.log.admit(from, Instant::now()).is_some() {
             tracing::error!(from, reason, "refused a request of another node");
         }
         Err(Status::failed_precondition(reason))

@@ -11,7 +11,6 @@
 //! * `service`: the RPC handlers.
 //! * `admission`: checks of the request headers.
 //! * `peer_versions`: which version of the protocol each peer speaks.
-//! * `refusal_log`: how often the log mentions a node that is refused.
 //! * `cause`: why a request failed; `process_exits`: what that says about the process of the other node.
 
 pub(crate) mod admission;
@@ -25,13 +24,26 @@ pub(crate) mod peer_versions;
 pub(crate) mod pool;
 pub(crate) mod process_exits;
 pub(crate) mod raft_client;
-mod refusal_log;
 pub(crate) mod service;
 pub(crate) mod snapshot_stream;
+
+use std::time::Duration;
+
+use raftmq_telemetry::log_limit::LogLimits;
 
 /// The largest message accepted from a peer. A request carries at most 1 MiB of log entries; the rest is headroom for
 /// later versions.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Time between two log lines about the refusals of one node, which retries constantly.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// Limit on the nodes whose last line is remembered. A refused request can name any node id.
+const REFUSED_NODES_MAX: usize = 64;
+
+/// A limit on the log lines about refused requests, by node id.
+const fn refusal_log() -> LogLimits<u64> {
+    LogLimits::every(REFUSAL_LOG_INTERVAL, REFUSED_NODES_MAX)
+}
 
 /// The connection for the requests of a group.
 pub(crate) fn purpose_of(group: u32) -> pool::Purpose {

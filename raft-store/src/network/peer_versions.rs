@@ -7,9 +7,10 @@ use std::time::Instant;
 use parking_lot::RwLock;
 use raftmq_proto::v1 as proto;
 use raftmq_proto::versions::{Speaker, Spoken};
+use raftmq_telemetry::log_limit::LogLimits;
 use tonic::Status;
 
-use super::refusal_log::RefusalLog;
+use super::refusal_log;
 
 /// Limit on remembered nodes; more than any cluster has.
 const NODES_MAX: usize = 256;
@@ -25,7 +26,7 @@ pub struct PeerVersions {
     in_use: AtomicU32,
     /// By node id.
     heard: RwLock<HashMap<u64, Heard>>,
-    log: RefusalLog,
+    log: LogLimits<u64>,
 }
 
 impl PeerVersions {
@@ -34,7 +35,7 @@ impl PeerVersions {
             own,
             in_use: AtomicU32::new(0),
             heard: RwLock::default(),
-            log: RefusalLog::default(),
+            log: refusal_log(),
         }
     }
 
@@ -123,7 +124,7 @@ impl PeerVersions {
 
     fn refused(&self, node_id: u64, reason: &str) {
         self.remember(node_id, Err(reason.to_owned()));
-        if self.log.admits(node_id, Instant::now()) {
+        if self.log.admit(node_id, Instant::now()).is_some() {
             tracing::error!("{reason}");
         }
     }

@@ -15,7 +15,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -23,12 +23,13 @@ use futures::Stream;
 use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_client::RaftClient;
 use raftmq_proto::v1::snapshot_part::Part;
+use raftmq_telemetry::log_limit::LogLimits;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use super::refusal_log::RefusalLog;
+use super::refusal_log;
 use crate::raft::groups::Group;
 use crate::raft::types::{Raft, Snapshot, Vote};
 use crate::raft::wire::{ToRaft, ToWire};
@@ -212,8 +213,11 @@ pub(crate) async fn receive(
             "the leader's file snapshots/{} is damaged. Let another node lead: raftmq ctl drain LEADER",
             snapshot::name(group.leader.group, &meta)
         );
-        static REFUSALS: LazyLock<RefusalLog> = LazyLock::new(RefusalLog::default);
-        if REFUSALS.admits(vote.leader_id.node_id, Instant::now()) {
+        static REFUSALS: LogLimits<u64> = refusal_log();
+        if REFUSALS
+            .admit(vote.leader_id.node_id, Instant::now())
+            .is_some()
+        {
             tracing::warn!(why, "a snapshot was refused");
         }
         tokio::time::sleep(DAMAGE_PAUSE).await;

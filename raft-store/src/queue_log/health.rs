@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_proto::v1::{MemoryShares, QueuesReport};
+use raftmq_telemetry::log_limit::LogLimit;
 
 use super::leadership::HEARTBEAT;
 use super::replica::Replica;
@@ -22,8 +23,6 @@ use raftmq_mqtt::budget::{Budget, Part};
 
 /// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
-/// Time between two log lines about full disks.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Health {
     group: Group,
@@ -37,6 +36,7 @@ pub(crate) struct Health {
     uncommitted_since: Mutex<Option<Moment>>,
     is_behind: AtomicBool,
     reports: Mutex<Reports>,
+    disk_warnings: LogLimit,
 }
 
 #[derive(Default)]
@@ -48,7 +48,6 @@ struct Reports {
     majority_spare_bytes: Option<i64>,
     /// Only on the leader. A member that is down stays, because it has to load the states again.
     shares: BTreeMap<u64, (Moment, MemoryShares)>,
-    warned: Option<Moment>,
 }
 
 impl Health {
@@ -69,6 +68,7 @@ impl Health {
             age_max: REPORT_AGE_MAX.max(timing.lease * 2),
             is_behind: AtomicBool::new(true),
             reports: Mutex::default(),
+            disk_warnings: LogLimit::new(1),
         };
         health.measure();
         health
@@ -105,12 +105,7 @@ impl Health {
         self.replica
             .proposals
             .allow(spare.div_euclid(2 * self.voters() as i64));
-        if spare < 0
-            && reports
-                .warned
-                .is_none_or(|at| now.since(at) > WARNING_INTERVAL)
-        {
-            reports.warned = Some(now);
+        if spare < 0 && self.disk_warnings.admit(Instant::now()).is_some() {
             tracing::warn!(
                 missing_bytes = spare.unsigned_abs(),
                 on = if own < 0 { "this node" } else { "other nodes" },

@@ -6,12 +6,10 @@
 //! | [`connect_rate`] | limits the connections accepted per second |
 //! | [`client_ids`] | checks and replaces client identifiers |
 //! | [`client_rate`] | limits the messages and bytes per second of one client |
-//! | [`log_throttle`] | limits log lines that unauthenticated clients cause to one a minute |
 
 mod client_ids;
 pub mod client_rate;
 mod connect_rate;
-pub mod log_throttle;
 pub mod open;
 
 use crate::{
@@ -24,12 +22,16 @@ use crate::{
 use client_ids::ClientIdRules;
 use client_rate::RateLimits;
 use connect_rate::ConnectRate;
-use log_throttle::LogThrottle;
 use raftmq_config::{
     CertificateName, CertificateUse, Config, ListenerConfig, MQTT_LISTENER, TransportKind,
 };
+use raftmq_telemetry::log_limit::LogLimit;
 use raftmq_tls::TlsError;
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::Semaphore;
 
 /// Maximum number of concurrent TLS handshakes per listener. Further ones wait.
@@ -68,9 +70,9 @@ pub struct Listener {
     /// Whether login plugins check the clients.
     pub checks_logins: bool,
     /// Rate-limits log lines about connections without a PROXY protocol header.
-    pub headerless: LogThrottle,
+    pub headerless: LogLimit,
     /// Rate-limits log lines about refused client certificates.
-    pub uncertified: LogThrottle,
+    pub uncertified: LogLimit,
     /// See `mqtt.tcp_keepalive`.
     tcp_keepalive: Option<Duration>,
     /// Whether the clients are parts of this process. They are not authenticated, and other clients may not use their
@@ -123,8 +125,8 @@ impl Listener {
             certificate_use: own.certificate_use,
             client_ids: ClientIdRules::new(own),
             checks_logins: own.check_logins,
-            headerless: LogThrottle::default(),
-            uncertified: LogThrottle::default(),
+            headerless: LogLimit::new(1),
+            uncertified: LogLimit::new(1),
             tcp_keepalive: own.tcp_keepalive.or(mqtt.tcp_keepalive),
             is_internal: false,
             admission: (own.max_connections > 0).then(|| ConnectionLimit::new(own.max_connections)),
@@ -147,8 +149,8 @@ impl Listener {
             certificate_use: CertificateUse::UserName,
             client_ids: ClientIdRules::default(),
             checks_logins: false,
-            headerless: LogThrottle::default(),
-            uncertified: LogThrottle::default(),
+            headerless: LogLimit::new(1),
+            uncertified: LogLimit::new(1),
             tcp_keepalive: None,
             is_internal: true,
             admission: None,
@@ -181,7 +183,7 @@ impl Listener {
 
     /// Logs a refused client certificate, at most once a minute.
     pub fn log_refused_certificate(&self, address: SocketAddr, reason: &str) {
-        if let Some(left_out) = self.uncertified.turn() {
+        if let Some(left_out) = self.uncertified.admit(Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
             tracing::warn!(
                 %address,

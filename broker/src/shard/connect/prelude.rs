@@ -16,6 +16,7 @@ use raftmq_net::{
 use std::{
     io::{self, ErrorKind},
     net::SocketAddr,
+    time::Instant,
 };
 
 /// A stream that is ready for MQTT.
@@ -106,7 +107,7 @@ async fn receive_proxy_header(
             if versions == ProxyProtocol::Any {
                 return Ok(());
             }
-            if let Some(left_out) = listener.headerless.turn() {
+            if let Some(left_out) = listener.headerless.admit(Instant::now()) {
                 tracing::warn!(address = %opened.peer, listener = &*listener.name, left_out, "a connection was refused: it has no PROXY protocol header of the version in proxy_protocol, although proxy_trusted names its address; list only load balancers there, or set proxy_protocol to \"any\"");
             }
             return Err(Closed::Logged(

@@ -1,4 +1,4 @@
-//! Rate limit for the warning that a node is still waiting for its cluster.
+//! The schedule of the reminders that a node is still waiting for its cluster.
 
 use std::time::Duration;
 
