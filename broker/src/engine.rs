@@ -12,7 +12,7 @@ use crate::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
     moves::Moves,
-    plugin::{ExtensionsCell, PluginHost},
+    plugin::{PluginHost, contract::ExtensionsCell},
     router::{PendingSubscriptions, Resolver},
     shard::event_loop::mailbox::Mailbox,
 };

@@ -5,11 +5,10 @@
 mod dead_node;
 
 use crate::{
-    events::{Notice, NoticeKind, What},
     ids::shard_of,
     metrics::{counters::ShardCounters, gauges::Gauges, takeovers::Takeovers},
     moves::Moves,
-    plugin::{BrokenOn, ExtensionsView},
+    plugin::contract::{BrokenOn, ExtensionsView, Notice, NoticeKind, What},
     shard::event_loop::{
         mailbox::{Mail, Mailbox},
         table_events::{SessionChange, SessionEvent},

@@ -5,17 +5,14 @@
 //! matching events are queued. A listener's queue is bounded and shards never wait for it: events that do not fit are
 //! counted, and the listener receives the count.
 //!
-//! Plugins receive [`notice`]s, which have all fields of RMQTT's hooks and also cover messages. Each shard collects its
+//! Plugins receive notices instead, which have all fields of RMQTT's hooks and also cover messages. Each shard collects its
 //! notices and hands them over once a turn.
 
 mod audit_log;
 mod client_log;
 mod drops;
-mod inbox;
 mod listener;
 mod losses;
-mod notice;
-mod rmqtt_reasons;
 
 use crate::engine::Engine;
 use listener::{Ledger, Listener};
@@ -38,14 +35,8 @@ use tokio::sync::mpsc;
 pub(crate) use audit_log::Order;
 pub(crate) use client_log::{ClientLog, RefusedClient};
 pub use drops::DropTally;
-pub(crate) use inbox::{Inbox, InboxLimits};
 pub use listener::EventStream;
 pub(crate) use losses::{LossTally, Losses};
-pub(crate) use notice::{
-    Copied, Interest, Introduction, Notice, NoticeKind, NoticeListener, NoticeListeners,
-    NoticedMessage, What,
-};
-pub(crate) use rmqtt_reasons::worded;
 
 /// Maximum number of listeners on one node: 64 at the HTTP API of each of up to five nodes, plus others in this
 /// process.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::Node;
-use crate::plugin::Extensions;
+use crate::plugin::contract::Extensions;
 use raftmq_config::{ProxyProtocol, TransportKind};
 
 /// A user name for nodes that require one but do not check it.

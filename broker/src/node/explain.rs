@@ -4,7 +4,7 @@
 use super::{explain_access, local::LocalNode, member_status::link_states, queue_view};
 use crate::{
     ids::shard_of,
-    plugin::{Extensions, Judgement},
+    plugin::contract::{Extensions, Judgement},
     router::{self, DryRun, Explained, Explanation},
     shard::ReceiverState,
 };

@@ -1,7 +1,7 @@
 //! Access-rule verdicts for a dry run. Rules granted at authentication belong to the client's connection. For a client
 //! without a connection no authenticator is called, because a dry run must not look like a login.
 
-use crate::plugin::{Access, Extensions, Judgement, Principal, RulesOf};
+use crate::plugin::contract::{Access, Extensions, Judgement, Principal, RulesOf};
 use raftmq_api::node::{AclVerdict, ExplainQuestion};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -93,7 +93,9 @@ pub(super) fn of_absent_subscriber(extensions: &Extensions) -> AclVerdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugin::{AccessRules, Action, Options, Permission, Rule, Subject, TopicPattern};
+    use crate::plugin::contract::{
+        AccessRules, Action, Options, Permission, Rule, Subject, TopicPattern,
+    };
 
     /// Only the user `ann` in 10.0.0.0/8 may publish on `a`.
     fn extensions() -> Extensions {

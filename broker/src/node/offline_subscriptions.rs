@@ -4,7 +4,7 @@
 use super::cleanup::not_replicated;
 use crate::{
     engine::Engine,
-    plugin::{AccessRequest, Extensions, Judgement, Principal, RulesOf},
+    plugin::contract::{AccessRequest, Extensions, Judgement, Principal, RulesOf},
 };
 use raftmq_api::{CleanupError, OfflineChange};
 use raftmq_mqtt::{

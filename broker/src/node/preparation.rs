@@ -7,7 +7,10 @@ use super::{data_dir, http, start_error::StartError};
 use crate::{
     cluster_port::ClusterPort,
     link,
-    plugin::{self, Deployment, EngineHandle, HttpControl, Note, PluginHost},
+    plugin::{
+        self, Deployment, EngineHandle, HttpControl, PluginHost,
+        contract::{Note, note_on_anonymous},
+    },
     upgrade,
 };
 use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
@@ -122,7 +125,7 @@ fn plugins(
     let (host, mut notes) =
         prepared.map_err(|problems| StartError::Plugins(problems.join("\n  ")))?;
     let extensions = host.extensions().current();
-    notes.extend(plugin::note_on_anonymous(&extensions, anonymous.into()));
+    notes.extend(note_on_anonymous(&extensions, anonymous.into()));
     Ok((host, notes))
 }
 

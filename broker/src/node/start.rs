@@ -24,7 +24,7 @@ use crate::{
     metrics::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
-    plugin::{ExtensionsView, Note},
+    plugin::contract::{ExtensionsView, Note},
     queues::{self, Duties},
     quic,
     router::PendingSubscriptions,

@@ -3,9 +3,9 @@
 use super::{Duties, gauges::OfflineWatch};
 use crate::{
     engine::Engine,
-    events::{EventSink, NoticeKind},
+    events::EventSink,
     ids::shard_of,
-    plugin::ExtensionsView,
+    plugin::contract::{ExtensionsView, NoticeKind},
     shard::event_loop::{mailbox::Mailbox, visit::Budget},
 };
 use raftmq_store::{

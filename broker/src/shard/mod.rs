@@ -59,7 +59,7 @@ mod tests;
 
 use crate::{
     clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
-    plugin::ExtensionsView,
+    plugin::contract::ExtensionsView,
 };
 use parking_lot::{Mutex, MutexGuard};
 use raftmq_mqtt::fanout::Scratch;

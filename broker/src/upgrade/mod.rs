@@ -26,7 +26,7 @@ mod progress;
 #[cfg(test)]
 mod tests;
 
-use crate::{engine::Engine, plugin::Note};
+use crate::{engine::Engine, plugin::contract::Note};
 use capacity::Capacity;
 use plan::Plan;
 use raftmq_store::{

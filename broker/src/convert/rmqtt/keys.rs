@@ -2,7 +2,7 @@
 
 use crate::{
     convert::report::{Place, Report},
-    plugin::{line_of, rmqtt_duration, rmqtt_size},
+    plugin::contract::file::{bytes as rmqtt_size, duration as rmqtt_duration, line_of},
 };
 use std::{
     collections::BTreeMap,

@@ -7,8 +7,10 @@
 //! | `http` | `rmqtt-auth-http` |
 //! | `jwt` | `rmqtt-auth-jwt` |
 //! | `scram` | `raftmq-auth-scram` |
+//! | `granted_rules` | access rules that come with a login |
 
 pub(super) mod acl;
+mod granted_rules;
 pub(super) mod http;
 pub(super) mod jwt;
 pub(super) mod password_file;

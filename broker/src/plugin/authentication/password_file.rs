@@ -19,10 +19,9 @@
 
 use crate::{
     passwords::file::{Candidate, Passwords},
-    plugin::{
-        Credentials, Decision, Denial, Extensions, Grant, LoginKind, Plugin, Prepared,
-        contract::authentication::Authenticator,
-        host::{file, mistake::Mistake},
+    plugin::contract::{
+        Authenticator, Credentials, Decision, Denial, Extensions, Grant, LoginKind, Mistake,
+        Plugin, Prepared, file,
     },
 };
 use futures::future::BoxFuture;

@@ -11,9 +11,9 @@
 //! the shard's thread. The client does the expensive iterations.
 
 use crate::{
-    plugin::{
-        AuthenticationMethod, Denial, Exchange, Extensions, Grant, Plugin, Prepared, Proven, Step,
-        host::{file, mistake::Mistake},
+    plugin::contract::{
+        AuthenticationMethod, Denial, Exchange, Extensions, Grant, Mistake, Plugin, Prepared,
+        Proven, Step, file,
     },
     scram::{self, Failure, ServerExchange, Users, Verifier},
 };

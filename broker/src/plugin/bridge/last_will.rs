@@ -1,7 +1,7 @@
 //! The will that the remote broker publishes when an entry's connection is lost.
 
 use super::checks::qos;
-use crate::plugin::host::file;
+use crate::plugin::contract::file;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use raftmq_mqtt::{
     codec::{Property, QoS, Will, WillProperties},

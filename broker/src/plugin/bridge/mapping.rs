@@ -6,7 +6,7 @@
 //! configurations that would loop over 3.1.1.
 
 use super::settings::{Direction, Entry};
-use crate::plugin::filled;
+use crate::plugin::contract::placeholder::filled;
 use raftmq_mqtt::{
     codec::{Property, Publish, QoS},
     topic,

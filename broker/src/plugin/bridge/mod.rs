@@ -48,7 +48,10 @@ mod tests;
 mod two_way;
 mod two_way_flow;
 
-use super::{Extensions, Plugin, Prepared, host::engine_handle::EngineHandle};
+use crate::plugin::{
+    contract::{Extensions, Plugin, Prepared},
+    host::engine_handle::EngineHandle,
+};
 use futures::future::BoxFuture;
 use loop_check::{LoopCheck, LoopSettings};
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! The remote broker of a bridge: its address, TLS settings and CONNECT parameters.
 
 use super::last_will::{CheckedWill, LastWill};
-use crate::plugin::host::file;
+use crate::plugin::contract::file;
 use raftmq_mqtt::codec::Version;
 use raftmq_net::mqtt_client::Address;
 use raftmq_tls::{TlsFiles, tls_config};

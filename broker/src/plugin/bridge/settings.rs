@@ -7,7 +7,7 @@ use super::{
     remote::{Link, ProtocolVersion, Remote, V4, V5},
     two_way::{Prefixed, TwoWay, TwoWayTable},
 };
-use crate::plugin::host::{file, mistake::Mistake};
+use crate::plugin::contract::{Mistake, file};
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, topic::SharedFilter};
 use raftmq_net::{connect_request::RESERVED_PREFIX, engine_settings::BRIDGE_QUEUE_MESSAGES};

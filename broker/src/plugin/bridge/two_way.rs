@@ -12,7 +12,7 @@ use super::{
     remote::Remote,
     settings::{Direction, Entry},
 };
-use crate::plugin::host::file;
+use crate::plugin::contract::file;
 use raftmq_mqtt::{
     codec::{OutgoingPublish, PACKET_SIZE_MAX, QoS, Version, Will, WillProperties},
     topic::{self, SharedFilter},

@@ -17,7 +17,7 @@
 //! With `node.compatibility = "rmqtt"`, anonymous clients skip the login plugins while `mqtt.allow_anonymous` is on. In
 //! that mode, any matching allow rule admits a named client that all login plugins have passed on.
 
-use crate::plugin::{AccessRules, Extensions, Note};
+use crate::plugin::contract::{AccessRules, Extensions, Note};
 use futures::future::BoxFuture;
 use std::{
     net::SocketAddr,
@@ -27,7 +27,7 @@ use std::{
 
 /// How a client identifies itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LoginKind {
+pub enum LoginKind {
     /// A verified certificate names its user.
     Certified,
     /// The user name is missing or empty.
@@ -49,7 +49,7 @@ impl LoginKind {
 
 /// Which kinds of login plugins are loaded. This determines how to treat a client that none of them has admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Logins {
+pub enum Logins {
     /// There are no login plugins, so this node does not verify user names.
     Absent,
     /// All login plugins have passed the client on.
@@ -73,7 +73,7 @@ impl Logins {
 
 /// `mqtt.allow_anonymous`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AnonymousClients {
+pub enum AnonymousClients {
     Allowed,
     Refused,
 }
@@ -88,7 +88,7 @@ impl From<bool> for AnonymousClients {
 }
 
 /// Whether to admit a client on which neither a plugin nor a rule has decided.
-pub(crate) fn admits_undecided(
+pub fn admits_undecided(
     login_kind: LoginKind,
     logins: Logins,
     anonymous: AnonymousClients,
@@ -101,10 +101,7 @@ pub(crate) fn admits_undecided(
 }
 
 /// A startup note for a combination that may surprise operators: `mqtt.allow_anonymous` with a login plugin.
-pub(crate) fn note_on_anonymous(
-    extensions: &Extensions,
-    anonymous: AnonymousClients,
-) -> Option<Note> {
+pub fn note_on_anonymous(extensions: &Extensions, anonymous: AnonymousClients) -> Option<Note> {
     let is_split =
         anonymous == AnonymousClients::Allowed && Logins::of(extensions) != Logins::Absent;
     let note = || {
@@ -118,7 +115,7 @@ pub(crate) fn note_on_anonymous(
 
 /// The identity that a client presents in CONNECT.
 #[derive(Clone)]
-pub(crate) struct Credentials {
+pub struct Credentials {
     pub client_id: String,
     pub user_name: Option<String>,
     pub password: Option<Vec<u8>>,
@@ -131,7 +128,7 @@ pub(crate) struct Credentials {
 }
 
 /// The decision of an authenticator.
-pub(crate) enum Decision {
+pub enum Decision {
     /// No decision: the next authenticator is called.
     Pass,
     /// Like `Pass`, because the authenticator's server gave no valid response.
@@ -142,7 +139,7 @@ pub(crate) enum Decision {
 
 /// The permissions of an admitted client.
 #[derive(Clone, Default)]
-pub(crate) struct Grant {
+pub struct Grant {
     /// Exempts the client from access rules.
     pub superuser: bool,
     /// The client's own rules, checked before the node's.
@@ -153,7 +150,7 @@ pub(crate) struct Grant {
 
 /// The reason why a client is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Denial {
+pub enum Denial {
     /// The user name or the password is wrong.
     BadCredentials,
     /// The client is known, but may not connect.
@@ -165,16 +162,16 @@ pub(crate) enum Denial {
 }
 
 /// How long all authenticators together may take.
-pub(crate) const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(10);
+pub const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A login plugin. It is called on the runtime of a shard and must not block.
-pub(crate) trait Authenticator: Send + Sync {
+pub trait Authenticator: Send + Sync {
     /// Checks a client's credentials.
     fn decide(&self, credentials: Arc<Credentials>) -> BoxFuture<'static, Decision>;
 }
 
 /// Calls the authenticators in order until one decides.
-pub(crate) async fn decide(
+pub async fn decide(
     authenticators: &[Arc<dyn Authenticator>],
     credentials: Credentials,
 ) -> Decision {

@@ -3,10 +3,10 @@
 //! A method is selected by name, and owns all state of its exchanges. It runs on the runtime of a shard, so each step
 //! must be fast.
 
-use crate::plugin::{Denial, Grant};
+use crate::plugin::contract::{Denial, Grant};
 
 /// A method that plugins offer.
-pub(crate) trait AuthenticationMethod: Send + Sync {
+pub trait AuthenticationMethod: Send + Sync {
     /// The Authentication Method of CONNECT and AUTH.
     fn name(&self) -> &'static str;
 
@@ -15,13 +15,13 @@ pub(crate) trait AuthenticationMethod: Send + Sync {
 }
 
 /// One auth exchange in progress.
-pub(crate) trait Exchange: Send {
+pub trait Exchange: Send {
     /// Takes the client's Authentication Data, `None` when it sent none.
     fn step(&mut self, data: Option<&[u8]>) -> Step;
 }
 
 /// The result of one step.
-pub(crate) enum Step {
+pub enum Step {
     /// Send AUTH with this data, if any, and wait for the client's response.
     Continue(Option<Vec<u8>>),
     /// The client is authenticated.
@@ -31,7 +31,7 @@ pub(crate) enum Step {
 }
 
 /// The identity of an authenticated client.
-pub(crate) struct Proven {
+pub struct Proven {
     pub user_name: String,
     pub grant: Grant,
     /// The last data for the client: the server's own proof.

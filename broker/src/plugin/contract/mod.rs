@@ -1,17 +1,42 @@
-//! The types and traits through which the engine consults plugins.
-//!
-//! | module | concern |
-//! | --- | --- |
-//! | `access` | access rules |
-//! | `granted_rules` | access rules that come with a login |
-//! | `authentication` | logins |
-//! | `enhanced_authentication` | logins with AUTH packets |
-//! | `rewrite` | topic rewriting |
-//! | `placeholder` | `%c`, `%u` and other placeholders |
+//! The types and traits that plugins and the engine share.
 
-pub(super) mod access;
-pub(super) mod authentication;
-pub(super) mod enhanced_authentication;
-pub(super) mod granted_rules;
-pub(super) mod placeholder;
-pub(super) mod rewrite;
+mod access;
+mod authentication;
+mod auto_subscription;
+mod enhanced_authentication;
+mod extensions;
+pub mod file;
+mod flapping;
+pub mod ignored_settings;
+mod inbox;
+mod mistake;
+mod note;
+mod notice;
+pub mod placeholder;
+mod plugin;
+mod rewrite;
+mod rmqtt_reasons;
+
+pub use access::{
+    Access, AccessRequest, AccessRules, Action, Judgement, Options, PasswordMark, Permission,
+    Principal, ReadFilter, Rule, RuleIndex, RulesOf, Subject, TopicPattern, Unmatched, Verdict,
+};
+pub use authentication::{
+    AUTHENTICATION_TIME_MAX, AnonymousClients, Authenticator, Credentials, Decision, Denial, Grant,
+    LoginKind, Logins, admits_undecided, decide, note_on_anonymous,
+};
+pub use auto_subscription::AutoSubscription;
+pub use enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};
+pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, RetainLimits};
+pub use flapping::{BrokenOn, FlappingDetector};
+pub use ignored_settings::IgnoredSettings;
+pub use inbox::{Inbox, InboxLimits};
+pub use mistake::Mistake;
+pub use note::Note;
+pub use notice::{
+    Copied, Interest, Introduction, Notice, NoticeKind, NoticeListener, NoticeListeners,
+    NoticedMessage, What,
+};
+pub use plugin::{Plugin, Prepared};
+pub use rewrite::{RewriteRule, RewriteRules, Rewritten};
+pub use rmqtt_reasons::worded;

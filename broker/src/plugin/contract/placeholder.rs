@@ -20,7 +20,7 @@ const UNKNOWN: &str = "\0";
 
 /// A topic name or filter with placeholders filled in.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Placed<'t> {
+pub enum Placed<'t> {
     /// All levels are known.
     Known(Cow<'t, str>),
     /// Some levels are [`UNKNOWN`].
@@ -39,7 +39,7 @@ impl<'t> Placed<'t> {
 
 /// How wildcards in a topic are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wildcards {
+pub enum Wildcards {
     /// Wildcards match levels.
     Match,
     /// Wildcards are literal text.
@@ -47,12 +47,12 @@ pub(crate) enum Wildcards {
 }
 
 /// Whether a name can be part of a topic.
-pub(crate) fn fits(name: &str) -> bool {
+pub fn fits(name: &str) -> bool {
     !name.is_empty() && !name.contains(['+', '#'])
 }
 
 /// Fills in the placeholders of a topic name or filter.
-pub(crate) fn in_topic<'t>(text: &'t str, values: &[(&str, Option<&str>)]) -> Placed<'t> {
+pub fn in_topic<'t>(text: &'t str, values: &[(&str, Option<&str>)]) -> Placed<'t> {
     if !values.iter().any(|(name, _)| text.contains(name)) {
         return Placed::Known(text.into());
     }
@@ -80,7 +80,7 @@ pub(crate) fn in_topic<'t>(text: &'t str, values: &[(&str, Option<&str>)]) -> Pl
 
 /// Whether a topic with unknown levels could match the name or overlap the filter `asked`. An unknown level may expand
 /// to several, because names may contain slashes.
-pub(crate) fn could_be(unknown: &str, asked: &str, wildcards: Wildcards) -> bool {
+pub fn could_be(unknown: &str, asked: &str, wildcards: Wildcards) -> bool {
     let matches = wildcards == Wildcards::Match;
     // [MQTT-4.7.2-1]
     let hides = |wild: &str, named: &str| wild.starts_with(['+', '#']) && named.starts_with('$');
@@ -114,12 +114,12 @@ pub(crate) fn could_be(unknown: &str, asked: &str, wildcards: Wildcards) -> bool
 }
 
 /// The levels before the first unknown one, each with its slash.
-pub(crate) fn known_prefix(unknown: &str) -> &str {
+pub fn known_prefix(unknown: &str) -> &str {
     unknown.split(UNKNOWN).next().unwrap_or_default()
 }
 
 /// Fills in the placeholders of a text. `None`: a placeholder has no value.
-pub(crate) fn filled(text: &str, values: &[(&str, Option<&str>)]) -> Option<String> {
+pub fn filled(text: &str, values: &[(&str, Option<&str>)]) -> Option<String> {
     let mut filled = String::with_capacity(text.len());
     push_filled(&mut filled, text, values, |_| true)?;
     Some(filled)

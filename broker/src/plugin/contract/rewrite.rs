@@ -15,7 +15,7 @@ use std::borrow::Cow;
 
 /// The kind of topic that a rule rewrites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rewritten {
+pub enum Rewritten {
     /// Topic names: of PUBLISH, of wills and of the HTTP API.
     Publish,
     /// Topic filters of SUBSCRIBE and UNSUBSCRIBE.
@@ -26,7 +26,7 @@ pub(crate) enum Rewritten {
 
 /// One rule.
 #[derive(Clone, Debug)]
-pub(crate) struct RewriteRule {
+pub struct RewriteRule {
     action: Rewritten,
     /// `%c` and `%u` stand for client and user.
     source_filter: String,
@@ -62,7 +62,7 @@ struct TopicSource<'a> {
 
 /// All rules, the most specific ones first.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RewriteRules(Vec<RewriteRule>);
+pub struct RewriteRules(Vec<RewriteRule>);
 
 impl RewriteRules {
     /// `rules` are in file order. Among rules with the same filter, the last one whose expression matches decides.

@@ -1,7 +1,7 @@
 //! Plugins of RMQTT that are part of every node here: they are listed, and cannot be changed.
 
-use super::{file, ignored_settings::IgnoredSettings, mistake::Mistake};
-use crate::plugin::{Extensions, Plugin, Prepared};
+use crate::plugin::contract::{Extensions, Plugin, Prepared};
+use crate::plugin::contract::{IgnoredSettings, Mistake, file};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::net::IpAddr;

@@ -1,11 +1,11 @@
 //! One plugin of a node: its settings as they were read last, and whether it is active.
 
 use super::{
-    file, ignored_settings,
     overlay::{self, Override},
     startup::Deployment,
 };
-use crate::plugin::{Extensions, Plugin, Prepared};
+use crate::plugin::contract::{Extensions, Plugin, Prepared};
+use crate::plugin::contract::{file, ignored_settings};
 use raftmq_api::{
     NodeError,
     node::{PluginNotice, PluginNoticeKind, PluginRow},

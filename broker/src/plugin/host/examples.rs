@@ -1,6 +1,9 @@
 //! Tests that every plugin has a valid example file, and that errors in files are reported.
 
-use crate::plugin::{AnonymousClients, HttpControl, Plugin, all};
+use crate::plugin::{
+    HttpControl, all,
+    contract::{AnonymousClients, Plugin},
+};
 use raftmq_config::{Compatibility, HttpConfig};
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 

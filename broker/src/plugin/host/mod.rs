@@ -6,11 +6,6 @@
 //! | `entry` | one plugin with its settings and state |
 //! | `startup` | which plugins are active at the start |
 //! | `commands` | load and unload commands, kept across restarts |
-//! | `note` | remarks for the operator at the start |
-//! | `extensions` | the values by which plugins change the engine |
-//! | `file` | parses a plugin's file |
-//! | `mistake` | errors in a file, with their lines |
-//! | `ignored_settings` | settings of RMQTT without a meaning here |
 //! | `overlay` | environment variables that override a file |
 //! | `unused_files` | files that no plugin reads |
 //! | `engine_handle` | access to the engine from a plugin's task |
@@ -25,12 +20,7 @@ pub(super) mod engine_handle;
 mod entry;
 #[cfg(test)]
 mod examples;
-pub(super) mod extensions;
-pub(super) mod file;
 pub(super) mod http_client;
-pub(super) mod ignored_settings;
-pub(super) mod mistake;
-pub(super) mod note;
 mod overlay;
 pub(super) mod registry;
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! message about such a line names the variable instead. Variables are untyped, so each interpretation is tried until
 //! the plugin accepts one.
 
-use crate::plugin::Prepared;
+use crate::plugin::contract::Prepared;
 use raftmq_config::RmqttVariable;
 use std::path::Path;
 use toml_edit::{Array, DocumentMut, Item, Table, TableLike, Value};
@@ -210,8 +210,9 @@ fn put(table: &mut dyn TableLike, path: &[String], value: Value) -> Result<(), S
 
 #[cfg(test)]
 mod tests {
-    use super::{super::file, *};
-    use crate::plugin::Extensions;
+    use super::*;
+    use crate::plugin::contract::Extensions;
+    use crate::plugin::contract::file;
     use serde::{Deserialize, Serialize};
 
     #[derive(Debug, Default, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use super::{
     startup::{self, Deployment},
     unused_files,
 };
-use crate::plugin::{Extensions, ExtensionsCell, Note, Plugin};
+use crate::plugin::contract::{Extensions, ExtensionsCell, Note, Plugin};
 use raftmq_api::{
     NodeError,
     node::{PluginCommand, PluginNotice, PluginRow},

@@ -1,10 +1,8 @@
 //! Tests with RMQTT's plugin files: one per plugin, with every setting from RMQTT's releases and documentation, in the
 //! forms that RMQTT accepts.
 
-use super::{
-    examples::{named, plugins},
-    ignored_settings,
-};
+use super::examples::{named, plugins};
+use crate::plugin::contract::ignored_settings;
 use std::collections::BTreeSet;
 
 const FILES: [(&str, &str); 13] = [

@@ -6,7 +6,7 @@
 //! changes; see [`super::commands`].
 
 use super::commands::{Commands, Configured, Kept};
-use crate::plugin::{Note, Plugin};
+use crate::plugin::contract::{Note, Plugin};
 use raftmq_config::RmqttVariable;
 use std::{
     fs, io,

@@ -1,6 +1,6 @@
 //! Files in `plugins.dir` that look like a plugin's and that no plugin reads.
 
-use crate::plugin::Note;
+use crate::plugin::contract::Note;
 use std::{io, path::Path};
 
 /// The prefixes of plugin names.

@@ -6,11 +6,7 @@
 //! ]
 //! ```
 
-use crate::plugin::{
-    Extensions, Plugin, Prepared,
-    contract::placeholder,
-    host::{file, mistake::Mistake},
-};
+use crate::plugin::contract::{AutoSubscription, Extensions, Mistake, Plugin, Prepared, file};
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionOptions, Version},
     topic,
@@ -19,29 +15,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(in crate::plugin) struct AutoSubscriptionPlugin;
-
-/// One subscription for every client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AutoSubscription {
-    /// May have placeholders.
-    filter: String,
-    /// Subscription options, MQTT 5 §3.8.3.1.
-    pub options: SubscriptionOptions,
-}
-
-impl AutoSubscription {
-    /// The filter for one client. `None`: a placeholder has no value, or its value would change the filter's meaning.
-    pub fn filter_for(&self, client_id: &str, user_name: Option<&str>) -> Option<String> {
-        let values = [("${clientid}", Some(client_id)), ("${username}", user_name)];
-        let filter = topic::SharedFilter::parse(&self.filter).ok()?.filter;
-        // In a prefix such as `$share/<group>/`, a slash in a name would shift the start of the filter.
-        let before = &self.filter[..self.filter.len() - filter.len()];
-        let levels = |text: &str| text.matches('/').count();
-        let placed = placeholder::in_topic(before, &values).known()?;
-        let filter = placeholder::in_topic(filter, &values).known()?;
-        (levels(&placed) == levels(before)).then(|| format!("{placed}{filter}"))
-    }
-}
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

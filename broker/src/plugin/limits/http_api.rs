@@ -10,10 +10,7 @@
 //! A non-default value in the node's configuration overrides this file. A new address is opened before the old one is
 //! closed, and requests in flight complete. A reload also rereads the certificate and its key.
 
-use crate::plugin::{
-    Extensions, Plugin, Prepared,
-    host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
-};
+use crate::plugin::contract::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use parking_lot::Mutex;
 use raftmq_api::Api;
 use raftmq_config::{HttpConfig, Secret};

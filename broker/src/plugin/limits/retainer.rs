@@ -6,9 +6,8 @@
 //! retained_message_ttl = "0s"    # "0s" or "": no limit but the message's own
 //! ```
 
-use crate::plugin::{
-    Extensions, Plugin, Prepared, RetainLimits,
-    host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
+use crate::plugin::contract::{
+    Extensions, IgnoredSettings, Mistake, Plugin, Prepared, RetainLimits, file,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

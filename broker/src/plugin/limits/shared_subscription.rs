@@ -7,14 +7,9 @@
 //! RMQTT's `sticky` gives each publisher a member of its own, which is `hash_clientid` here; ours gives one member all
 //! messages of the group. `node.compatibility = "rmqtt"` gives the word RMQTT's meaning.
 
-use crate::{
-    plugin::{
-        Extensions, Plugin, Prepared,
-        host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
-    },
-    router::ShareStrategy,
-};
+use crate::plugin::contract::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use raftmq_config::Compatibility;
+use raftmq_mqtt::share::ShareStrategy;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -9,10 +9,9 @@
 //!
 //! `contract::rewrite` describes which rule applies.
 
-use crate::plugin::{
-    Extensions, Plugin, Prepared,
-    contract::rewrite::{RewriteRule, RewriteRules, Rewritten},
-    host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
+use crate::plugin::contract::{
+    Extensions, IgnoredSettings, Mistake, Plugin, Prepared, RewriteRule, RewriteRules, Rewritten,
+    file,
 };
 use raftmq_mqtt::topic;
 use regex::Regex;

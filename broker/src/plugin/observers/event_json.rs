@@ -1,8 +1,8 @@
 //! Converts a notice to JSON, with the fields of RMQTT's web hooks. The events of a connection also have its epoch.
 
-use crate::{
-    events::{Copied, Introduction, Notice, What, worded},
-    plugin::host::engine_handle::KnownClient,
+use crate::plugin::{
+    contract::{Copied, Introduction, Notice, What, worded},
+    host::engine_handle::KnownClient,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::{Timestamp, tz::TimeZone};
@@ -233,7 +233,7 @@ fn local_time(at_ms: u64) -> String {
 #[cfg(test)]
 pub(in crate::plugin) mod tests {
     use super::*;
-    use crate::events::NoticedMessage;
+    use crate::plugin::contract::NoticedMessage;
     use std::sync::Arc;
 
     pub(in crate::plugin) fn notice(what: What) -> Notice {

@@ -14,7 +14,7 @@ use super::{
     publish::route::Routes,
     sessions::{SessionKey, Sessions},
 };
-use crate::{engine::Engine, metrics::counters::ShardCounters, plugin::Extensions};
+use crate::{engine::Engine, metrics::counters::ShardCounters, plugin::contract::Extensions};
 
 /// Answers queries. It cannot change a session.
 pub(crate) struct Inspector<'s> {

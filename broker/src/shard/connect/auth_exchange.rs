@@ -8,7 +8,7 @@ use super::{
     handshake::receive,
 };
 use crate::{
-    plugin::{AuthenticationMethod, Exchange, Proven, Step},
+    plugin::contract::{AuthenticationMethod, Exchange, Proven, Step},
     shard::{Shard, ShardRef, connection::reauthenticate::answer, report::reasons},
 };
 use raftmq_mqtt::codec::{self, Packet, ReasonCode, Version};

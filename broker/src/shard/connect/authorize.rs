@@ -7,9 +7,9 @@ use super::{
     wait_until_serving::until_closed,
 };
 use crate::{
-    plugin::{
-        self, AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind,
-        Logins,
+    plugin::contract::{
+        AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind, Logins,
+        admits_undecided, decide,
     },
     shard::{
         Shard, ShardRef,
@@ -248,7 +248,7 @@ async fn authenticate(
             // Dropping the decision gives up the client's place among those that wait for a plugin.
             tokio::select! {
                 biased;
-                decision = plugin::decide(&extensions.authenticators, credentials) => decision,
+                decision = decide(&extensions.authenticators, credentials) => decision,
                 () = Box::pin(abandoned(connect_stream)) => return Err(Refusal::hung_up()),
             }
         }
@@ -260,7 +260,7 @@ async fn authenticate(
     }
     match decision {
         Decision::Pass | Decision::Unanswered
-            if plugin::admits_undecided(login_kind, logins, anonymous) =>
+            if admits_undecided(login_kind, logins, anonymous) =>
         {
             Ok(Grant::default())
         }

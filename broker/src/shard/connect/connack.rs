@@ -1,7 +1,7 @@
 //! CONNACK (MQTT 5 §3.2): the values granted to a client, and the node's limits and features.
 
 use super::authorize::Proof;
-use crate::plugin;
+use crate::plugin::contract::placeholder;
 use raftmq_mqtt::{
     codec::{ConnAck, ConnAckProperties, Diagnostics, QoS, ReasonCode, UserProperties, Version},
     topic,
@@ -85,7 +85,7 @@ impl ConnAckInputs<'_> {
             ("${clientid}", Some(&*request.client_id)),
             ("${username}", request.user_name.as_deref()),
         ];
-        plugin::filled(template, &values).filter(|text| topic::validate_name(text).is_ok())
+        placeholder::filled(template, &values).filter(|text| topic::validate_name(text).is_ok())
     }
 }
 

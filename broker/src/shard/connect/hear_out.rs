@@ -3,7 +3,7 @@
 use super::old_connection::read_received_bytes;
 use crate::{
     engine::Engine,
-    events::NoticeKind,
+    plugin::contract::NoticeKind,
     scheduler,
     shard::{Shard, ShardRef, event_loop::mailbox::Mail, proposals},
 };

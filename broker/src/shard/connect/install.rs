@@ -8,7 +8,7 @@ use crate::{
     clock::CoarseClock,
     engine::Engine,
     metrics::counters::ShardCounters,
-    plugin::Extensions,
+    plugin::contract::Extensions,
     shard::{
         Turn,
         connection::state::{Connection, ConnectionId},

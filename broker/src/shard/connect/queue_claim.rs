@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     engine::Engine,
-    events::NoticeKind,
+    plugin::contract::NoticeKind,
     queues::carry_places,
     shard::{Shard, ShardRef, sessions::SessionKey},
 };

@@ -4,7 +4,7 @@
 
 use super::{Reader, packets::Next, state::Connection};
 use crate::{
-    plugin::{Denial, Exchange, Proven, Step},
+    plugin::contract::{Denial, Exchange, Proven, Step},
     shard::sessions::SessionKey,
 };
 use raftmq_mqtt::codec::{Auth, ReasonCode};

@@ -8,9 +8,9 @@ use super::{
     subscriber::{OwnSubscriber, known_session, targeted},
 };
 use crate::{
-    events::NoticeKind,
     ids::shard_of,
     metrics::counters::{self, ShardCounters},
+    plugin::contract::NoticeKind,
     shard::{
         report::plugins::SentCopy,
         sessions::{SessionEntry, SessionKey},

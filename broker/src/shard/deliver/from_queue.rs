@@ -11,8 +11,7 @@ use super::{
     subscriber::unpacked,
 };
 use crate::{
-    events::NoticeKind,
-    plugin::ReadFilter,
+    plugin::contract::{NoticeKind, ReadFilter},
     shard::{connection::state::Connection, records::RecordBuffer, sessions::SessionKey},
 };
 use raftmq_mqtt::{

@@ -42,7 +42,7 @@ use super::{
 };
 use crate::{
     clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
-    plugin::Extensions,
+    plugin::contract::Extensions,
 };
 use raftmq_mqtt::fanout::Scratch;
 use share_group_leavers::LeftMembers;

@@ -20,7 +20,8 @@ use super::{
     handle::Handle,
 };
 use crate::{
-    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters, plugin::Extensions,
+    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters,
+    plugin::contract::Extensions,
 };
 use releases::Releases;
 use std::sync::Arc;

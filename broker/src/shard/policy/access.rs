@@ -1,7 +1,7 @@
 //! Applies the plugins' rules to a client: permissions to publish, subscribe and retain, and topic rewriting.
 
 use super::{Policy, retain_limits::NotRetained};
-use crate::plugin::{
+use crate::plugin::contract::{
     Access, AccessRequest, AccessRules, Extensions, Grant, Judgement, PasswordMark, Principal,
     RulesOf, Unmatched, Verdict,
 };

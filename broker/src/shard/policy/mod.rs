@@ -13,7 +13,7 @@ mod reading;
 pub(super) mod retain_limits;
 
 use super::sessions::SessionEntry;
-use crate::{engine::Engine, metrics::counters::ShardCounters, plugin::Extensions};
+use crate::{engine::Engine, metrics::counters::ShardCounters, plugin::contract::Extensions};
 use raftmq_net::engine_settings::EngineSettings;
 
 /// The rules for one client. It sees no other session, changes only counters, and returns decisions.

@@ -5,7 +5,7 @@
 //! a restart or a change of the rules, an offline session has none.
 
 use crate::{
-    plugin::{Extensions, ReadFilter},
+    plugin::contract::{Extensions, ReadFilter},
     shard::sessions::SessionEntry,
 };
 

@@ -3,7 +3,7 @@
 use super::Policy;
 use crate::{
     engine::Engine,
-    plugin::{Extensions, RetainLimits},
+    plugin::contract::{Extensions, RetainLimits},
 };
 use raftmq_mqtt::{codec::Publish, publication::Publication};
 use raftmq_store::table::TableFull;

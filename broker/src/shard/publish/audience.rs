@@ -4,7 +4,7 @@
 use crate::{
     engine::Engine,
     ids::{ShardId, shard_of},
-    plugin::Extensions,
+    plugin::contract::Extensions,
     router::{
         ALLOCATION_BYTES, Addressee, Charge, FilterSet, GroupMember, Meter, PendingSubscription,
         ShareGroup, bytes_of,

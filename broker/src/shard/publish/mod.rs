@@ -43,7 +43,8 @@ use super::{
     sessions::{SessionEntry, SessionKey},
 };
 use crate::{
-    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters, plugin::Extensions,
+    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters,
+    plugin::contract::Extensions,
 };
 use parked::Parked;
 use pending_acks::PendingAcks;

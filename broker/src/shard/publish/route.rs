@@ -4,7 +4,7 @@ use super::audience::{Addressees, Audience, Groups, Lookup, Queued};
 use crate::{
     engine::Engine,
     ids::ShardId,
-    plugin::Extensions,
+    plugin::contract::Extensions,
     router::{Addressee, CacheOwner, Chooser, FilterSet, GroupMember, ShareGroup, TopicCache},
     shard::{
         deliver::{Deliverer, subscriber::OwnSubscriber},

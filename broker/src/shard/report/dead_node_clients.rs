@@ -8,7 +8,7 @@
 use super::Reporter;
 use crate::{
     engine::Engine,
-    events::{Notice, NoticeKind, What},
+    plugin::contract::{Notice, NoticeKind, What},
     scheduler,
     shard::{Shard, ShardRef},
 };

@@ -17,8 +17,8 @@ pub(super) mod tail;
 use super::{Shard, output::Output, sessions::Sessions};
 use crate::{
     clock::CoarseClock,
-    events::{DropTally, EventSink, LossTally, Notice},
-    plugin::Extensions,
+    events::{DropTally, EventSink, LossTally},
+    plugin::contract::{Extensions, Notice},
 };
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use super::{
     tail::{drop_name, named},
 };
 use crate::{
-    events::{Copied, Introduction, Notice, NoticeKind, NoticedMessage, What},
+    plugin::contract::{Copied, Introduction, Notice, NoticeKind, NoticedMessage, What},
     shard::{
         connection::state::Connection,
         sessions::{SessionEntry, SessionKey},

@@ -33,7 +33,7 @@ pub(in crate::shard) fn of_publish(reason: ReasonCode) -> &'static str {
         ReasonCode::PayloadFormatInvalid => {
             "PUBLISH: the payload is not UTF-8, though the message says so"
         }
-        // `events::worded` maps this text to RMQTT's name for the reason.
+        // `worded` maps this text to RMQTT's name for the reason.
         ReasonCode::NotAuthorized => "PUBLISH: not allowed to this topic",
         _ => "PUBLISH: refused",
     }

@@ -4,8 +4,9 @@
 
 use super::{Reporter, Reports};
 use crate::{
-    events::{DropTally, NoticeKind, What},
+    events::DropTally,
     metrics::counters::loss_reason,
+    plugin::contract::{NoticeKind, What},
     shard::{connection::state::Connection, sessions::SessionKey},
 };
 use raftmq_mqtt::{
@@ -283,7 +284,7 @@ pub(in crate::shard) fn drop_name(reason: DropReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::{super::reasons, *};
-    use crate::events::worded;
+    use crate::plugin::contract::worded;
     use raftmq_config::Compatibility;
 
     #[test]

@@ -8,7 +8,7 @@ use super::{
     deliver::{cursor::Cursor, retained::Replay},
     report::gauges::{self, Held, Load},
 };
-use crate::{ids::publisher_key, plugin::ReadFilter};
+use crate::{ids::publisher_key, plugin::contract::ReadFilter};
 use memory::Weight;
 use ownership::{ClaimInFlight, Ownership};
 use raftmq_mqtt::session::{OutboundLimits, Session};

@@ -31,7 +31,8 @@ use super::{
     sessions::SessionKey,
 };
 use crate::{
-    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters, plugin::Extensions,
+    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters,
+    plugin::contract::Extensions,
 };
 use raftmq_proto::v1;
 use std::sync::Arc;

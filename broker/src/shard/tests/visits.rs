@@ -2,7 +2,7 @@
 
 use super::rig::*;
 use crate::{
-    plugin::Extensions,
+    plugin::contract::Extensions,
     scheduler,
     shard::{
         Turn,

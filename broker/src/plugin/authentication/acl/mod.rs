@@ -25,10 +25,9 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
-use crate::plugin::{
-    AccessRules, Extensions, Plugin, Prepared,
-    contract::access::{Action, Permission, Rule, RuleIndex, Subject, TopicPattern, Unmatched},
-    host::{file, ignored_settings::IgnoredSettings},
+use crate::plugin::contract::{
+    AccessRules, Action, Extensions, IgnoredSettings, Permission, Plugin, Prepared, Rule,
+    RuleIndex, Subject, TopicPattern, Unmatched, file,
 };
 use raftmq_config::Compatibility;
 use serde::Deserialize;

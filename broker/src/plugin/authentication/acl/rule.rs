@@ -1,8 +1,7 @@
 //! Parses one rule: `["allow" or "deny", subject, action, [topics]]`.
 
-use crate::plugin::{
-    PasswordMark,
-    contract::access::{Action, Options, Permission, Rule, Subject, TopicPattern},
+use crate::plugin::contract::{
+    Action, Options, PasswordMark, Permission, Rule, Subject, TopicPattern,
 };
 use ipnet::IpNet;
 use raftmq_mqtt::topic;

@@ -1,7 +1,7 @@
 //! Tests of rule files, with and without RMQTT compatibility.
 
 use super::*;
-use crate::plugin::{
+use crate::plugin::contract::{
     Access, Decision, LoginKind, Logins, PasswordMark, Principal, ReadFilter, Verdict,
 };
 

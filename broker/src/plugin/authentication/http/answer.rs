@@ -15,8 +15,8 @@
 //! After an error, `deny_if_error` decides whether the client is refused.
 
 use crate::plugin::{
-    Denial,
-    contract::{access::Rule, granted_rules},
+    authentication::granted_rules,
+    contract::{Denial, Rule},
 };
 use raftmq_config::Compatibility;
 use reqwest::{

@@ -16,12 +16,11 @@ mod request;
 mod tests;
 
 use crate::plugin::{
-    AccessRules, AnonymousClients, Credentials, Decision, Denial, Extensions, Grant, Plugin,
-    Prepared,
-    contract::authentication::{AUTHENTICATION_TIME_MAX, Authenticator},
-    host::{
-        file, http_client::without_values, ignored_settings::IgnoredSettings, mistake::Mistake,
+    contract::{
+        AUTHENTICATION_TIME_MAX, AccessRules, AnonymousClients, Authenticator, Credentials,
+        Decision, Denial, Extensions, Grant, IgnoredSettings, Mistake, Plugin, Prepared, file,
     },
+    host::http_client::without_values,
 };
 use answer::{Allowed, Answer, Reader};
 use futures::future::BoxFuture;

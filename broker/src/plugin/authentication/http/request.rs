@@ -1,12 +1,8 @@
 //! Builds the HTTP request that authenticates a client.
 
 use crate::plugin::{
-    Credentials,
-    contract::placeholder,
-    host::{
-        http_client::{self, Connections, Trust, read_headers, shown_url, without_values},
-        mistake::Mistake,
-    },
+    contract::{Credentials, Mistake, placeholder},
+    host::http_client::{self, Connections, Trust, read_headers, shown_url, without_values},
 };
 use reqwest::{Client, RequestBuilder, Url, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! Validates the claims of a token.
 
-use crate::plugin::{Credentials, contract::placeholder, host::mistake::Mistake};
+use crate::plugin::contract::{Credentials, Mistake, placeholder};
 use raftmq_config::Compatibility;
 use serde_json::{Map, Value};
 use std::{

@@ -12,9 +12,11 @@ mod test_keys;
 mod token;
 
 use crate::plugin::{
-    AccessRules, Credentials, Decision, Denial, Extensions, Grant, LoginKind, Plugin, Prepared,
-    contract::{authentication::Authenticator, granted_rules},
-    host::{file, ignored_settings::IgnoredSettings, mistake::Mistake},
+    authentication::granted_rules,
+    contract::{
+        AccessRules, Authenticator, Credentials, Decision, Denial, Extensions, Grant,
+        IgnoredSettings, LoginKind, Mistake, Plugin, Prepared, file,
+    },
 };
 use claims::Expectations;
 use futures::future::BoxFuture;
@@ -290,7 +292,7 @@ impl TokenChecker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugin::{Access, Principal, Verdict};
+    use crate::plugin::contract::{Access, Principal, Verdict};
     use jsonwebtoken::{EncodingKey, Header, encode};
     use std::time::Duration;
 
@@ -330,7 +332,7 @@ mod tests {
         let prepared = plugin.prepare(&text).expect("good settings");
         let mut extensions = Extensions::default();
         prepared.extend(&mut extensions);
-        crate::plugin::decide(&extensions.authenticators, credentials).await
+        crate::plugin::contract::decide(&extensions.authenticators, credentials).await
     }
 
     async fn granted(settings: &str, claims: &Value) -> Grant {

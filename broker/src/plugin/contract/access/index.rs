@@ -12,7 +12,7 @@ const UNINDEXED_MAX: usize = 8;
 
 /// The positions of the rules, by their subjects.
 #[derive(Clone, Debug)]
-pub(crate) struct RuleIndex(Arc<BySubject>);
+pub struct RuleIndex(Arc<BySubject>);
 
 /// An index follows from its rules, so it adds nothing to their comparison.
 impl PartialEq for RuleIndex {

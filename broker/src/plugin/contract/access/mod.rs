@@ -15,12 +15,12 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use index::RuleIndex;
-pub(crate) use read_filter::ReadFilter;
-pub(crate) use request::{Access, AccessRequest, Options};
+pub use index::RuleIndex;
+pub use read_filter::ReadFilter;
+pub use request::{Access, AccessRequest, Options};
 
 use super::placeholder::{self, Placed, Wildcards};
-use crate::plugin::{Decision, Denial, Grant, LoginKind, Logins};
+use crate::plugin::contract::{Decision, Denial, Grant, LoginKind, Logins};
 use ipnet::IpNet;
 use raftmq_mqtt::topic;
 use sha2::{Digest, Sha256};
@@ -28,7 +28,7 @@ use std::{fmt, net::IpAddr};
 
 /// The client that requests access.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Principal<'a> {
+pub struct Principal<'a> {
     pub client_id: &'a str,
     pub user_name: Option<&'a str>,
     pub password: Option<&'a PasswordMark>,
@@ -41,7 +41,7 @@ pub(crate) struct Principal<'a> {
 
 /// The hash by which rules compare a password, so that the plain text is not kept for the whole connection.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct PasswordMark([u8; 32]);
+pub struct PasswordMark([u8; 32]);
 
 impl PasswordMark {
     pub fn new(password: &[u8]) -> PasswordMark {
@@ -57,7 +57,7 @@ impl fmt::Debug for PasswordMark {
 
 /// The result of checking a list of rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub enum Verdict {
     Allowed,
     Denied,
     /// No rule matches.
@@ -66,7 +66,7 @@ pub(crate) enum Verdict {
 
 /// A list of rules, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AccessRules {
+pub struct AccessRules {
     pub rules: Vec<Rule>,
     /// Whether a denied PUBLISH disconnects the client. Otherwise the client gets a reason code, if its MQTT version
     /// has one.
@@ -80,7 +80,7 @@ pub(crate) struct AccessRules {
 
 /// The policy for a request that no rule matches. An unmatched PUBLISH below `$SYS` is always denied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Unmatched {
+pub enum Unmatched {
     #[default]
     Allowed,
     /// As in RMQTT.
@@ -89,7 +89,7 @@ pub(crate) enum Unmatched {
 
 /// One rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rule {
+pub struct Rule {
     pub permission: Permission,
     pub subject: Subject,
     pub action: Action,
@@ -102,14 +102,14 @@ pub(crate) struct Rule {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Permission {
+pub enum Permission {
     Allow,
     Deny,
 }
 
 /// The clients to which a rule applies. All given conditions must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Subject {
+pub struct Subject {
     pub user_name: Option<String>,
     pub password: Option<PasswordMark>,
     pub client_id: Option<String>,
@@ -123,7 +123,7 @@ pub(crate) struct Subject {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
     Connect,
     Publish,
     Subscribe,
@@ -139,7 +139,7 @@ pub(crate) enum Action {
 
 /// Topics of a rule; `%c` in them stands for the client identifier, `%u` for the user name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum TopicPattern {
+pub enum TopicPattern {
     /// Names that the filter matches.
     Filter(String),
     /// Exactly this name or filter, wildcards included.
@@ -169,7 +169,7 @@ impl TopicPattern {
 
 /// The origin of a list of rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RulesOf {
+pub enum RulesOf {
     /// Granted by the client's login.
     Client,
     /// Configured on the node (`rmqtt-acl`).
@@ -178,7 +178,7 @@ pub(crate) enum RulesOf {
 
 /// The reason why a request is allowed or denied, for diagnostics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Judgement {
+pub enum Judgement {
     /// The client is exempt from all rules.
     Superuser,
     /// No rule matches, and the default is to allow.

@@ -16,7 +16,7 @@ const RESOLVED_MAX: usize = 16;
 
 /// The first matching filter decides.
 #[derive(Debug)]
-pub(crate) struct ReadFilter {
+pub struct ReadFilter {
     mount_point: Box<str>,
     filters: Vec<(Permission, Box<str>)>,
     unmatched: Permission,

@@ -4,7 +4,7 @@ use raftmq_mqtt::codec::QoS;
 
 /// The requested action and its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access<'a> {
+pub enum Access<'a> {
     /// To this topic name.
     Publish(&'a str),
     /// To this topic filter, without `$share/<group>/`.
@@ -26,7 +26,7 @@ impl Access<'_> {
 
 /// An `Access` with the options of its packet. `None` means unknown, as in a dry run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AccessRequest<'a> {
+pub struct AccessRequest<'a> {
     pub access: Access<'a>,
     /// The QoS of the message, or the maximum QoS of the subscription.
     pub qos: Option<QoS>,
@@ -66,7 +66,7 @@ impl<'a> AccessRequest<'a> {
 
 /// The packet options to which a rule applies. The default matches all packets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Options {
+pub struct Options {
     /// `None` matches every QoS. With an empty list, the rule never applies.
     pub qos: Option<Vec<QoS>>,
     /// In an allow rule, `false` excludes retained messages. A deny rule matches only messages with this RETAIN.

@@ -1,15 +1,13 @@
 //! Tests of loading, unloading and reloading, also across restarts.
 
 use super::*;
-use crate::{
-    plugin::{
-        authentication::acl::AccessControl, host::built_in::BuiltIn,
-        limits::shared_subscription::SharedSubscription,
-    },
-    router::ShareStrategy,
+use crate::plugin::{
+    authentication::acl::AccessControl, host::built_in::BuiltIn,
+    limits::shared_subscription::SharedSubscription,
 };
 use raftmq_api::node::PluginNoticeKind;
 use raftmq_config::{Compatibility, RmqttVariable};
+use raftmq_mqtt::share::ShareStrategy;
 
 const NAME: &str = "rmqtt-shared-subscription";
 

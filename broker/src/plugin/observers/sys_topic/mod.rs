@@ -14,12 +14,12 @@ mod publisher;
 mod settings;
 mod topics;
 
-use crate::{
-    events::{Inbox, InboxLimits, Interest, Notice, NoticeKind, NoticeListener},
-    plugin::{
-        Extensions, Plugin, Prepared,
-        host::{engine_handle::EngineHandle, ignored_settings::IgnoredSettings},
+use crate::plugin::{
+    contract::{
+        Extensions, IgnoredSettings, Inbox, InboxLimits, Interest, Notice, NoticeKind,
+        NoticeListener, Plugin, Prepared,
     },
+    host::engine_handle::EngineHandle,
 };
 use parking_lot::Mutex;
 use publisher::{Publisher, Tally};

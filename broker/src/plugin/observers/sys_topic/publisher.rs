@@ -4,8 +4,11 @@ use super::{settings::SysTopicSettings, topics};
 use crate::{
     admin,
     engine::Engine,
-    events::{Inbox, Notice},
-    plugin::{host::engine_handle::EngineHandle, observers::event_json},
+    plugin::{
+        contract::{Inbox, Notice},
+        host::engine_handle::EngineHandle,
+        observers::event_json,
+    },
     shard::PublishOutcome,
 };
 use raftmq_config::Compatibility;

@@ -1,6 +1,6 @@
 //! `rmqtt-sys-topic.toml`.
 
-use crate::plugin::host::{file, ignored_settings::IgnoredSettings, mistake::Mistake};
+use crate::plugin::contract::{IgnoredSettings, Mistake, file};
 use raftmq_mqtt::codec::QoS;
 use serde::Deserialize;
 use serde_json::{Value, json};

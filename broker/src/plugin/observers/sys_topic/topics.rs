@@ -1,6 +1,6 @@
 //! The names of the `$SYS` topics, which are RMQTT's.
 
-use crate::events::NoticeKind;
+use crate::plugin::contract::NoticeKind;
 use std::borrow::Cow;
 
 /// The nodes of the cluster.

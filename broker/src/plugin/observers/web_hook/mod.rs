@@ -23,9 +23,9 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    events::{Interest, Notice, NoticeListener},
-    plugin::{Extensions, Plugin, Prepared, host::engine_handle::EngineHandle},
+use crate::plugin::{
+    contract::{Extensions, Interest, Notice, NoticeListener, Plugin, Prepared},
+    host::engine_handle::EngineHandle,
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

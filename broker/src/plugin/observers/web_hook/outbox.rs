@@ -5,7 +5,7 @@
 //! is sent or its retries run out.
 
 use super::rules::Target;
-use crate::{events::InboxLimits, plugin::host::http_client};
+use crate::plugin::{contract::InboxLimits, host::http_client};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::{Value, json};

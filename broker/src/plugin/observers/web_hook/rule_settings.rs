@@ -1,9 +1,9 @@
 //! The rules of `rmqtt-web-hook.toml`, as they are written.
 
 use super::rules::{Rule, Target};
-use crate::{
-    events::NoticeKind,
-    plugin::host::{file, http_client},
+use crate::plugin::{
+    contract::{NoticeKind, file},
+    host::http_client,
 };
 use raftmq_config::Compatibility;
 use raftmq_mqtt::topic;

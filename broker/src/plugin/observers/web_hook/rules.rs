@@ -1,9 +1,9 @@
 //! The rules that route events to URLs.
 
 use super::rule_settings::Method;
-use crate::{
-    events::{Interest, Notice, NoticeKind},
-    plugin::host::http_client,
+use crate::plugin::{
+    contract::{Interest, Notice, NoticeKind},
+    host::http_client,
 };
 use raftmq_mqtt::topic;
 use serde_json::{Value, json};
@@ -99,9 +99,9 @@ impl RuleSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        events::What,
-        plugin::observers::event_json::tests::{copied, notice},
+    use crate::plugin::{
+        contract::What,
+        observers::event_json::tests::{copied, notice},
     };
     use raftmq_mqtt::publication::Origin;
 

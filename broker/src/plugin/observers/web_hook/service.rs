@@ -7,9 +7,10 @@ use super::{
     sending::{Sending, empty_lane},
     settings::WebHookSettings,
 };
-use crate::{
-    events::{Inbox, InboxLimits, Notice},
-    plugin::{host::engine_handle::EngineHandle, observers::event_json},
+use crate::plugin::{
+    contract::{Inbox, InboxLimits, Notice},
+    host::engine_handle::EngineHandle,
+    observers::event_json,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;

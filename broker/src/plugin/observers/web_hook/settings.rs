@@ -4,13 +4,9 @@ use super::{
     rule_settings::{Common, Reading, Rules, place},
     rules::RuleSet,
 };
-use crate::{
-    events::{InboxLimits, NoticeKind},
-    plugin::host::{
-        file,
-        http_client::{self, Trust},
-        mistake::Mistake,
-    },
+use crate::plugin::{
+    contract::{InboxLimits, Mistake, NoticeKind, file},
+    host::http_client::{self, Trust},
 };
 use raftmq_config::{Compatibility, hint};
 use reqwest::Url;

@@ -1,9 +1,9 @@
 //! Tests against a mock HTTP server.
 
 use super::*;
-use crate::{
-    events::What,
-    plugin::observers::event_json::tests::{copied, notice},
+use crate::plugin::{
+    contract::What,
+    observers::event_json::tests::{copied, notice},
 };
 use std::{
     sync::atomic::{AtomicU16, Ordering::SeqCst},

@@ -17,12 +17,12 @@ enum Weight {
 
 impl Note {
     /// A note that needs no action.
-    pub(crate) fn info(text: impl Into<String>) -> Note {
+    pub fn info(text: impl Into<String>) -> Note {
         Note::new(Weight::Info, text.into())
     }
 
     /// A note about a possible misconfiguration.
-    pub(crate) fn warning(text: impl Into<String>) -> Note {
+    pub fn warning(text: impl Into<String>) -> Note {
         Note::new(Weight::Warning, text.into())
     }
 
@@ -35,15 +35,15 @@ impl Note {
         Note { weight, text }
     }
 
-    pub(crate) fn is_warning(&self) -> bool {
+    pub fn is_warning(&self) -> bool {
         self.weight == Weight::Warning
     }
 
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         &self.text
     }
 
-    pub(crate) fn log(&self) {
+    pub fn log(&self) {
         match self.weight {
             Weight::Info => tracing::info!("{}", self.text),
             Weight::Warning => tracing::warn!("{}", self.text),

@@ -8,7 +8,7 @@ use toml::de::{DeTable, DeValue};
 
 /// An error in one setting.
 #[derive(Debug)]
-pub(in crate::plugin) struct Mistake {
+pub struct Mistake {
     /// The setting's path, innermost key first. A number is a list index.
     path: Vec<String>,
     what: String,

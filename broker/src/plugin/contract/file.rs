@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 ///
 /// # Errors
 /// The file cannot be read.
-pub(in crate::plugin) fn text(path: &Path) -> Result<String, String> {
+pub fn text(path: &Path) -> Result<String, String> {
     let wrong = |error: io::Error| format!("{}: cannot be read: {error}", path.display());
     match std::fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -48,7 +48,7 @@ pub(in crate::plugin) fn text(path: &Path) -> Result<String, String> {
 ///
 /// # Errors
 /// The text is invalid. The message gives the line but not the value, which may be a secret.
-pub(in crate::plugin) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     parse_without(&[], text)
 }
 
@@ -56,7 +56,7 @@ pub(in crate::plugin) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Str
 ///
 /// # Errors
 /// As [`parse`].
-pub(in crate::plugin) fn parse_without<T: DeserializeOwned>(
+pub fn parse_without<T: DeserializeOwned>(
     foreign: &[IgnoredSettings],
     text: &str,
 ) -> Result<T, String> {
@@ -87,7 +87,7 @@ fn hint_about(message: &str, foreign: &[IgnoredSettings]) -> String {
 }
 
 /// Removes the value from a serde error such as `invalid type: string "x", expected u8`.
-pub(in crate::plugin) fn without_value(message: &str) -> String {
+pub fn without_value(message: &str) -> String {
     let complains = ["invalid type: ", "invalid value: ", "unknown variant "];
     let found = complains.iter().any(|begin| message.starts_with(begin));
     let value = message.find(['"', '`']).filter(|_| found);
@@ -100,7 +100,7 @@ pub(in crate::plugin) fn without_value(message: &str) -> String {
 }
 
 /// The line number of a byte offset, from 1.
-pub(crate) fn line_of(text: &str, offset: usize) -> usize {
+pub fn line_of(text: &str, offset: usize) -> usize {
     text.get(..offset).unwrap_or(text).matches('\n').count() + 1
 }
 
@@ -136,7 +136,7 @@ const SIZES: [(&str, u64); 11] = [
 ///
 /// # Errors
 /// The text is not a duration.
-pub(crate) fn duration(text: &str) -> Result<std::time::Duration, String> {
+pub fn duration(text: &str) -> Result<std::time::Duration, String> {
     let milliseconds = measure(text, &TIMES);
     milliseconds
         .map(std::time::Duration::from_millis)
@@ -149,7 +149,7 @@ pub(crate) fn duration(text: &str) -> Result<std::time::Duration, String> {
 ///
 /// # Errors
 /// The text is not a size.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
+pub fn bytes(text: &str) -> Result<u64, String> {
     measure(text, &SIZES)
         .ok_or_else(|| "this is not a size; write for example \"64KB\" or \"1M512K\"".to_owned())
 }
@@ -179,7 +179,7 @@ fn measure(text: &str, units: &[(&str, u64)]) -> Option<u64> {
 ///
 /// # Errors
 /// The keyword is unknown.
-pub(in crate::plugin) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+pub fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     let text = String::deserialize(deserializer)?.trim().to_lowercase();
@@ -190,7 +190,7 @@ pub(in crate::plugin) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 ///
 /// # Errors
 /// As [`word`].
-pub(in crate::plugin) fn given_word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+pub fn given_word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
     word(deserializer).map(Some)

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// The kinds of notices, under the names that users of RMQTT know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum NoticeKind {
+pub enum NoticeKind {
     /// A CONNECT has been read.
     ClientConnect,
     /// The CONNECT is answered with CONNACK.
@@ -110,7 +110,7 @@ impl NoticeKind {
 
 /// One event for plugins.
 #[derive(Clone, Debug)]
-pub(crate) struct Notice {
+pub struct Notice {
     /// The node on which the event happened.
     pub node_id: u64,
     /// The time of the event, in Unix milliseconds.
@@ -124,7 +124,7 @@ pub(crate) struct Notice {
 
 /// The kind of an event, with its details.
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub enum What {
     Connect(Introduction),
     Connack(Introduction, ReasonCode),
     Connected {
@@ -162,7 +162,7 @@ pub(crate) enum What {
 
 /// The parameters of a CONNECT.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Introduction {
+pub struct Introduction {
     pub version: Version,
     pub clean_start: bool,
     pub keep_alive_seconds: u16,
@@ -170,7 +170,7 @@ pub(crate) struct Introduction {
 
 /// A message with the fields that are specific to one copy of it.
 #[derive(Clone, Debug)]
-pub(crate) struct Copied {
+pub struct Copied {
     pub message: Arc<NoticedMessage>,
     /// 0 to 2.
     pub qos: u8,
@@ -182,7 +182,7 @@ pub(crate) struct Copied {
 
 /// The message of a notice, shared by all notices about its copies.
 #[derive(Debug)]
-pub(crate) struct NoticedMessage {
+pub struct NoticedMessage {
     pub topic: String,
     pub payload: Vec<u8>,
     pub origin: Origin,
@@ -285,7 +285,7 @@ impl Notice {
 
 /// The notices that a plugin wants.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Interest {
+pub struct Interest {
     kinds: u32,
     /// Topic filters by kind. `None` matches every topic.
     topics: [Option<Vec<String>>; NoticeKind::ALL.len()],
@@ -325,7 +325,7 @@ fn bit(kind: NoticeKind) -> u32 {
 }
 
 /// A plugin that receives notices.
-pub(crate) trait NoticeListener: Send + Sync {
+pub trait NoticeListener: Send + Sync {
     /// The notices that the plugin wants.
     fn interest(&self) -> &Interest;
 
@@ -342,7 +342,7 @@ pub(crate) trait NoticeListener: Send + Sync {
 
 /// All plugins that receive notices.
 #[derive(Clone, Default)]
-pub(crate) struct NoticeListeners {
+pub struct NoticeListeners {
     kinds: u32,
     all: Vec<Arc<dyn NoticeListener>>,
 }

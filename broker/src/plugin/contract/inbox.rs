@@ -17,7 +17,7 @@ const FINISHED_POLL: Duration = Duration::from_millis(1);
 
 /// Bounds of an inbox.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct InboxLimits {
+pub struct InboxLimits {
     /// Maximum number of queued entries.
     pub entries_max: usize,
     /// Maximum total size of the queued entries.
@@ -25,7 +25,7 @@ pub(crate) struct InboxLimits {
 }
 
 /// A queue between shards and one task.
-pub(crate) struct Inbox<T> {
+pub struct Inbox<T> {
     state: Mutex<State<T>>,
     filled: Notify,
     lost: AtomicU64,

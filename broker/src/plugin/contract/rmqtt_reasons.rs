@@ -6,7 +6,7 @@
 use raftmq_config::Compatibility;
 
 /// Translates a reason into the selected wording. Reasons without an RMQTT equivalent stay unchanged.
-pub(crate) fn worded(reason: &str, compatibility: Compatibility) -> &str {
+pub fn worded(reason: &str, compatibility: Compatibility) -> &str {
     match compatibility {
         Compatibility::Off => reason,
         Compatibility::Rmqtt => of_rmqtt(reason),

@@ -5,14 +5,14 @@ use super::file;
 use toml::de::DeTable;
 
 /// A group of ignored top-level keys. The name of a table includes its contents.
-pub(crate) struct IgnoredSettings {
+pub struct IgnoredSettings {
     pub names: &'static [&'static str],
     /// Describes the behaviour that applies instead.
     pub instead: &'static str,
 }
 
 /// Lists the ignored settings of a file with their lines, in file order.
-pub(in crate::plugin) fn remarks(text: &str, foreign: &[IgnoredSettings]) -> Vec<String> {
+pub fn remarks(text: &str, foreign: &[IgnoredSettings]) -> Vec<String> {
     let Ok(root) = DeTable::parse(text) else {
         return Vec::new();
     };

@@ -1,15 +1,11 @@
 //! The values through which plugins change the engine's behaviour.
 
-use crate::{
-    events::NoticeListeners,
-    plugin::{
-        AccessRules, AuthenticationMethod, AutoSubscription,
-        contract::{authentication::Authenticator, rewrite::RewriteRules},
-        limits::flapping_detect::FlappingDetector,
-    },
-    router::ShareStrategy,
+use crate::plugin::contract::{
+    AccessRules, AuthenticationMethod, Authenticator, AutoSubscription, FlappingDetector,
+    NoticeListeners, RewriteRules,
 };
 use parking_lot::RwLock;
+use raftmq_mqtt::share::ShareStrategy;
 use std::{
     sync::{
         Arc,
@@ -20,7 +16,7 @@ use std::{
 
 /// A snapshot of the extensions of all loaded plugins.
 #[derive(Default)]
-pub(crate) struct Extensions {
+pub struct Extensions {
     /// Login plugins, in calling order.
     pub authenticators: Vec<Arc<dyn Authenticator>>,
     /// Methods of enhanced authentication, each with a name of its own.
@@ -51,7 +47,7 @@ impl Extensions {
 
 /// Bounds of retained messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RetainLimits {
+pub struct RetainLimits {
     /// Messages in the whole cluster.
     pub messages_max: Option<u64>,
     /// Bytes of a payload.
@@ -61,7 +57,7 @@ pub(crate) struct RetainLimits {
 }
 
 /// The current extensions, shared by all threads.
-pub(crate) struct ExtensionsCell {
+pub struct ExtensionsCell {
     current: RwLock<Arc<Extensions>>,
     version: AtomicU64,
 }
@@ -92,7 +88,7 @@ impl ExtensionsCell {
 }
 
 /// One thread's cached copy of the extensions.
-pub(crate) struct ExtensionsView {
+pub struct ExtensionsView {
     cell: Arc<ExtensionsCell>,
     seen: u64,
     current: Arc<Extensions>,
