@@ -59,6 +59,7 @@ pub enum Logins {
 }
 
 impl Logins {
+    /// Classifies the loaded plugins.
     pub fn of(extensions: &Extensions) -> Logins {
         match (
             extensions.authenticators.is_empty(),
@@ -74,7 +75,9 @@ impl Logins {
 /// `mqtt.allow_anonymous`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnonymousClients {
+    /// Clients without a user name may connect.
     Allowed,
+    /// Only a plugin or a rule can admit a client without a user name.
     Refused,
 }
 
@@ -116,10 +119,15 @@ pub fn note_on_anonymous(extensions: &Extensions, anonymous: AnonymousClients) -
 /// The identity that a client presents in CONNECT.
 #[derive(Clone)]
 pub struct Credentials {
+    /// The client identifier.
     pub client_id: String,
+    /// The user name of CONNECT or of the client's certificate.
     pub user_name: Option<String>,
+    /// The password of CONNECT.
     pub password: Option<Vec<u8>>,
+    /// How the client identifies itself.
     pub login_kind: LoginKind,
+    /// The client's address, from the socket or from a trusted proxy.
     pub peer: SocketAddr,
     /// The name of the client's listener.
     pub listener: Arc<str>,
@@ -133,7 +141,9 @@ pub enum Decision {
     Pass,
     /// Like `Pass`, because the authenticator's server gave no valid response.
     Unanswered,
+    /// The client may connect.
     Admit(Grant),
+    /// The client is refused.
     Deny(Denial),
 }
 

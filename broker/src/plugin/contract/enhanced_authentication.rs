@@ -32,7 +32,9 @@ pub enum Step {
 
 /// The identity of an authenticated client.
 pub struct Proven {
+    /// The user name that the client has proved.
     pub user_name: String,
+    /// The client's permissions.
     pub grant: Grant,
     /// The last data for the client: the server's own proof.
     pub data: Vec<u8>,

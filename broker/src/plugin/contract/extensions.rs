@@ -76,6 +76,7 @@ impl ExtensionsCell {
         self.version.load(Ordering::Acquire)
     }
 
+    /// The latest extensions. Takes a lock, so the message path uses an [`ExtensionsView`].
     pub fn current(&self) -> Arc<Extensions> {
         self.current.read().clone()
     }
@@ -95,6 +96,7 @@ pub struct ExtensionsView {
 }
 
 impl ExtensionsView {
+    /// Starts with the cell's current extensions.
     pub fn new(cell: Arc<ExtensionsCell>) -> ExtensionsView {
         // Read the version first: a concurrent change may then be loaded twice, but is never missed.
         let seen = cell.version();

@@ -6,6 +6,7 @@ use toml::de::DeTable;
 
 /// A group of ignored top-level keys. The name of a table includes its contents.
 pub struct IgnoredSettings {
+    /// The keys.
     pub names: &'static [&'static str],
     /// Describes the behaviour that applies instead.
     pub instead: &'static str,

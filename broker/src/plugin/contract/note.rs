@@ -35,14 +35,17 @@ impl Note {
         Note { weight, text }
     }
 
+    /// Whether the note is about a possible misconfiguration.
     pub fn is_warning(&self) -> bool {
         self.weight == Weight::Warning
     }
 
+    /// The message, on one line.
     pub fn text(&self) -> &str {
         &self.text
     }
 
+    /// Logs the note at its level.
     pub fn log(&self) {
         match self.weight {
             Weight::Info => tracing::info!("{}", self.text),

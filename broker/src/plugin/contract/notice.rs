@@ -125,56 +125,84 @@ pub struct Notice {
 /// The kind of an event, with its details.
 #[derive(Clone, Debug)]
 pub enum What {
+    /// See [`NoticeKind::ClientConnect`].
     Connect(Introduction),
+    /// See [`NoticeKind::ClientConnack`].
     Connack(Introduction, ReasonCode),
+    /// See [`NoticeKind::ClientConnected`].
     Connected {
+        /// The parameters of CONNECT.
         introduction: Introduction,
         /// The claim of the connection. Later connections of a client have higher epochs.
         epoch: u64,
+        /// Session Present of CONNACK.
         session_present: bool,
         /// The User Properties of CONNECT; MQTT 5 only.
         user_properties: Vec<(String, String)>,
     },
+    /// See [`NoticeKind::ClientDisconnected`].
     Disconnected {
         /// As in [`What::Connected`].
         epoch: u64,
+        /// The cause, in words.
         reason: String,
     },
+    /// See [`NoticeKind::ClientSubscribe`].
     Subscribe(v1::Subscription),
+    /// See [`NoticeKind::ClientUnsubscribe`].
     Unsubscribe(v1::Subscription),
+    /// See [`NoticeKind::SessionCreated`].
     SessionCreated {
+        /// The session's start, in Unix milliseconds.
         created_at_ms: u64,
     },
+    /// See [`NoticeKind::SessionTerminated`].
     SessionTerminated {
+        /// The cause, in words.
         reason: String,
     },
+    /// See [`NoticeKind::SessionSubscribed`].
     SessionSubscribed(v1::Subscription),
+    /// See [`NoticeKind::SessionUnsubscribed`].
     SessionUnsubscribed(v1::Subscription),
+    /// See [`NoticeKind::MessagePublish`].
     Publish(Copied),
+    /// See [`NoticeKind::MessageDelivered`].
     Delivered(Copied),
+    /// See [`NoticeKind::MessageAcked`].
     Acked(Copied),
+    /// See [`NoticeKind::MessageDropped`].
     Dropped {
+        /// The dropped message.
         copy: Copied,
+        /// The cause, in words.
         reason: &'static str,
     },
+    /// See [`NoticeKind::OfflineMessage`].
     Offline(Copied),
 }
 
 /// The parameters of a CONNECT.
 #[derive(Clone, Copy, Debug)]
 pub struct Introduction {
+    /// The MQTT version.
     pub version: Version,
+    /// Clean Start, or Clean Session before MQTT 5.
     pub clean_start: bool,
+    /// Keep Alive; 0 turns it off.
     pub keep_alive_seconds: u16,
 }
 
 /// A message with the fields that are specific to one copy of it.
 #[derive(Clone, Debug)]
 pub struct Copied {
+    /// The fields that all copies share.
     pub message: Arc<NoticedMessage>,
     /// 0 to 2.
     pub qos: u8,
+    /// The RETAIN flag.
     pub retain: bool,
+    /// The DUP flag.
     pub dup: bool,
     /// 0 if the copy has no packet identifier.
     pub packet_id: u16,
@@ -183,8 +211,11 @@ pub struct Copied {
 /// The message of a notice, shared by all notices about its copies.
 #[derive(Debug)]
 pub struct NoticedMessage {
+    /// The topic name.
     pub topic: String,
+    /// The payload.
     pub payload: Vec<u8>,
+    /// The kind of publisher.
     pub origin: Origin,
     /// The publisher's client identifier, or empty if there is none.
     pub publisher: String,

@@ -72,8 +72,14 @@ impl RewriteRules {
         RewriteRules(rules)
     }
 
+    /// The number of rules.
     pub fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// Whether there is no rule.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Rewrites the topic name of a PUBLISH; `None` if it is unchanged. `client_id` is empty if the message does not

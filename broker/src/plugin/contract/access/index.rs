@@ -56,6 +56,7 @@ struct ByTopic {
 }
 
 impl RuleIndex {
+    /// Builds the index. It is valid only for this list of rules.
     pub fn new(rules: &[Rule]) -> RuleIndex {
         let reading = rules.iter().any(Rule::restricts_reading).then(|| {
             let receiving = rules.iter().filter(|rule| rule.is_for_receiving());

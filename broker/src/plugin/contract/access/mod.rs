@@ -29,9 +29,13 @@ use std::{fmt, net::IpAddr};
 /// The client that requests access.
 #[derive(Clone, Copy, Debug)]
 pub struct Principal<'a> {
+    /// The client identifier.
     pub client_id: &'a str,
+    /// The user name of CONNECT or of the client's certificate.
     pub user_name: Option<&'a str>,
+    /// The hash of the password in CONNECT.
     pub password: Option<&'a PasswordMark>,
+    /// The client's address, from the socket or from a trusted proxy.
     pub ip: IpAddr,
     /// The name of the client's listener.
     pub listener: &'a str,
@@ -44,6 +48,7 @@ pub struct Principal<'a> {
 pub struct PasswordMark([u8; 32]);
 
 impl PasswordMark {
+    /// Hashes a password.
     pub fn new(password: &[u8]) -> PasswordMark {
         PasswordMark(Sha256::digest(password).into())
     }
@@ -58,7 +63,9 @@ impl fmt::Debug for PasswordMark {
 /// The result of checking a list of rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
+    /// An allow rule matches first.
     Allowed,
+    /// A deny rule matches first.
     Denied,
     /// No rule matches.
     Silent,
@@ -67,10 +74,12 @@ pub enum Verdict {
 /// A list of rules, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessRules {
+    /// The first matching rule decides.
     pub rules: Vec<Rule>,
     /// Whether a denied PUBLISH disconnects the client. Otherwise the client gets a reason code, if its MQTT version
     /// has one.
     pub disconnects_publishers: bool,
+    /// Applies if no rule matches.
     pub unmatched: Unmatched,
     /// Whether a client with a denied will connects without it. Otherwise the client is refused.
     pub drops_denied_wills: bool,
@@ -81,6 +90,7 @@ pub struct AccessRules {
 /// The policy for a request that no rule matches. An unmatched PUBLISH below `$SYS` is always denied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Unmatched {
+    /// The request is allowed.
     #[default]
     Allowed,
     /// As in RMQTT.
@@ -90,8 +100,11 @@ pub enum Unmatched {
 /// One rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
+    /// The result if the rule matches.
     pub permission: Permission,
+    /// The clients that the rule matches.
     pub subject: Subject,
+    /// The requests that the rule matches.
     pub action: Action,
     /// Empty: every topic.
     pub topics: Vec<TopicPattern>,
@@ -101,31 +114,44 @@ pub struct Rule {
     pub superuser: bool,
 }
 
+/// The result of a matching rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
+    /// Allows the request.
     Allow,
+    /// Denies the request.
     Deny,
 }
 
 /// The clients to which a rule applies. All given conditions must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
+    /// The exact user name.
     pub user_name: Option<String>,
+    /// The hash of the password.
     pub password: Option<PasswordMark>,
+    /// The exact client identifier.
     pub client_id: Option<String>,
+    /// A network that contains the client's address.
     pub network: Option<IpNet>,
+    /// The name of the client's listener.
     pub listener: Option<String>,
     /// Whether the user name is missing or empty.
     pub anonymous: Option<bool>,
     /// Whether the user name or the client identifier contains `+` or `#`.
     pub wildcard_in_name: Option<bool>,
+    /// 3, 4 or 5.
     pub protocol_version: Option<u8>,
 }
 
+/// The requests to which a rule applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
+    /// CONNECT.
     Connect,
+    /// PUBLISH, and the will of a CONNECT.
     Publish,
+    /// SUBSCRIBE.
     Subscribe,
     /// PUBLISH and SUBSCRIBE.
     Both,
@@ -189,9 +215,11 @@ pub enum Judgement {
     Reserved,
     /// A rule decides.
     Rule {
+        /// The rule's result.
         permission: Permission,
         /// Position in its list, from 1.
         number: usize,
+        /// The list that has the rule.
         of: RulesOf,
     },
 }

@@ -27,6 +27,7 @@ impl Access<'_> {
 /// An `Access` with the options of its packet. `None` means unknown, as in a dry run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AccessRequest<'a> {
+    /// The action and its topic.
     pub access: Access<'a>,
     /// The QoS of the message, or the maximum QoS of the subscription.
     pub qos: Option<QoS>,
