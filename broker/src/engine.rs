@@ -12,7 +12,7 @@ use crate::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
     moves::Moves,
-    plugin::{PluginHost, contract::ExtensionsCell},
+    plugin::contract::ExtensionsCell,
     router::{PendingSubscriptions, Resolver},
     shard::event_loop::mailbox::Mailbox,
 };
@@ -100,8 +100,6 @@ pub struct Engine {
     pub delayed_due: Arc<Notify>,
     /// The extensions of the loaded plugins.
     pub(crate) extensions: Arc<ExtensionsCell>,
-    /// The plugins.
-    pub(crate) plugins: PluginHost,
 }
 
 impl Engine {

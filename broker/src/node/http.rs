@@ -3,7 +3,7 @@
 use super::{example_commands::reachable, replicated::TableView, start_error::StartError};
 use crate::{
     engine::Engine,
-    plugin::{EngineHandle, HttpControl, HttpSettings},
+    plugin::{EngineHandle, HttpControl, HttpSettings, PluginHost},
 };
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
@@ -42,6 +42,8 @@ pub(super) struct Http {
     pub later: mpsc::Receiver<TcpListener>,
     pub tls: Option<Arc<Tls>>,
     pub control: Arc<HttpControl>,
+    /// The API lists, loads and unloads them.
+    pub plugins: Arc<PluginHost>,
     /// The plugins' handle to the engine. It is filled in once the node exists.
     pub engine_handle: Arc<EngineHandle>,
 }

@@ -3,7 +3,13 @@
 mod clients;
 
 use super::{drain, member_status::Posture, sampling::Sampler, vitals};
-use crate::{admin, engine::Engine, events::Terms, plugin::HttpControl, shard::SubscribeRefusal};
+use crate::{
+    admin,
+    engine::Engine,
+    events::Terms,
+    plugin::{Command, CommandError, HttpControl, PluginHost},
+    shard::SubscribeRefusal,
+};
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
 use raftmq_api::node::{DrainReply, ExplainQuestion, ExplainReply, InspectReply};
@@ -35,6 +41,7 @@ const LISTENER_EVENTS_PER_SECOND: u32 = 1_000;
 /// Answers the API's requests about this process.
 pub(super) struct LocalNode {
     pub(super) engine: Arc<Engine>,
+    pub(super) plugins: Arc<PluginHost>,
     pub(super) data_dir: PathBuf,
     pub(super) posture: Posture,
     started: Instant,
@@ -47,6 +54,7 @@ pub(super) struct LocalNode {
 impl LocalNode {
     pub fn new(
         engine: Arc<Engine>,
+        plugins: Arc<PluginHost>,
         config: &Config,
         sampler: Arc<Sampler>,
         phase: watch::Receiver<Phase>,
@@ -54,6 +62,7 @@ impl LocalNode {
     ) -> LocalNode {
         LocalNode {
             engine,
+            plugins,
             data_dir: config.node.data_dir.clone(),
             posture: Posture::new(config, http),
             started: Instant::now(),
@@ -107,6 +116,14 @@ fn refusal(refusal: SubscribeRefusal) -> NodeError {
         SubscribeRefusal::NotReplicated => {
             NodeError::NotServing("the change could not be replicated; try again".to_owned())
         }
+    }
+}
+
+fn plugin_error(error: CommandError) -> NodeError {
+    match error {
+        CommandError::UnknownPlugin => NodeError::UnknownPlugin,
+        CommandError::Refused(why) => NodeError::Refused(why),
+        CommandError::Failed(why) => NodeError::Failed(why),
     }
 }
 
@@ -205,15 +222,25 @@ impl Node for LocalNode {
     }
 
     fn plugins(&self) -> Answer<'_, Vec<PluginRow>> {
-        Box::pin(async { Ok(self.engine.plugins.rows().await) })
+        Box::pin(async { Ok(self.plugins.rows().await) })
     }
 
     fn plugin_config(&self, plugin: String) -> Answer<'_, String> {
-        Box::pin(async move { self.engine.plugins.config(&plugin).await })
+        Box::pin(async move { self.plugins.config(&plugin).await.map_err(plugin_error) })
     }
 
     fn command_plugin(&self, plugin: String, command: PluginCommand) -> Answer<'_, bool> {
-        Box::pin(async move { self.engine.plugins.command(&plugin, command).await })
+        let command = match command {
+            PluginCommand::Load => Command::Load,
+            PluginCommand::Unload => Command::Unload,
+            PluginCommand::Reload => Command::Reload,
+        };
+        Box::pin(async move {
+            self.plugins
+                .command(&plugin, command)
+                .await
+                .map_err(plugin_error)
+        })
     }
 
     fn log(&self, change: Option<LogChange>) -> Answer<'_, LogReply> {
@@ -280,7 +307,7 @@ impl Node for LocalNode {
     }
 
     fn features(&self) -> Answer<'_, FeaturesReply> {
-        Box::pin(async { Ok(vitals::features(&self.engine).await) })
+        Box::pin(async { Ok(vitals::features(&self.engine, &self.plugins).await) })
     }
 
     fn history(&self, query: HistoryQuery) -> Answer<'_, Vec<Sample>> {

@@ -1,7 +1,11 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
 use super::{budget_watch, drain, local::LocalNode, longest_queues, queue_view, vitals};
-use crate::{engine::Engine, link::LinkStatus, plugin::HttpControl};
+use crate::{
+    engine::Engine,
+    link::LinkStatus,
+    plugin::{HttpControl, PluginHost},
+};
 use raftmq_api::node::{
     CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState, TakeoverCount,
 };
@@ -81,9 +85,9 @@ impl LocalNode {
             rpc_certificate: rpc_certificate(engine),
             rpc_tls_required: engine.cluster_port.requires_tls(),
             plain_remote_peers: engine.cluster_port.remote_peers.ids(),
-            plugins: active_plugins(engine).await,
+            plugins: active_plugins(&self.plugins).await,
             out_of_room: engine.is_disk_full(),
-            plugin_notices: engine.plugins.notices().await,
+            plugin_notices: self.plugins.notices().await,
             peers_outside: peers_outside(engine),
             protocol_version: engine.store.peer_versions().own().newest_version,
             queues: Some(queue_view::state(engine)),
@@ -100,12 +104,12 @@ const OF_THE_NODE: &str = "rmqtt-http-api";
 
 /// The active plugins, each with a hash of its public settings. Secrets are excluded, so that they cannot be
 /// brute-forced from the hash.
-async fn active_plugins(engine: &Engine) -> HashMap<String, u64> {
+async fn active_plugins(plugins: &PluginHost) -> HashMap<String, u64> {
     let mut hashes = HashMap::new();
-    let rows = engine.plugins.rows().await.into_iter();
+    let rows = plugins.rows().await.into_iter();
     for row in rows.filter(|row| row.active) {
         let has_own_settings = row.immutable || row.name == OF_THE_NODE;
-        let hash = match engine.plugins.config(&row.name).await {
+        let hash = match plugins.config(&row.name).await {
             Ok(config) if !has_own_settings => hash(&config),
             _ => 0,
         };

@@ -1,10 +1,8 @@
 //! Handles SIGHUP: reloads the files that can change while a node runs.
 
 use super::Node;
-use raftmq_api::{
-    NodeError,
-    node::{PluginCommand, PluginNoticeKind},
-};
+use crate::plugin::Command;
+use raftmq_api::node::PluginNoticeKind;
 
 impl Node {
     /// Reloads the files of active plugins, the password files that they name, and the certificates. An invalid file is
@@ -13,20 +11,14 @@ impl Node {
         tracing::info!(
             "SIGHUP: reading the plugins' files and the certificates again; the main configuration needs a restart, except log.filter"
         );
-        let plugins = self.engine.plugins.rows().await;
+        let plugins = self.plugins.rows().await;
         let changeable = plugins.iter().filter(|row| row.active && !row.immutable);
         let mut refused = 0;
         for plugin in changeable {
-            let command = self
-                .engine
-                .plugins
-                .command(&plugin.name, PluginCommand::Reload);
+            let command = self.plugins.command(&plugin.name, Command::Reload);
             if let Err(error) = command.await {
                 refused += 1;
-                let why = match error {
-                    NodeError::Refused(why) => why,
-                    other => other.to_string(),
-                };
+                let why = error.to_string();
                 tracing::warn!(
                     plugin = plugin.name,
                     why,
@@ -34,7 +26,7 @@ impl Node {
                 );
             }
         }
-        for notice in self.engine.plugins.notices().await {
+        for notice in self.plugins.notices().await {
             if notice.kind() == PluginNoticeKind::InactiveWithFile {
                 tracing::warn!(
                     plugin = notice.plugin,

@@ -165,8 +165,8 @@ impl Node {
             delayed_due,
             queue_duties,
             extensions,
-            plugins,
         });
+        let plugins = Arc::new(plugins);
         for listener in &engine.listeners[1..] {
             tracing::info!(
                 listener = &*listener.name,
@@ -182,6 +182,7 @@ impl Node {
             later: later_listeners,
             tls,
             control: http_control,
+            plugins: plugins.clone(),
             engine_handle,
         };
         quic::start(&engine, ports.quic).map_err(StartError::Thread)?;
@@ -202,6 +203,7 @@ impl Node {
         let stop_timeout = config.node.stop_timeout;
         Ok(Node {
             engine,
+            plugins,
             shards,
             addresses,
             http: http_face,
@@ -353,6 +355,7 @@ fn servers(
     let sampler = Arc::new(Sampler::new(engine.clone()));
     let node = LocalNode::new(
         engine.clone(),
+        http.plugins.clone(),
         config,
         sampler.clone(),
         phase.clone(),

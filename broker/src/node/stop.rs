@@ -29,7 +29,7 @@ impl Node {
         // The queues get the clients' last acknowledgements, and the plugins their last events.
         let recorded = self.engine.records_applied();
         let _ = tokio::time::timeout(self.stop_timeout / RECORD_SHARE, recorded).await;
-        self.engine.plugins.stop(told).await;
+        self.plugins.stop(told).await;
         let left = deadline.saturating_duration_since(Instant::now());
         self.engine.store.shutdown(left).await;
         self.switches.ended.send_replace(true);

@@ -1,7 +1,7 @@
 //! A node's readiness and features, for the HTTP API.
 
 use super::{budget_watch, queue_view};
-use crate::engine::Engine;
+use crate::{engine::Engine, plugin::PluginHost};
 use raftmq_api::{
     Phase,
     node::{Backlog, FeaturesReply, LinkVitals, VitalsReply},
@@ -60,9 +60,9 @@ pub(super) fn readiness(engine: &Engine) -> Result<(), String> {
 const AUTO_SUBSCRIPTION: &str = "rmqtt-auto-subscription";
 
 /// The features that this node offers with the currently active plugins.
-pub(super) async fn features(engine: &Engine) -> FeaturesReply {
+pub(super) async fn features(engine: &Engine, plugins: &PluginHost) -> FeaturesReply {
     let settings = &engine.settings;
-    let plugins = engine.plugins.rows().await;
+    let plugins = plugins.rows().await;
     let mut listeners = engine.listeners.iter();
     let is_active = |name: &str| plugins.iter().any(|row| row.name == name && row.active);
     FeaturesReply {

@@ -23,7 +23,7 @@ mod observers;
 
 pub(crate) use host::commands::FILE as COMMANDS_FILE;
 pub(crate) use host::engine_handle::EngineHandle;
-pub(crate) use host::registry::PluginHost;
+pub(crate) use host::registry::{Command, CommandError, PluginHost};
 pub(crate) use host::startup::Deployment;
 pub(crate) use limits::http_api::{HttpControl, HttpSettings};
 

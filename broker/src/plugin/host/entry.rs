@@ -2,14 +2,12 @@
 
 use super::{
     overlay::{self, Override},
+    registry::CommandError,
     startup::Deployment,
 };
 use crate::plugin::contract::{Extensions, Plugin, Prepared};
 use crate::plugin::contract::{file, ignored_settings};
-use raftmq_api::{
-    NodeError,
-    node::{PluginNotice, PluginNoticeKind, PluginRow},
-};
+use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
 
 /// A plugin and the state of its file.
 pub(in crate::plugin) struct Entry {
@@ -116,10 +114,10 @@ impl Entry {
 
     /// # Errors
     /// The node needs the plugin.
-    pub fn check_unload(&self) -> Result<(), NodeError> {
+    pub fn check_unload(&self) -> Result<(), CommandError> {
         match self.plugin.needed_because() {
             None => Ok(()),
-            Some(why) => Err(NodeError::Refused(format!(
+            Some(why) => Err(CommandError::Refused(format!(
                 "{} cannot be unloaded: {why}",
                 self.plugin.name()
             ))),

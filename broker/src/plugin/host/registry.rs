@@ -12,14 +12,36 @@ use super::{
     unused_files,
 };
 use crate::plugin::contract::{Extensions, ExtensionsCell, Note, Plugin};
-use raftmq_api::{
-    NodeError,
-    node::{PluginCommand, PluginNotice, PluginRow},
-};
+use raftmq_proto::v1::{PluginNotice, PluginRow};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::Mutex, time::Instant};
 
 type Entries = BTreeMap<&'static str, Entry>;
+
+/// An operator's command for one plugin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Reads the plugin's file and activates the plugin.
+    Load,
+    /// Deactivates the plugin.
+    Unload,
+    /// Reads the plugin's file again. An invalid file changes nothing.
+    Reload,
+}
+
+/// The reason why a request about a plugin had no effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommandError {
+    /// No plugin has the name.
+    #[error("there is no plugin with this name")]
+    UnknownPlugin,
+    /// The plugin's file is invalid, or the plugin does not allow the command.
+    #[error("{0}")]
+    Refused(String),
+    /// The command could not be stored.
+    #[error("{0}")]
+    Failed(String),
+}
 
 /// All plugins of a node.
 pub(crate) struct PluginHost {
@@ -111,13 +133,18 @@ impl PluginHost {
     ///
     /// # Errors
     /// There is no such plugin, or its file cannot be read.
-    pub async fn config(&self, name: &str) -> Result<String, NodeError> {
+    pub async fn config(&self, name: &str) -> Result<String, CommandError> {
         let plugins = self.plugins.lock().await;
-        let entry = plugins.entries.get(name).ok_or(NodeError::UnknownPlugin)?;
+        let entry = plugins
+            .entries
+            .get(name)
+            .ok_or(CommandError::UnknownPlugin)?;
         let config = match &entry.prepared {
             Some(prepared) => prepared.config(),
             None => {
-                let reading = entry.read(&self.deployment).map_err(NodeError::Refused)?;
+                let reading = entry
+                    .read(&self.deployment)
+                    .map_err(CommandError::Refused)?;
                 reading.prepared.config()
             }
         };
@@ -147,35 +174,41 @@ impl PluginHost {
     ///
     /// # Errors
     /// The plugin is unknown or cannot be changed, its file is invalid, or the command cannot be stored.
-    pub async fn command(&self, name: &str, command: PluginCommand) -> Result<bool, NodeError> {
+    pub async fn command(&self, name: &str, command: Command) -> Result<bool, CommandError> {
         let mut plugins = self.plugins.lock().await;
         let Plugins { entries, commands } = &mut *plugins;
-        let entry = entries.get_mut(name).ok_or(NodeError::UnknownPlugin)?;
+        let entry = entries.get_mut(name).ok_or(CommandError::UnknownPlugin)?;
         if entry.plugin.is_immutable() {
-            return Err(NodeError::Refused(format!(
+            return Err(CommandError::Refused(format!(
                 "{name} is immutable: it is part of every node"
             )));
         }
         let changed = match command {
-            PluginCommand::Load => {
+            Command::Load => {
                 let reading = match entry.active {
                     true => None,
-                    false => Some(entry.read(&self.deployment).map_err(NodeError::Refused)?),
+                    false => Some(
+                        entry
+                            .read(&self.deployment)
+                            .map_err(CommandError::Refused)?,
+                    ),
                 };
                 self.keep(commands, entry, Activity::Active)?;
                 entry.active = true;
                 reading.map(|reading| entry.take_over(reading)).is_some()
             }
-            PluginCommand::Unload => {
+            Command::Unload => {
                 entry.check_unload()?;
                 self.keep(commands, entry, Activity::Inactive)?;
                 std::mem::replace(&mut entry.active, false)
             }
-            PluginCommand::Reload => {
+            Command::Reload => {
                 entry
                     .check_file(&self.deployment)
-                    .map_err(NodeError::Refused)?;
-                let reading = entry.read(&self.deployment).map_err(NodeError::Refused)?;
+                    .map_err(CommandError::Refused)?;
+                let reading = entry
+                    .read(&self.deployment)
+                    .map_err(CommandError::Refused)?;
                 entry.take_over(reading);
                 true
             }
@@ -187,7 +220,7 @@ impl PluginHost {
             if let Some((entry, prepared)) = entry.and_then(|e| Some((e, e.prepared.as_ref()?))) {
                 match entry.active {
                     true => prepared.begin(),
-                    false if matches!(command, PluginCommand::Unload) => prepared.end(),
+                    false if matches!(command, Command::Unload) => prepared.end(),
                     false => {}
                 }
             }
@@ -201,7 +234,7 @@ impl PluginHost {
         commands: &mut Commands,
         entry: &Entry,
         wanted: Activity,
-    ) -> Result<(), NodeError> {
+    ) -> Result<(), CommandError> {
         if entry.plugin.is_always_active() {
             return Ok(());
         }
@@ -212,7 +245,7 @@ impl PluginHost {
         };
         commands.keep(name, kept).map_err(|error| {
             let path = commands.path().display();
-            NodeError::Failed(format!(
+            CommandError::Failed(format!(
                 "{name} stays as it is, because the command cannot be kept for the next start: {path}: {error}"
             ))
         })

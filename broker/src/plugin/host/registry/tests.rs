@@ -5,9 +5,9 @@ use crate::plugin::{
     authentication::acl::AccessControl, host::built_in::BuiltIn,
     limits::shared_subscription::SharedSubscription,
 };
-use raftmq_api::node::PluginNoticeKind;
 use raftmq_config::{Compatibility, RmqttVariable};
 use raftmq_mqtt::share::ShareStrategy;
+use raftmq_proto::v1::PluginNoticeKind;
 
 const NAME: &str = "rmqtt-shared-subscription";
 
@@ -104,27 +104,27 @@ async fn a_plugin_is_loaded_unloaded_and_loaded_again() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
     assert!(!f.row().await.active && !f.row().await.inited);
     assert_eq!(f.strategy(), ShareStrategy::default());
-    assert_eq!(f.host.command(NAME, PluginCommand::Load).await, Ok(true));
+    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(true));
     assert!(f.row().await.active && f.row().await.inited);
     assert_eq!(f.strategy(), ShareStrategy::Random);
-    assert_eq!(f.host.command(NAME, PluginCommand::Load).await, Ok(false));
-    assert_eq!(f.host.command(NAME, PluginCommand::Unload).await, Ok(true));
+    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(false));
+    assert_eq!(f.host.command(NAME, Command::Unload).await, Ok(true));
     assert_eq!(f.strategy(), ShareStrategy::default());
-    assert_eq!(f.host.command(NAME, PluginCommand::Unload).await, Ok(false));
+    assert_eq!(f.host.command(NAME, Command::Unload).await, Ok(false));
 }
 
 #[tokio::test]
 async fn a_reload_with_an_invalid_file_keeps_the_old_settings() {
     let f = start(&[NAME], "strategy = \"random\"").expect("good files");
     f.write("strategy = \"random\"\nfoo = 1\n");
-    let refused = f.host.command(NAME, PluginCommand::Reload).await;
+    let refused = f.host.command(NAME, Command::Reload).await;
     assert!(
-        matches!(&refused, Err(NodeError::Refused(why)) if why.contains("line 2")),
+        matches!(&refused, Err(CommandError::Refused(why)) if why.contains("line 2")),
         "{refused:?}"
     );
     assert_eq!(f.strategy(), ShareStrategy::Random);
     f.write("strategy = \"sticky\"\n");
-    assert_eq!(f.host.command(NAME, PluginCommand::Reload).await, Ok(true));
+    assert_eq!(f.host.command(NAME, Command::Reload).await, Ok(true));
     assert_eq!(f.strategy(), ShareStrategy::Sticky);
     let config = f.host.config(NAME).await.expect("its settings");
     assert_eq!(config, r#"{"strategy":"sticky"}"#);
@@ -140,14 +140,14 @@ async fn ignored_rmqtt_settings_are_reported() {
         "{told}"
     );
     f.write("strategy = \"local\"");
-    assert_eq!(f.host.command(NAME, PluginCommand::Reload).await, Ok(true));
+    assert_eq!(f.host.command(NAME, Command::Reload).await, Ok(true));
     assert_eq!(f.row().await.attributes_json, "{}");
 }
 
 #[tokio::test]
 async fn a_reload_does_not_load_an_inactive_plugin() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
-    assert_eq!(f.host.command(NAME, PluginCommand::Reload).await, Ok(true));
+    assert_eq!(f.host.command(NAME, Command::Reload).await, Ok(true));
     assert!(!f.row().await.active);
     assert_eq!(f.strategy(), ShareStrategy::default());
 }
@@ -155,15 +155,14 @@ async fn a_reload_does_not_load_an_inactive_plugin() {
 #[tokio::test]
 async fn an_immutable_plugin_refuses_and_an_unknown_one_is_not_found() {
     let f = start(&[], "").expect("good files");
-    for command in [
-        PluginCommand::Load,
-        PluginCommand::Unload,
-        PluginCommand::Reload,
-    ] {
+    for command in [Command::Load, Command::Unload, Command::Reload] {
         let refused = f.host.command("rmqtt-counter", command).await;
-        assert!(matches!(refused, Err(NodeError::Refused(_))), "{refused:?}");
+        assert!(
+            matches!(refused, Err(CommandError::Refused(_))),
+            "{refused:?}"
+        );
         let unknown = f.host.command("rmqtt-nothing", command).await;
-        assert_eq!(unknown, Err(NodeError::UnknownPlugin));
+        assert_eq!(unknown, Err(CommandError::UnknownPlugin));
     }
 }
 
@@ -203,8 +202,8 @@ async fn the_last_command_survives_restarts_until_the_configuration_changes() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
     std::fs::write(f.dir.path().join("rmqtt-acl.toml"), "").expect("a file");
     let f = f.restart(&[]);
-    assert_eq!(f.host.command(NAME, PluginCommand::Load).await, Ok(true));
-    assert_eq!(f.host.command(RULES, PluginCommand::Unload).await, Ok(true));
+    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(true));
+    assert_eq!(f.host.command(RULES, Command::Unload).await, Ok(true));
     let f = f.restart(&[]);
     assert!(f.is_active(NAME).await && !f.is_active(RULES).await);
     assert_eq!(f.strategy(), ShareStrategy::Random);
@@ -224,7 +223,7 @@ async fn the_last_command_survives_restarts_until_the_configuration_changes() {
 #[tokio::test]
 async fn an_invalid_file_of_a_loaded_plugin_fails_the_startup() {
     let f = start(&[], "").expect("good files");
-    assert_eq!(f.host.command(NAME, PluginCommand::Load).await, Ok(true));
+    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(true));
     f.write("strategy = 1");
     let problems = start_in(f.dir, &[], &[]).err().expect("refused");
     let [problem] = &problems[..] else {
@@ -239,8 +238,11 @@ async fn a_command_that_cannot_be_stored_is_refused_and_changes_nothing() {
     let f = start(&[], "").expect("good files");
     let path = f.dir.path().join(crate::plugin::COMMANDS_FILE);
     std::fs::create_dir(path).expect("a folder in its place");
-    let refused = f.host.command(NAME, PluginCommand::Load).await;
-    assert!(matches!(refused, Err(NodeError::Failed(_))), "{refused:?}");
+    let refused = f.host.command(NAME, Command::Load).await;
+    assert!(
+        matches!(refused, Err(CommandError::Failed(_))),
+        "{refused:?}"
+    );
     assert!(!f.is_active(NAME).await);
 }
 
@@ -323,9 +325,9 @@ async fn a_file_that_has_vanished_changes_nothing() {
     };
     assert_eq!(rules(), Some(1));
     std::fs::remove_file(&file).expect("the file");
-    let refused = f.host.command(RULES, PluginCommand::Reload).await;
+    let refused = f.host.command(RULES, Command::Reload).await;
     assert!(
-        matches!(&refused, Err(NodeError::Refused(why)) if why.contains("the file is gone")),
+        matches!(&refused, Err(CommandError::Refused(why)) if why.contains("the file is gone")),
         "{refused:?}"
     );
     assert_eq!(rules(), Some(1));
