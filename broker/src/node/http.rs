@@ -1,9 +1,11 @@
 //! Sets up the HTTP API of this process: its listener, TLS and settings.
 
-use super::{example_commands::reachable, replicated::TableView, start_error::StartError};
+use super::{
+    example_commands::reachable, plugins::NodeHost, replicated::TableView, start_error::StartError,
+};
 use crate::{
     engine::Engine,
-    plugin::{EngineHandle, HttpControl, HttpSettings, PluginHost},
+    plugin::{HttpControl, HttpSettings, PluginHost},
 };
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
@@ -44,8 +46,8 @@ pub(super) struct Http {
     pub control: Arc<HttpControl>,
     /// The API lists, loads and unloads them.
     pub plugins: Arc<PluginHost>,
-    /// The plugins' handle to the engine. It is filled in once the node exists.
-    pub engine_handle: Arc<EngineHandle>,
+    /// The plugins' way to the engine. It is attached once the node exists.
+    pub host: Arc<NodeHost>,
 }
 
 impl Http {

@@ -101,7 +101,7 @@ impl LocalNode {
     }
 
     /// Adds two counts that no shard keeps: messages that the links gave up, and messages that were not retained.
-    fn read_metrics(&self) -> Metrics {
+    pub fn read_metrics(&self) -> Metrics {
         self.sampler.report_given_up();
         let mut metrics = self.engine.counters.metrics();
         metrics[Metric::MessagesNotRetained] = self.engine.not_retained.count();

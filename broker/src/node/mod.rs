@@ -21,6 +21,7 @@ mod longest_queues;
 mod member_status;
 mod memory;
 mod offline_subscriptions;
+mod plugins;
 mod preparation;
 mod query_threads;
 mod queue_view;

@@ -3,13 +3,13 @@
 //! Both [`Node::start`](super::Node::start) and `raftmq check` run them, so both report the same errors in the same
 //! words.
 
-use super::{data_dir, http, start_error::StartError};
+use super::{data_dir, http, plugins::NodeHost, start_error::StartError};
 use crate::{
     cluster_port::ClusterPort,
     link,
     plugin::{
-        self, Deployment, EngineHandle, HttpControl, PluginHost,
-        contract::{Note, note_on_anonymous},
+        self, Deployment, HttpControl, PluginHost,
+        contract::{Host, Note, note_on_anonymous},
     },
     upgrade,
 };
@@ -30,7 +30,7 @@ pub(super) struct Preparation {
     pub cluster_port: ClusterPort,
     pub http_control: Arc<HttpControl>,
     pub later_listeners: mpsc::Receiver<TcpListener>,
-    pub engine_handle: Arc<EngineHandle>,
+    pub host: Arc<NodeHost>,
     pub plugins: PluginHost,
     pub listeners: Vec<Arc<Listener>>,
     pub notes: Vec<Note>,
@@ -50,8 +50,8 @@ impl Preparation {
             None
         });
         let (http_control, later_listeners) = HttpControl::new(&config.http, tls.clone());
-        let engine_handle = Arc::new(EngineHandle::default());
-        let plugins = plugins(loaded, &http_control, &engine_handle);
+        let host = Arc::new(NodeHost::new(config.node.id));
+        let plugins = plugins(loaded, &http_control, &host);
         let plugins = plugins.map_err(|error| problems.push(error));
         let listeners = listener::all(config);
         let listeners = listeners.map_err(|errors| {
@@ -79,7 +79,7 @@ impl Preparation {
             cluster_port,
             http_control,
             later_listeners,
-            engine_handle,
+            host,
             plugins,
             listeners,
             notes,
@@ -100,7 +100,7 @@ pub fn check(loaded: &Loaded) -> Result<Vec<Note>, StartError> {
 fn plugins(
     loaded: &Loaded,
     http: &Arc<HttpControl>,
-    engine_handle: &Arc<EngineHandle>,
+    host: &Arc<NodeHost>,
 ) -> Result<(PluginHost, Vec<Note>), StartError> {
     let config = &loaded.config;
     let deployment = Deployment {
@@ -117,16 +117,16 @@ fn plugins(
     let all = plugin::all(
         &members,
         http.clone(),
-        engine_handle,
+        &(host.clone() as Arc<dyn Host>),
         config.node.compatibility,
         anonymous.into(),
     );
     let prepared = PluginHost::prepare(deployment, all);
-    let (host, mut notes) =
+    let (plugins, mut notes) =
         prepared.map_err(|problems| StartError::Plugins(problems.join("\n  ")))?;
-    let extensions = host.extensions().current();
+    let extensions = plugins.extensions().current();
     notes.extend(note_on_anonymous(&extensions, anonymous.into()));
-    Ok((host, notes))
+    Ok((plugins, notes))
 }
 
 /// Checks that the directory of each Unix socket exists. Startup creates the socket itself.

@@ -82,7 +82,7 @@ impl Node {
             cluster_port,
             http_control,
             later_listeners,
-            engine_handle,
+            host,
             mut plugins,
             listeners,
             notes,
@@ -183,7 +183,7 @@ impl Node {
             tls,
             control: http_control,
             plugins: plugins.clone(),
-            engine_handle,
+            host,
         };
         quic::start(&engine, ports.quic).map_err(StartError::Thread)?;
         let http_face = http.face();
@@ -363,7 +363,7 @@ fn servers(
     );
     let node = Arc::new(node);
     let local: Arc<dyn raftmq_api::Node> = node.clone();
-    http.engine_handle.runs(engine, &local);
+    http.host.attach(&node);
     let links = LinkService::new(engine.clone());
     let router = Server::builder()
         .tcp_nodelay(true)

@@ -22,12 +22,11 @@ mod limits;
 mod observers;
 
 pub(crate) use host::commands::FILE as COMMANDS_FILE;
-pub(crate) use host::engine_handle::EngineHandle;
 pub(crate) use host::registry::{Command, CommandError, PluginHost};
 pub(crate) use host::startup::Deployment;
 pub(crate) use limits::http_api::{HttpControl, HttpSettings};
 
-use contract::{AnonymousClients, Plugin};
+use contract::{AnonymousClients, Host, Plugin};
 use raftmq_config::Compatibility;
 use std::sync::Arc;
 
@@ -35,11 +34,11 @@ use std::sync::Arc;
 pub(crate) fn all(
     members: &[String],
     http: Arc<HttpControl>,
-    engine_handle: &Arc<EngineHandle>,
+    host: &Arc<dyn Host>,
     compatibility: Compatibility,
     anonymous: AnonymousClients,
 ) -> Vec<Box<dyn Plugin>> {
-    let [egress, ingress] = bridge::both(engine_handle, compatibility);
+    let [egress, ingress] = bridge::both(host, compatibility);
     vec![
         Box::new(authentication::acl::AccessControl { compatibility }),
         Box::new(authentication::password_file::AuthFile),
@@ -58,12 +57,12 @@ pub(crate) fn all(
         Box::new(limits::retainer::Retainer),
         Box::new(limits::shared_subscription::SharedSubscription { compatibility }),
         Box::new(observers::sys_topic::SysTopic::new(
-            engine_handle.clone(),
+            host.clone(),
             compatibility,
         )),
         Box::new(limits::topic_rewrite::TopicRewrite),
         Box::new(observers::web_hook::WebHook::new(
-            engine_handle.clone(),
+            host.clone(),
             compatibility,
         )),
         Box::new(authentication::scram::AuthScram),

@@ -1,7 +1,4 @@
 //! The two connections of an entry, from the socket to CONNACK.
-//!
-//! The local connection is a Unix socket pair, so it needs no port. One end goes to the shard that owns the client
-//! identifier, as with QUIC streams. A dedicated listener marks the client as internal.
 
 use super::{
     last_will::CheckedWill,
@@ -10,10 +7,7 @@ use super::{
     settings::{Direction, Entry},
     two_way::StateTopic,
 };
-use crate::{
-    engine::Engine,
-    shard::{AcceptedSocket, event_loop::mailbox::Mail},
-};
+use crate::plugin::contract::{Host, LocalClient};
 use raftmq_mqtt::codec::{
     ConnAck, Connect, ConnectProperties, PACKET_SIZE_MAX, Packet, QoS, ReasonCode, UserProperties,
     Version,
@@ -21,17 +15,13 @@ use raftmq_mqtt::codec::{
 use raftmq_net::{
     connect_request::BRIDGE_PROPERTY,
     engine_settings::EXPIRY_NEVER,
-    listener::Listener,
     mqtt_client::{Broken, Wire, reach},
-    transport::{Transport, tls::Named},
 };
 use std::{
-    net::{Ipv4Addr, SocketAddr},
     num::{NonZeroU16, NonZeroU32},
     sync::Arc,
     time::Duration,
 };
-use tokio::net::UnixStream;
 
 /// Listener name of the local clients.
 const LISTENER: &str = "bridge";
@@ -54,10 +44,16 @@ pub(super) struct Accepted {
 ///
 /// # Errors
 /// The connection failed or was refused.
-pub(super) async fn local(engine: &Arc<Engine>, entry: &Entry) -> Result<Accepted, Broken> {
+pub(super) async fn local(host: &dyn Host, entry: &Entry) -> Result<Accepted, Broken> {
     let client_id = entry.local_client_id();
-    let stream =
-        listen_socket(engine, entry, &client_id).map_err(|error| Broken(error.to_string()))?;
+    let client = LocalClient {
+        client_id: &client_id,
+        listener: LISTENER,
+        queue_messages_max: entry.queue_messages_max,
+    };
+    let stream = host
+        .connect(client)
+        .map_err(|error| Broken(error.to_string()))?;
     let is_source = entry.direction == Direction::Egress;
     let connect = Connect {
         version: Version::V5,
@@ -84,35 +80,6 @@ pub(super) async fn local(engine: &Arc<Engine>, entry: &Entry) -> Result<Accepte
     tokio::time::timeout(LOCAL_TIMEOUT, shake_hands(wire, &connect))
         .await
         .unwrap_or_else(|_| Err(Broken("no answer to CONNECT".into())))
-}
-
-fn listen_socket(
-    engine: &Arc<Engine>,
-    entry: &Entry,
-    client_id: &str,
-) -> std::io::Result<UnixStream> {
-    let (ours, theirs) = UnixStream::pair()?;
-    let theirs = theirs.into_std()?;
-    let settings = engine.settings.clone();
-    let settings = settings.for_bridge(entry.queue_messages_max);
-    let listener = Arc::new(Listener::internal(LISTENER, settings));
-    let tickets = engine.admission.enter();
-    let tickets = tickets.and_then(|ticket| listener.enter(ticket, &engine.connection_memory));
-    let tickets =
-        tickets.ok_or_else(|| std::io::Error::other("mqtt.max_connections is reached"))?;
-    let arrive = move || {
-        Ok(AcceptedSocket {
-            transport: Transport::Unix(UnixStream::from_std(theirs)?),
-            peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-            listener,
-            tickets,
-            named: Named::Nobody,
-        })
-    };
-    engine
-        .mailbox_of(client_id)
-        .put(Mail::Arrived(Box::new(arrive)));
-    Ok(ours)
 }
 
 /// Connects to the remote broker.

@@ -6,7 +6,7 @@
 //! one claims.
 
 use super::settings::Entry;
-use crate::engine::Engine;
+use crate::plugin::contract::{Host, NodeStatus};
 use std::time::{Duration, Instant};
 
 /// Polling interval for the owner of the local client.
@@ -25,28 +25,20 @@ pub(super) enum Claim {
     Free { rank: u32 },
 }
 
-/// Whether this node may run anything.
-pub(super) fn serves(engine: &Engine) -> bool {
-    let is_stopping = *engine.stopping.borrow();
-    engine.lease.is_held() && !is_stopping && engine.draining.order().is_none()
-}
-
 /// Looks up the entry's local client in the table.
-pub(super) fn look(engine: &Engine, entry: &Entry) -> Claim {
-    if !serves(engine) {
+pub(super) fn look(host: &dyn Host, entry: &Entry) -> Claim {
+    if host.status() != NodeStatus::Serving {
         return Claim::NotServing;
     }
-    let table = engine.store.table().read();
-    if let Some(session) = table.session(&entry.local_client_id()) {
-        let node = u64::from(session.node);
-        let is_elsewhere = node != engine.node_id && table.is_node_up(session.node);
-        if session.connected && is_elsewhere {
-            return Claim::Taken { by: node };
-        }
+    let own_id = host.node_id();
+    if let Some(client) = host.session(&entry.local_client_id())
+        && client.is_online
+        && client.node_id != own_id
+    {
+        return Claim::Taken { by: client.node_id };
     }
-    let before = table
-        .nodes()
-        .filter(|(id, node)| node.is_up && u64::from(*id) < engine.node_id);
+    let nodes = host.nodes().into_iter();
+    let before = nodes.filter(|node| node.is_up && node.id < own_id);
     let rank = u32::try_from(before.count()).unwrap_or(u32::MAX);
     Claim::Free { rank }
 }

@@ -5,7 +5,6 @@
 
 use super::{
     connecting::{self, Accepted},
-    election,
     mapping::Ends,
     relay::Relay,
     runner::Order,
@@ -14,7 +13,7 @@ use super::{
     two_way::{CONNECTED, DISCONNECTED},
     two_way_flow::{self, Relays, Sides},
 };
-use crate::engine::Engine;
+use crate::plugin::contract::{Host, NodeStatus};
 use futures::future::BoxFuture;
 use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, Wire};
 use std::{
@@ -55,7 +54,7 @@ enum RemoteConnection {
 
 /// One running entry.
 pub(super) struct Serving {
-    engine: Arc<Engine>,
+    host: Arc<dyn Host>,
     entry: Arc<Entry>,
     tally: Arc<Tally>,
     orders: watch::Receiver<Order>,
@@ -78,14 +77,14 @@ enum Event {
 impl Serving {
     /// `near` is the accepted local connection.
     pub fn new(
-        engine: Arc<Engine>,
+        host: Arc<dyn Host>,
         entry: Arc<Entry>,
         tally: Arc<Tally>,
         orders: watch::Receiver<Order>,
         near: Accepted,
     ) -> Serving {
         let ends = Ends {
-            own: engine.cluster_id(),
+            own: host.cluster_id(),
             remote_place: entry.remote.place(),
             remote_cluster: None,
         };
@@ -101,7 +100,7 @@ impl Serving {
         }
         let wait = entry.remote.reconnect_interval / FIRST_WAIT_PART;
         Serving {
-            engine,
+            host,
             entry,
             tally,
             orders,
@@ -312,7 +311,7 @@ impl Serving {
         if self.order() != Order::Work {
             return Err(Ended::Ordered);
         }
-        if !election::serves(&self.engine) {
+        if self.host.status() != NodeStatus::Serving {
             return Err(Ended::NotServing);
         }
         let reads = self.readable();

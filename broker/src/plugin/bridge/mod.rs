@@ -33,6 +33,8 @@ mod connecting;
 mod election;
 mod entries;
 mod findings;
+#[cfg(test)]
+mod host_tests;
 mod io_loop;
 mod last_will;
 mod loop_check;
@@ -48,10 +50,7 @@ mod tests;
 mod two_way;
 mod two_way_flow;
 
-use crate::plugin::{
-    contract::{Extensions, Plugin, Prepared},
-    host::engine_handle::EngineHandle,
-};
+use crate::plugin::contract::{Extensions, Host, Plugin, Prepared};
 use futures::future::BoxFuture;
 use loop_check::{LoopCheck, LoopSettings};
 use parking_lot::Mutex;
@@ -66,19 +65,19 @@ use tokio::time::Instant;
 pub(super) struct Bridge {
     direction: Direction,
     compatibility: Compatibility,
-    engine_handle: Arc<EngineHandle>,
+    host: Arc<dyn Host>,
     echoes: Arc<LoopCheck>,
     /// Created by the first `prepare` and kept across reloads.
     service: Mutex<Option<Arc<Service>>>,
 }
 
 /// Creates both plugins. Each checks its settings against the other's for loops.
-pub(super) fn both(engine_handle: &Arc<EngineHandle>, compatibility: Compatibility) -> [Bridge; 2] {
+pub(super) fn both(host: &Arc<dyn Host>, compatibility: Compatibility) -> [Bridge; 2] {
     let echoes = Arc::new(LoopCheck::default());
     [Direction::Egress, Direction::Ingress].map(|direction| Bridge {
         direction,
         compatibility,
-        engine_handle: engine_handle.clone(),
+        host: host.clone(),
         echoes: echoes.clone(),
         service: Mutex::new(None),
     })
@@ -106,7 +105,7 @@ impl Plugin for Bridge {
         let settings = BridgeSettings::read(self.direction, self.compatibility, text)?;
         let loop_settings = self.echoes.set_loop_settings(self.direction, &settings)?;
         let mut service = self.service.lock();
-        let made = || Arc::new(Service::new(self.engine_handle.clone()));
+        let made = || Arc::new(Service::new(self.host.clone()));
         Ok(Box::new(PreparedBridge {
             service: service.get_or_insert_with(made).clone(),
             settings,

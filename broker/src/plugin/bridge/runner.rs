@@ -7,7 +7,7 @@ use super::{
     settings::Entry,
     tally::{Role, Tally},
 };
-use crate::{engine::Engine, plugin::host::engine_handle::EngineHandle};
+use crate::plugin::contract::Host;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -29,7 +29,7 @@ pub(super) enum Order {
 
 /// The state of an entry's task.
 pub(super) struct Runner {
-    pub engine_handle: Arc<EngineHandle>,
+    pub host: Arc<dyn Host>,
     pub entry: Arc<Entry>,
     pub tally: Arc<Tally>,
     pub orders: watch::Receiver<Order>,
@@ -43,20 +43,15 @@ impl Runner {
         }
         let mut turn = Turn::default();
         while self.is_wanted() {
-            let engine = self.engine_handle.engine();
-            let claim = engine.as_ref().map_or(Claim::NotServing, |engine| {
-                election::look(engine, &self.entry)
-            });
+            let claim = election::look(&*self.host, &self.entry);
             self.tally.set_role(match claim {
                 Claim::Taken { by } => Role::Standby { runner: by },
                 Claim::NotServing | Claim::Free { .. } => Role::Idle,
             });
             let mut rest = LOOK_INTERVAL;
-            if turn.has_come(claim, Instant::now())
-                && let Some(engine) = engine
-            {
+            if turn.has_come(claim, Instant::now()) {
                 turn = Turn::default();
-                rest = self.run_once(engine).await;
+                rest = self.run_once().await;
             }
             tokio::select! {
                 () = sleep(rest) => {}
@@ -71,10 +66,10 @@ impl Runner {
     }
 
     /// Claims the local client and runs the entry. Returns the delay before the next attempt.
-    async fn run_once(&mut self, engine: Arc<Engine>) -> Duration {
+    async fn run_once(&mut self) -> Duration {
         let mut orders = self.orders.clone();
         let near = tokio::select! {
-            near = connecting::local(&engine, &self.entry) => near,
+            near = connecting::local(&*self.host, &self.entry) => near,
             _ = orders.changed() => return Duration::ZERO,
         };
         let near = match near {
@@ -87,7 +82,7 @@ impl Runner {
         };
         self.tally.set_role(Role::Running);
         let (entry, tally) = (self.entry.clone(), self.tally.clone());
-        let serving = Serving::new(engine, entry, tally, self.orders.clone(), near);
+        let serving = Serving::new(self.host.clone(), entry, tally, self.orders.clone(), near);
         let ended = Box::pin(serving.serve()).await;
         self.tally.set_role(Role::Idle);
         match ended {

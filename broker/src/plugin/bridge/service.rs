@@ -5,7 +5,7 @@ use super::{
     settings::{BridgeSettings, Entry},
     tally::Tally,
 };
-use crate::plugin::host::engine_handle::EngineHandle;
+use crate::plugin::contract::Host;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -21,7 +21,7 @@ const END_POLL: Duration = Duration::from_millis(20);
 
 /// The running entries.
 pub(super) struct Service {
-    engine_handle: Arc<EngineHandle>,
+    host: Arc<dyn Host>,
     state: Mutex<State>,
 }
 
@@ -70,9 +70,9 @@ impl Threads {
 
 impl Service {
     /// Creates the service without starting it.
-    pub fn new(engine_handle: Arc<EngineHandle>) -> Service {
+    pub fn new(host: Arc<dyn Host>) -> Service {
         Service {
-            engine_handle,
+            host,
             state: Mutex::default(),
         }
     }
@@ -93,7 +93,7 @@ impl Service {
         state.take_out(settings);
         for entry in &settings.entries {
             if !state.at_work.contains_key(&entry.id) {
-                state.put_to_work(&self.engine_handle, entry);
+                state.put_to_work(&self.host, entry);
             }
         }
     }
@@ -159,11 +159,11 @@ impl Service {
 }
 
 impl State {
-    fn put_to_work(&mut self, engine_handle: &Arc<EngineHandle>, entry: &Arc<Entry>) {
+    fn put_to_work(&mut self, host: &Arc<dyn Host>, entry: &Arc<Entry>) {
         let (orders, receiver) = watch::channel(Order::Work);
-        let tally = Arc::new(Tally::new(engine_handle.clone(), entry));
+        let tally = Arc::new(Tally::new(host.clone(), entry));
         let runner = Runner {
-            engine_handle: engine_handle.clone(),
+            host: host.clone(),
             entry: entry.clone(),
             tally: tally.clone(),
             orders: receiver,

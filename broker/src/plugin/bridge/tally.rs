@@ -1,7 +1,7 @@
 //! The status of an entry: its runner, its connection state, and counts of forwarded and dropped messages.
 
 use super::{mapping::Unforwarded, settings::Entry};
-use crate::{events::count_loss, plugin::host::engine_handle::EngineHandle};
+use crate::plugin::contract::Host;
 use parking_lot::Mutex;
 use raftmq_telemetry::counters::LossReason;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ pub(super) enum Role {
 #[derive(Default)]
 pub(super) struct Tally {
     /// The node that hears of losses, and the client that they are attributed to.
-    reported_to: Option<(Arc<EngineHandle>, String)>,
+    reported_to: Option<(Arc<dyn Host>, String)>,
     role: Mutex<Role>,
     remote_is_up: Mutex<bool>,
     last_error: Mutex<Option<String>>,
@@ -41,9 +41,9 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub fn new(engine_handle: Arc<EngineHandle>, entry: &Entry) -> Tally {
+    pub fn new(host: Arc<dyn Host>, entry: &Entry) -> Tally {
         Tally {
-            reported_to: Some((engine_handle, entry.local_client_id())),
+            reported_to: Some((host, entry.local_client_id())),
             ..Tally::default()
         }
     }
@@ -70,10 +70,8 @@ impl Tally {
                 LossReason::NotBridged
             }
         };
-        if let Some((handle, client_id)) = &self.reported_to
-            && let Some(engine) = handle.engine()
-        {
-            count_loss(&engine, client_id, reason, 1);
+        if let Some((host, client_id)) = &self.reported_to {
+            host.count_loss(client_id, reason, 1);
         }
     }
 

@@ -7,6 +7,7 @@ mod enhanced_authentication;
 mod extensions;
 pub mod file;
 mod flapping;
+mod host;
 pub mod ignored_settings;
 mod inbox;
 mod mistake;
@@ -16,6 +17,7 @@ pub mod placeholder;
 mod plugin;
 mod rewrite;
 mod rmqtt_reasons;
+mod test_host;
 
 pub use access::{
     Access, AccessRequest, AccessRules, Action, Judgement, Options, PasswordMark, Permission,
@@ -29,6 +31,9 @@ pub use auto_subscription::AutoSubscription;
 pub use enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};
 pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, RetainLimits};
 pub use flapping::{BrokenOn, FlappingDetector};
+pub use host::{
+    Counters, Host, KnownClient, LocalClient, Message, NodeState, NodeStatus, PublishError, Receipt,
+};
 pub use ignored_settings::IgnoredSettings;
 pub use inbox::{Inbox, InboxLimits};
 pub use mistake::Mistake;
@@ -40,3 +45,4 @@ pub use notice::{
 pub use plugin::{Plugin, Prepared};
 pub use rewrite::{RewriteRule, RewriteRules, Rewritten};
 pub use rmqtt_reasons::worded;
+pub use test_host::{PublishedMessage, TestHost};

@@ -2,7 +2,7 @@
 
 use crate::plugin::{
     HttpControl, all,
-    contract::{AnonymousClients, Plugin},
+    contract::{AnonymousClients, Host, Plugin, TestHost},
 };
 use raftmq_config::{Compatibility, HttpConfig};
 use std::{collections::BTreeSet, path::Path, sync::Arc};
@@ -16,7 +16,7 @@ pub(in crate::plugin) fn plugins() -> Vec<Box<dyn Plugin>> {
     all(
         &[],
         control,
-        &Arc::default(),
+        &(TestHost::new() as Arc<dyn Host>),
         Compatibility::Off,
         AnonymousClients::Allowed,
     )

@@ -8,7 +8,6 @@
 //! | `commands` | load and unload commands, kept across restarts |
 //! | `overlay` | environment variables that override a file |
 //! | `unused_files` | files that no plugin reads |
-//! | `engine_handle` | access to the engine from a plugin's task |
 //! | `built_in` | plugins of RMQTT that are always part of a node |
 //! | `http_client` | the HTTP client of logins and web hooks |
 //! | `examples` | tests of the example files |
@@ -16,7 +15,6 @@
 
 pub(super) mod built_in;
 pub(super) mod commands;
-pub(super) mod engine_handle;
 mod entry;
 #[cfg(test)]
 mod examples;

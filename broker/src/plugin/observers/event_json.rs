@@ -1,9 +1,6 @@
 //! Converts a notice to JSON, with the fields of RMQTT's web hooks. The events of a connection also have its epoch.
 
-use crate::plugin::{
-    contract::{Copied, Introduction, Notice, What, worded},
-    host::engine_handle::KnownClient,
-};
+use crate::plugin::contract::{Copied, Introduction, KnownClient, Notice, What, worded};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::{Timestamp, tz::TimeZone};
 use raftmq_config::Compatibility;
@@ -269,6 +266,7 @@ pub(in crate::plugin) mod tests {
         let look_up = |client_id: &str| {
             (client_id == "p").then(|| KnownClient {
                 node_id: 3,
+                is_online: true,
                 user_name: Some("u".to_owned()),
                 peer_address: Some("10.0.0.1:9".to_owned()),
             })

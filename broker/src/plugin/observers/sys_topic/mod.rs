@@ -12,14 +12,13 @@
 
 mod publisher;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod topics;
 
-use crate::plugin::{
-    contract::{
-        Extensions, IgnoredSettings, Inbox, InboxLimits, Interest, Notice, NoticeKind,
-        NoticeListener, Plugin, Prepared,
-    },
-    host::engine_handle::EngineHandle,
+use crate::plugin::contract::{
+    Extensions, Host, IgnoredSettings, Inbox, InboxLimits, Interest, Notice,
+    NoticeKind, NoticeListener, Plugin, Prepared,
 };
 use parking_lot::Mutex;
 use publisher::{Publisher, Tally};
@@ -54,7 +53,7 @@ pub(in crate::plugin) struct SysTopic(Arc<Office>);
 /// The state that survives a reload.
 struct Office {
     compatibility: Compatibility,
-    engine_handle: Arc<EngineHandle>,
+    host: Arc<dyn Host>,
     inbox: Arc<Inbox<Arc<Notice>>>,
     interest: Interest,
     tally: Arc<Tally>,
@@ -74,12 +73,12 @@ impl Drop for Work {
 
 impl SysTopic {
     /// Creates the plugin without starting it.
-    pub fn new(engine_handle: Arc<EngineHandle>, compatibility: Compatibility) -> SysTopic {
+    pub fn new(host: Arc<dyn Host>, compatibility: Compatibility) -> SysTopic {
         let mut interest = Interest::default();
         KINDS.into_iter().for_each(|kind| interest.add(kind, None));
         SysTopic(Arc::new(Office {
             compatibility,
-            engine_handle,
+            host,
             inbox: Arc::new(Inbox::new(WAITING_LIMITS)),
             interest,
             tally: Arc::default(),
@@ -145,7 +144,7 @@ impl Prepared for PreparedTopics {
         let (settings, receiver) = watch::channel(self.settings.clone());
         let publisher = Publisher {
             compatibility: self.office.compatibility,
-            engine_handle: self.office.engine_handle.clone(),
+            host: self.office.host.clone(),
             inbox: self.office.inbox.clone(),
             settings: receiver,
             tally: self.office.tally.clone(),

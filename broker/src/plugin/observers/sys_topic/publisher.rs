@@ -1,22 +1,12 @@
 //! The task that publishes the events queued by the shards and, periodically, the node's state.
 
 use super::{settings::SysTopicSettings, topics};
-use crate::{
-    admin,
-    engine::Engine,
-    plugin::{
-        contract::{Inbox, Notice},
-        host::engine_handle::EngineHandle,
-        observers::event_json,
-    },
-    shard::PublishOutcome,
+use crate::plugin::{
+    contract::{Host, Inbox, Message, NodeStatus, Notice, PublishError, Receipt},
+    observers::event_json,
 };
+use futures::FutureExt;
 use raftmq_config::Compatibility;
-use raftmq_mqtt::{
-    publication::{Expiry, Origin, Publication},
-    topic,
-};
-use raftmq_telemetry::clock::wall_clock_ms;
 use serde_json::json;
 use std::{
     collections::VecDeque,
@@ -27,7 +17,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{oneshot, watch},
+    sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
 };
 
@@ -50,17 +40,20 @@ pub(super) struct Tally {
 /// The state of the task.
 pub(super) struct Publisher {
     pub compatibility: Compatibility,
-    pub engine_handle: Arc<EngineHandle>,
+    pub host: Arc<dyn Host>,
     pub inbox: Arc<Inbox<Arc<Notice>>>,
     pub settings: watch::Receiver<Arc<SysTopicSettings>>,
     pub tally: Arc<Tally>,
-    pub under_way: VecDeque<oneshot::Receiver<PublishOutcome>>,
+    pub under_way: VecDeque<Receipt>,
 }
 
 impl Publisher {
     /// Runs forever. Publishes the node's state for the first time as soon as the node serves.
     pub async fn run(mut self) {
-        let mut due = self.serving().await;
+        while self.host.status() == NodeStatus::Unavailable {
+            sleep(SERVING_POLL).await;
+        }
+        let mut due = Instant::now();
         loop {
             let inbox = self.inbox.clone();
             tokio::select! {
@@ -85,25 +78,14 @@ impl Publisher {
         }
     }
 
-    async fn serving(&self) -> Instant {
-        loop {
-            let engine = self.engine_handle.engine();
-            if engine.is_some_and(|engine| engine.lease.is_held()) {
-                return Instant::now();
-            }
-            sleep(SERVING_POLL).await;
-        }
-    }
-
     async fn publish_notice(&mut self, notice: &Notice) {
         let Some(client) = &notice.client else { return };
         let client_id = &*client.client_id;
         let Some(topic) = topics::of_client(notice.node_id, client_id, notice.kind()) else {
             return;
         };
-        let engine_handle = self.engine_handle.clone();
         let body = event_json::body(notice, self.compatibility, &|client_id| {
-            engine_handle.known(client_id)
+            self.host.session(client_id)
         });
         let payload = serde_json::to_vec(&body).unwrap_or_default();
         // Publishing through the client's shard keeps its events in order and spreads the load.
@@ -113,25 +95,20 @@ impl Publisher {
 
     /// Skipped while the node does not serve, because its view of the cluster may be stale.
     async fn publish_state(&mut self) {
-        let engine = self
-            .engine_handle
-            .engine()
-            .filter(|engine| engine.lease.is_held());
-        let (Some(engine), Some(node)) = (engine, self.engine_handle.node()) else {
+        if self.host.status() == NodeStatus::Unavailable {
+            return;
+        }
+        let id = self.host.node_id();
+        let brokers = json!(brokers(&*self.host)).to_string();
+        self.publish_own(topics::BROKERS, brokers).await;
+        let Some(counters) = self.host.counters().await else {
             return;
         };
-        let id = engine.node_id;
-        let brokers = json!(brokers(&engine)).to_string();
-        self.publish_own(topics::BROKERS, brokers).await;
-        if let Ok(stats) = node.stats().await {
-            let stats = json!(stats).to_string();
-            self.publish_own(&topics::of_node(id, "stats"), stats).await;
-        }
-        if let Ok(metrics) = node.metrics().await {
-            let metrics = json!(metrics).to_string();
-            self.publish_own(&topics::of_node(id, "metrics"), metrics)
-                .await;
-        }
+        let stats = json!(counters.stats).to_string();
+        self.publish_own(&topics::of_node(id, "stats"), stats).await;
+        let metrics = json!(counters.metrics).to_string();
+        self.publish_own(&topics::of_node(id, "metrics"), metrics)
+            .await;
     }
 
     async fn publish_own(&mut self, topic: &str, payload: String) {
@@ -140,39 +117,27 @@ impl Publisher {
     }
 
     async fn publish(&mut self, by: &str, topic: &str, payload: &[u8], retaining: Retaining) {
-        let Some(engine) = self.engine_handle.engine() else {
-            return;
-        };
-        if topic::validate_name(topic).is_err() || !engine.settings.allows_levels(topic) {
-            self.tally.failed.fetch_add(1, Relaxed);
-            return;
-        }
         let settings = self.settings.borrow().clone();
-        let publication = Publication {
+        let message = Message {
             topic,
             payload,
-            properties: &[],
-            qos: settings.qos.min(engine.settings.max_qos),
-            retain: matches!(retaining, Retaining::AsSet)
-                && settings.retain
-                && engine.settings.retain_available,
-            expiry: settings.expiry_seconds.map(|seconds| Expiry {
-                seconds,
-                received_at_ms: wall_clock_ms(),
-            }),
-            origin: Origin::System,
-            publisher: "",
-            target: None,
+            qos: settings.qos,
+            retain: matches!(retaining, Retaining::AsSet) && settings.retain,
+            expiry_seconds: settings.expiry_seconds,
+            ordering_key: by,
         };
         self.make_room().await;
-        let answer = admin::submit(&engine, by, &publication);
-        self.under_way.push_back(answer);
+        match self.host.publish(message) {
+            Ok(receipt) => self.under_way.push_back(receipt),
+            Err(PublishError::InvalidTopic) => self.count(None),
+            Err(PublishError::NotRunning) => {}
+        }
     }
 
     /// Waits until the in-flight window has space for another message.
     async fn make_room(&mut self) {
         while let Some(oldest) = self.under_way.front_mut() {
-            if let Ok(outcome) = oldest.try_recv() {
+            if let Some(outcome) = oldest.now_or_never() {
                 self.under_way.pop_front();
                 self.count(Some(outcome));
                 continue;
@@ -182,14 +147,15 @@ impl Publisher {
             }
             if let Some(oldest) = self.under_way.pop_front() {
                 let outcome = timeout(ANSWER_TIMEOUT, oldest).await;
-                self.count(outcome.ok().and_then(Result::ok));
+                self.count(outcome.ok());
             }
         }
     }
 
-    fn count(&self, outcome: Option<PublishOutcome>) {
+    /// `outcome` is the result of a receipt, if there is one.
+    fn count(&self, outcome: Option<bool>) {
         let counter = match outcome {
-            Some(PublishOutcome::Kept) => &self.tally.published,
+            Some(true) => &self.tally.published,
             _ => &self.tally.failed,
         };
         counter.fetch_add(1, Relaxed);
@@ -209,16 +175,12 @@ struct Broker {
 }
 
 /// The nodes of the cluster, as the replicated table has them.
-fn brokers(engine: &Engine) -> Vec<Broker> {
-    let links = engine.links.at_work();
-    let mut ids: Vec<_> = links.iter().map(|link| link.peer()).collect();
-    ids.push(engine.node_id);
-    ids.sort_unstable();
-    let table = engine.store.table().read();
-    let running = |node: u64| table.is_node_up(node.into());
-    let broker = |node| Broker {
-        node,
-        running: running(node),
-    };
-    ids.into_iter().map(broker).collect()
+fn brokers(host: &dyn Host) -> Vec<Broker> {
+    let nodes = host.nodes().into_iter();
+    nodes
+        .map(|node| Broker {
+            node: node.id,
+            running: node.is_up,
+        })
+        .collect()
 }

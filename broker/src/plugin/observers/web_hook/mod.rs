@@ -23,9 +23,8 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::plugin::{
-    contract::{Extensions, Interest, Notice, NoticeListener, Plugin, Prepared},
-    host::engine_handle::EngineHandle,
+use crate::plugin::contract::{
+    Extensions, Host, Interest, Notice, NoticeListener, Plugin, Prepared,
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -40,16 +39,16 @@ use tokio::time::Instant;
 
 /// The plugin.
 pub(in crate::plugin) struct WebHook {
-    engine_handle: Arc<EngineHandle>,
+    host: Arc<dyn Host>,
     compatibility: Compatibility,
     /// Created by the first `prepare` and kept across reloads.
     service: Mutex<Option<Arc<Service>>>,
 }
 
 impl WebHook {
-    pub fn new(engine_handle: Arc<EngineHandle>, compatibility: Compatibility) -> WebHook {
+    pub fn new(host: Arc<dyn Host>, compatibility: Compatibility) -> WebHook {
         WebHook {
-            engine_handle,
+            host,
             compatibility,
             service: Mutex::new(None),
         }
@@ -83,7 +82,7 @@ impl Plugin for WebHook {
         let mut service = self.service.lock();
         let made = || {
             Arc::new(Service::new(
-                self.engine_handle.clone(),
+                self.host.clone(),
                 self.compatibility,
                 settings.limits,
                 sending.clone(),

@@ -8,8 +8,7 @@ use super::{
     settings::WebHookSettings,
 };
 use crate::plugin::{
-    contract::{Inbox, InboxLimits, Notice},
-    host::engine_handle::EngineHandle,
+    contract::{Host, Inbox, InboxLimits, Notice},
     observers::event_json,
 };
 use bytes::Bytes;
@@ -36,7 +35,7 @@ pub(super) type Heard = (Arc<RuleSet>, Arc<Notice>);
 
 /// Queues and tasks.
 pub(super) struct Service {
-    engine_handle: Arc<EngineHandle>,
+    host: Arc<dyn Host>,
     compatibility: Compatibility,
     pub inbox: Arc<Inbox<Heard>>,
     state: Mutex<State>,
@@ -87,13 +86,13 @@ impl Threads {
 impl Service {
     /// Creates the service without starting it.
     pub fn new(
-        engine_handle: Arc<EngineHandle>,
+        host: Arc<dyn Host>,
         compatibility: Compatibility,
         limits: InboxLimits,
         sending: Arc<Sending>,
     ) -> Service {
         Service {
-            engine_handle,
+            host,
             compatibility,
             inbox: Arc::new(Inbox::new(limits)),
             state: Mutex::new(State {
@@ -236,7 +235,7 @@ impl Service {
 
     fn queue(self: &Arc<Self>, rules: &RuleSet, notice: &Notice, life: u64) {
         let mut body = event_json::body(notice, self.compatibility, &|client_id| {
-            self.engine_handle.known(client_id)
+            self.host.session(client_id)
         });
         let lane = lane_of(client_of(notice));
         for rule in rules.applying(notice) {

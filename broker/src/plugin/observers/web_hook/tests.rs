@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::plugin::{
-    contract::What,
+    contract::{KnownClient, TestHost, What},
     observers::event_json::tests::{copied, notice},
 };
 use std::{
@@ -125,7 +125,7 @@ async fn attributes_when(prepared: &dyn Prepared, is_it: impl Fn(&Value) -> bool
 #[tokio::test]
 async fn only_matching_events_are_sent_to_all_urls_of_the_rule() {
     let (mut one, mut other) = (Server::start(200).await, Server::start(200).await);
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let text = format!(
         "rule.message_publish = [{{ topics = ['a/#'], action = 'x', urls = ['{}', '{}'] }}]",
         one.url, other.url
@@ -147,9 +147,31 @@ async fn only_matching_events_are_sent_to_all_urls_of_the_rule() {
 }
 
 #[tokio::test]
+async fn an_event_names_a_publisher_that_is_connected_to_another_node() {
+    let (mut server, host) = (Server::start(200).await, TestHost::new());
+    let publisher = KnownClient {
+        node_id: 3,
+        user_name: Some("ann".to_owned()),
+        ..KnownClient::default()
+    };
+    host.set_session("p", publisher);
+    let hook = WebHook::new(host, Compatibility::Off);
+    let text = format!("urls = ['{}']\nrule.message_delivered = [{{}}]", server.url);
+    let prepared = prepare(&hook, &text);
+    prepared.begin();
+    let mut extensions = Extensions::default();
+    prepared.extend(&mut extensions);
+    let delivered = notice(What::Delivered(copied("a")));
+    extensions.listeners.tell(&[Arc::new(delivered)]);
+    let event: Value = serde_json::from_str(&server.next().await.1).expect("JSON");
+    assert_eq!(event["from_node"], 3);
+    assert_eq!(event["from_username"], "ann");
+}
+
+#[tokio::test]
 async fn get_sends_the_fields_as_parameters() {
     let mut server = Server::start(200).await;
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let rule = format!("[{{ method = 'get', urls = ['{}?key=1'] }}]", server.url);
     let prepared = prepare(&hook, &format!("rule.message_publish = {rule}"));
     prepared.begin();
@@ -166,7 +188,7 @@ async fn get_sends_the_fields_as_parameters() {
 #[tokio::test]
 async fn a_failed_event_is_retried_first_and_later_events_follow_in_batches() {
     let mut server = Server::start(500).await;
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let text = format!(
         "urls = ['{}']\nbatch_max = 3\nrule.message_publish = [{{}}]",
         server.url
@@ -188,7 +210,7 @@ async fn a_failed_event_is_retried_first_and_later_events_follow_in_batches() {
 #[tokio::test]
 async fn each_retry_waits_longer_than_the_previous_one() {
     let mut server = Server::start(500).await;
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let text = format!(
         "urls = ['{}']\nretry_multiplier = 3.0\nrule.message_publish = [{{}}]",
         server.url
@@ -207,7 +229,7 @@ async fn each_retry_waits_longer_than_the_previous_one() {
 #[tokio::test]
 async fn an_event_is_dropped_and_counted_when_its_retries_run_out() {
     let server = Server::start(500).await;
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let text = format!(
         "urls = ['{}']\nretry_max_elapsed_time = '0s'\nrule.message_publish = [{{}}]",
         server.url
@@ -222,7 +244,7 @@ async fn an_event_is_dropped_and_counted_when_its_retries_run_out() {
 #[tokio::test]
 async fn a_reload_keeps_queued_events_under_the_old_rules() {
     let (mut old, mut new) = (Server::start(500).await, Server::start(200).await);
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let text = |url: &str| format!("urls = ['{url}']\nrule.message_publish = [{{}}]");
     let before = prepare(&hook, &text(&old.url));
     before.begin();
@@ -242,7 +264,7 @@ async fn a_reload_keeps_queued_events_under_the_old_rules() {
 #[tokio::test]
 async fn unloading_sends_queued_events_until_the_flush_timeout() {
     let mut server = Server::start(500).await;
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let text = |more: &str| {
         format!(
             "urls = ['{}']\n{more}\nrule.message_publish = [{{}}]",
@@ -272,7 +294,7 @@ async fn unloading_sends_queued_events_until_the_flush_timeout() {
 #[tokio::test]
 async fn a_node_that_stops_waits_until_its_deadline() {
     let mut server = Server::start(200).await;
-    let hook = WebHook::new(Arc::default(), Compatibility::Off);
+    let hook = WebHook::new(TestHost::new(), Compatibility::Off);
     let text = format!("urls = ['{}']\nrule.message_publish = [{{}}]", server.url);
     let prepared = prepare(&hook, &text);
     prepared.begin();

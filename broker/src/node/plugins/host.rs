@@ -1,0 +1,179 @@
+//! The [`Host`] of a real node: the only way from a plugin's tasks to the engine.
+
+use crate::{
+    admin,
+    engine::Engine,
+    events::count_loss,
+    node::local::LocalNode,
+    plugin::contract::{
+        Counters, Host, KnownClient, LocalClient, Message, NodeState, NodeStatus, PublishError,
+        Receipt,
+    },
+    shard::{AcceptedSocket, PublishOutcome, event_loop::mailbox::Mail},
+};
+use futures::future::BoxFuture;
+use raftmq_mqtt::{
+    publication::{Expiry, Origin, Publication},
+    topic,
+};
+use raftmq_net::{
+    listener::Listener,
+    transport::{Transport, tls::Named},
+};
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::counters::LossReason;
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    sync::{Arc, OnceLock, Weak},
+};
+use tokio::net::UnixStream;
+
+/// Plugins are created before the engine and must not keep it alive, so the reference is weak and set later.
+pub(in crate::node) struct NodeHost {
+    node_id: u64,
+    node: OnceLock<Weak<LocalNode>>,
+}
+
+impl NodeHost {
+    pub fn new(node_id: u64) -> NodeHost {
+        NodeHost {
+            node_id,
+            node: OnceLock::new(),
+        }
+    }
+
+    /// Called once, when the node runs.
+    pub fn attach(&self, node: &Arc<LocalNode>) {
+        let _ = self.node.set(Arc::downgrade(node));
+    }
+
+    fn node(&self) -> Option<Arc<LocalNode>> {
+        self.node.get()?.upgrade()
+    }
+
+    fn engine(&self) -> Option<Arc<Engine>> {
+        Some(self.node()?.engine.clone())
+    }
+}
+
+impl Host for NodeHost {
+    fn node_id(&self) -> u64 {
+        self.node_id
+    }
+
+    fn cluster_id(&self) -> String {
+        self.engine()
+            .map(|engine| engine.cluster_id())
+            .unwrap_or_default()
+    }
+
+    fn status(&self) -> NodeStatus {
+        let Some(engine) = self.engine().filter(|engine| engine.lease.is_held()) else {
+            return NodeStatus::Unavailable;
+        };
+        let is_stopping = *engine.stopping.borrow();
+        match is_stopping || engine.draining.order().is_some() {
+            true => NodeStatus::Leaving,
+            false => NodeStatus::Serving,
+        }
+    }
+
+    fn nodes(&self) -> Vec<NodeState> {
+        let Some(engine) = self.engine() else {
+            return Vec::new();
+        };
+        let links = engine.links.at_work();
+        let mut ids: Vec<_> = links.iter().map(|link| link.peer()).collect();
+        ids.push(self.node_id);
+        ids.sort_unstable();
+        let table = engine.store.table().read();
+        let state = |id: u64| NodeState {
+            id,
+            is_up: table.is_node_up(id.into()),
+        };
+        ids.into_iter().map(state).collect()
+    }
+
+    fn session(&self, client_id: &str) -> Option<KnownClient> {
+        let engine = self.engine()?;
+        let table = engine.store.table().read();
+        let session = table.session(client_id)?;
+        let given = |text: String| Some(text).filter(|text| !text.is_empty());
+        let attributes = session.attributes();
+        Some(KnownClient {
+            node_id: session.node.into(),
+            is_online: session.connected && table.is_node_up(session.node),
+            user_name: given(attributes.username),
+            peer_address: given(attributes.peer_address),
+        })
+    }
+
+    fn counters(&self) -> BoxFuture<'_, Option<Counters>> {
+        Box::pin(async {
+            let node = self.node()?;
+            let stats = node.sampler.read().await;
+            let metrics = node.read_metrics();
+            Some(Counters { stats, metrics })
+        })
+    }
+
+    fn publish(&self, message: Message<'_>) -> Result<Receipt, PublishError> {
+        let engine = self.engine().ok_or(PublishError::NotRunning)?;
+        let (topic, settings) = (message.topic, &engine.settings);
+        if topic::validate_name(topic).is_err() || !settings.allows_levels(topic) {
+            return Err(PublishError::InvalidTopic);
+        }
+        let publication = Publication {
+            topic,
+            payload: message.payload,
+            properties: &[],
+            qos: message.qos.min(settings.max_qos),
+            retain: message.retain && settings.retain_available,
+            expiry: message.expiry_seconds.map(|seconds| Expiry {
+                seconds,
+                received_at_ms: wall_clock_ms(),
+            }),
+            origin: Origin::System,
+            publisher: "",
+            target: None,
+        };
+        let outcome = admin::submit(&engine, message.ordering_key, &publication);
+        Ok(Box::pin(async {
+            outcome.await == Ok(PublishOutcome::Kept)
+        }))
+    }
+
+    /// One end of a socket pair goes to the shard that owns the client identifier, as with QUIC streams. A listener of
+    /// its own marks the client as internal.
+    fn connect(&self, client: LocalClient<'_>) -> io::Result<UnixStream> {
+        let engine = self.engine();
+        let engine = engine.ok_or_else(|| io::Error::other("the node does not run"))?;
+        let (of_plugin, of_shard) = UnixStream::pair()?;
+        let of_shard = of_shard.into_std()?;
+        let settings = engine.settings.clone();
+        let settings = settings.for_bridge(client.queue_messages_max);
+        let listener = Arc::new(Listener::internal(client.listener, settings));
+        let tickets = engine.admission.enter();
+        let tickets = tickets.and_then(|ticket| listener.enter(ticket, &engine.connection_memory));
+        let tickets = tickets.ok_or_else(|| io::Error::other("mqtt.max_connections is reached"))?;
+        let arrive = move || {
+            Ok(AcceptedSocket {
+                transport: Transport::Unix(UnixStream::from_std(of_shard)?),
+                peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+                listener,
+                tickets,
+                named: Named::Nobody,
+            })
+        };
+        let mailbox = engine.mailbox_of(client.client_id);
+        mailbox.put(Mail::Arrived(Box::new(arrive)));
+        Ok(of_plugin)
+    }
+
+    fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64) {
+        if let Some(engine) = self.engine() {
+            count_loss(&engine, client_id, reason, messages);
+        }
+    }
+}

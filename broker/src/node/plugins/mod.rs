@@ -1,0 +1,5 @@
+//! Connects the plugins to this node.
+
+mod host;
+
+pub(super) use host::NodeHost;

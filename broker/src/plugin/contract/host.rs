@@ -1,0 +1,131 @@
+//! The services of a node that a plugin's own tasks can use.
+
+use futures::future::BoxFuture;
+use raftmq_mqtt::codec::QoS;
+use raftmq_telemetry::counters::{LossReason, Metrics, Stats};
+use std::io;
+use tokio::net::UnixStream;
+
+/// The node, as a plugin sees it. A plugin that only adds [`Extensions`](super::Extensions) does not need it.
+///
+/// Plugins are created before the node runs. Until then the status is [`NodeStatus::Unavailable`], queries have empty
+/// results, and `publish` and `connect` fail. Call the methods from the plugin's own tasks, never from an extension:
+/// they take locks that the engine may hold while it calls the extension.
+pub trait Host: Send + Sync {
+    /// The identifier of this node.
+    fn node_id(&self) -> u64;
+
+    /// The identifier of the cluster. Empty until the node belongs to one.
+    fn cluster_id(&self) -> String;
+
+    /// Whether the node serves clients now.
+    fn status(&self) -> NodeStatus;
+
+    /// The members of the cluster, including this node, in ascending order of identifier.
+    fn nodes(&self) -> Vec<NodeState>;
+
+    /// Looks up a client on any node. Returns `None` if the client has no session.
+    fn session(&self, client_id: &str) -> Option<KnownClient>;
+
+    /// This node's gauges and counters.
+    fn counters(&self) -> BoxFuture<'_, Option<Counters>>;
+
+    /// Publishes a message as the broker itself, without access rules. The message is on its way when this returns.
+    ///
+    /// # Errors
+    /// The node has not taken the message.
+    fn publish(&self, message: Message<'_>) -> Result<Receipt, PublishError>;
+
+    /// Opens an MQTT connection to this node that needs no port and no login. The plugin then sends CONNECT on it.
+    /// Needs a tokio runtime.
+    ///
+    /// # Errors
+    /// The node does not run, or `mqtt.max_connections` is reached.
+    fn connect(&self, client: LocalClient<'_>) -> io::Result<UnixStream>;
+
+    /// Reports messages that the plugin has dropped to the counters, the log and the doctor.
+    fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64);
+}
+
+/// Whether a node serves clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeStatus {
+    /// The node is starting, or has lost contact with the cluster. Its view of the cluster may be stale.
+    Unavailable,
+    /// The node serves clients.
+    Serving,
+    /// The node is draining or stopping. It still publishes messages, but should take no new work.
+    Leaving,
+}
+
+/// One member of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeState {
+    /// The node's identifier.
+    pub id: u64,
+    /// Whether the cluster considers the node up.
+    pub is_up: bool,
+}
+
+/// A client that has a session in the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KnownClient {
+    /// The node that has its session.
+    pub node_id: u64,
+    /// Whether the client is connected to that node, and the node is up.
+    pub is_online: bool,
+    /// The user name of its last connection.
+    pub user_name: Option<String>,
+    /// `ip:port` of its last connection.
+    pub peer_address: Option<String>,
+}
+
+/// The figures of one node.
+#[derive(Clone, Default)]
+pub struct Counters {
+    /// The gauges of `/stats`.
+    pub stats: Stats,
+    /// The counters of `/metrics`.
+    pub metrics: Metrics,
+}
+
+/// A message of the broker itself.
+#[derive(Clone, Copy, Debug)]
+pub struct Message<'a> {
+    /// The topic name.
+    pub topic: &'a str,
+    /// The payload.
+    pub payload: &'a [u8],
+    /// The node lowers it to `mqtt.max_qos`.
+    pub qos: QoS,
+    /// Ignored if the node offers no retained messages.
+    pub retain: bool,
+    /// The Message Expiry Interval; `None` never expires.
+    pub expiry_seconds: Option<u32>,
+    /// Messages with the same key keep their order. Different keys spread the work over the shards.
+    pub ordering_key: &'a str,
+}
+
+/// Resolves to whether a message was routed and, with QoS 1 and 2, stored for all of its subscribers. Dropping the
+/// receipt does not cancel the message.
+pub type Receipt = BoxFuture<'static, bool>;
+
+/// The reason why a node has not taken a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PublishError {
+    /// The node has not started yet, or has stopped.
+    NotRunning,
+    /// The topic is not a valid name, or has more levels than `mqtt.max_topic_levels`.
+    InvalidTopic,
+}
+
+/// A plugin's own MQTT client.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalClient<'a> {
+    /// The client identifier that CONNECT will carry.
+    pub client_id: &'a str,
+    /// The listener name under which operators see the client.
+    pub listener: &'static str,
+    /// The most messages that the client's session queues.
+    pub queue_messages_max: u32,
+}
