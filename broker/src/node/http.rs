@@ -1,12 +1,12 @@
 //! Sets up the HTTP API of this process: its listener, TLS and settings.
 
 use super::{
-    example_commands::reachable, plugins::NodeHost, replicated::TableView, start_error::StartError,
+    example_commands::reachable,
+    plugins::{HttpControl, HttpSettings, NodeHost},
+    replicated::TableView,
+    start_error::StartError,
 };
-use crate::{
-    engine::Engine,
-    plugin::{HttpControl, HttpSettings, PluginHost},
-};
+use crate::{engine::Engine, plugin::PluginHost};
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
 use raftmq_tls::{Tls, TlsFiles};

@@ -2,23 +2,22 @@
 
 mod clients;
 
-use super::{drain, member_status::Posture, sampling::Sampler, vitals};
+use super::{drain, member_status::Posture, plugins::HttpControl, sampling::Sampler, vitals};
 use crate::{
     admin,
     engine::Engine,
     events::Terms,
-    plugin::{Command, CommandError, HttpControl, PluginHost},
+    plugin::{Command, CommandError, PluginHost},
     shard::SubscribeRefusal,
 };
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
-use raftmq_api::node::{DrainReply, ExplainQuestion, ExplainReply, InspectReply};
 use raftmq_api::{
     Node, NodeError, Phase,
     node::{
-        AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, EventFeed,
-        FeaturesReply, HistoryQuery, LogChange, LogReply, NodeReply, PluginCommand, PluginRow,
-        VitalsReply,
+        AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, DrainReply,
+        EventFeed, ExplainQuestion, ExplainReply, FeaturesReply, HistoryQuery, InspectReply,
+        LogChange, LogReply, NodeReply, PluginCommand, PluginRow, VitalsReply,
     },
 };
 use raftmq_config::Config;

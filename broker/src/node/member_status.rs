@@ -1,11 +1,9 @@
 //! This node's part of the responses of `/cluster` and `/cluster/doctor`.
 
-use super::{budget_watch, drain, local::LocalNode, longest_queues, queue_view, vitals};
-use crate::{
-    engine::Engine,
-    link::LinkStatus,
-    plugin::{HttpControl, PluginHost},
+use super::{
+    budget_watch, drain, local::LocalNode, longest_queues, plugins::HttpControl, queue_view, vitals,
 };
+use crate::{engine::Engine, link::LinkStatus, plugin::PluginHost};
 use raftmq_api::node::{
     CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState, TakeoverCount,
 };

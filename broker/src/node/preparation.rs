@@ -3,13 +3,17 @@
 //! Both [`Node::start`](super::Node::start) and `raftmq check` run them, so both report the same errors in the same
 //! words.
 
-use super::{data_dir, http, plugins::NodeHost, start_error::StartError};
+use super::{
+    data_dir, http,
+    plugins::{HttpControl, NodeHost},
+    start_error::StartError,
+};
 use crate::{
     cluster_port::ClusterPort,
     link,
     plugin::{
-        self, Deployment, HttpControl, PluginHost,
-        contract::{Host, Note, note_on_anonymous},
+        Deployment, PluginHost, Setup,
+        contract::{Note, note_on_anonymous},
     },
     upgrade,
 };
@@ -112,20 +116,19 @@ fn plugins(
         is_compatibility_given: loaded.origin("node.compatibility") != Origin::Default,
     };
     let members = config.members();
-    let members: Vec<_> = members.iter().map(|member| member.to_string()).collect();
-    let anonymous = config.mqtt.allow_anonymous;
-    let all = plugin::all(
-        &members,
-        http.clone(),
-        &(host.clone() as Arc<dyn Host>),
-        config.node.compatibility,
-        anonymous.into(),
-    );
+    let anonymous = config.mqtt.allow_anonymous.into();
+    let setup = Setup {
+        host: host.clone(),
+        compatibility: config.node.compatibility,
+        anonymous,
+        members: members.iter().map(|member| member.to_string()).collect(),
+    };
+    let all = super::plugins::all(&setup, http.clone());
     let prepared = PluginHost::prepare(deployment, all);
     let (plugins, mut notes) =
         prepared.map_err(|problems| StartError::Plugins(problems.join("\n  ")))?;
     let extensions = plugins.extensions().current();
-    notes.extend(note_on_anonymous(&extensions, anonymous.into()));
+    notes.extend(note_on_anonymous(&extensions, anonymous));
     Ok((plugins, notes))
 }
 

@@ -15,7 +15,7 @@
 //! | [`bridge`] | connections to other brokers |
 
 mod authentication;
-mod bridge;
+pub(crate) mod bridge;
 pub(crate) mod contract;
 mod host;
 mod limits;
@@ -24,21 +24,26 @@ mod observers;
 pub(crate) use host::commands::FILE as COMMANDS_FILE;
 pub(crate) use host::registry::{Command, CommandError, PluginHost};
 pub(crate) use host::startup::Deployment;
-pub(crate) use limits::http_api::{HttpControl, HttpSettings};
 
 use contract::{AnonymousClients, Host, Plugin};
 use raftmq_config::Compatibility;
 use std::sync::Arc;
 
-/// All plugins of a node.
-pub(crate) fn all(
-    members: &[String],
-    http: Arc<HttpControl>,
-    host: &Arc<dyn Host>,
-    compatibility: Compatibility,
-    anonymous: AnonymousClients,
-) -> Vec<Box<dyn Plugin>> {
-    let [egress, ingress] = bridge::both(host, compatibility);
+/// The values that a node offers to the constructors of its plugins.
+pub struct Setup {
+    /// The services of the node.
+    pub host: Arc<dyn Host>,
+    /// See `node.compatibility`.
+    pub compatibility: Compatibility,
+    /// See `mqtt.allow_anonymous`.
+    pub anonymous: AnonymousClients,
+    /// The configured members of the cluster, as `id@address`.
+    pub members: Vec<String>,
+}
+
+/// Creates the plugins of this crate. A new plugin is registered by one more line in the list; the order has no effect.
+pub fn all(setup: &Setup) -> Vec<Box<dyn Plugin>> {
+    let (compatibility, anonymous) = (setup.compatibility, setup.anonymous);
     vec![
         Box::new(authentication::acl::AccessControl { compatibility }),
         Box::new(authentication::password_file::AuthFile),
@@ -47,24 +52,21 @@ pub(crate) fn all(
             anonymous,
         }),
         Box::new(authentication::jwt::AuthJwt { compatibility }),
-        Box::new(limits::auto_subscription::AutoSubscriptionPlugin),
-        Box::new(egress),
-        Box::new(ingress),
-        Box::new(host::built_in::BuiltIn::cluster(members)),
+        Box::new(authentication::scram::AuthScram),
+        Box::new(host::built_in::BuiltIn::cluster(&setup.members)),
         Box::new(host::built_in::BuiltIn::counter()),
+        Box::new(limits::auto_subscription::AutoSubscriptionPlugin),
         Box::new(limits::flapping_detect::FlappingDetect),
-        Box::new(limits::http_api::HttpApi(http)),
         Box::new(limits::retainer::Retainer),
         Box::new(limits::shared_subscription::SharedSubscription { compatibility }),
-        Box::new(observers::sys_topic::SysTopic::new(
-            host.clone(),
-            compatibility,
-        )),
         Box::new(limits::topic_rewrite::TopicRewrite),
-        Box::new(observers::web_hook::WebHook::new(
-            host.clone(),
+        Box::new(observers::sys_topic::SysTopic::new(
+            setup.host.clone(),
             compatibility,
         )),
-        Box::new(authentication::scram::AuthScram),
+        Box::new(observers::web_hook::WebHook::new(
+            setup.host.clone(),
+            compatibility,
+        )),
     ]
 }

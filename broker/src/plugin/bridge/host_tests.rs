@@ -47,7 +47,7 @@ async fn a_node_runs_an_entry_only_while_it_serves_and_no_other_node_has_the_cli
     };
     let host = TestHost::new();
     host.set_session(&client_id, on_node_2(true));
-    let [egress, _] = both(&(host.clone() as Arc<dyn Host>), Compatibility::Off);
+    let [egress, _] = plugins(&(host.clone() as Arc<dyn Host>), Compatibility::Off);
     let prepared = egress.prepare(&text).expect("good settings");
     prepared.begin();
     wait_for_role(&*prepared, "standby").await;

@@ -62,7 +62,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// One of the two plugins.
-pub(super) struct Bridge {
+struct Bridge {
     direction: Direction,
     compatibility: Compatibility,
     host: Arc<dyn Host>,
@@ -71,15 +71,17 @@ pub(super) struct Bridge {
     service: Mutex<Option<Arc<Service>>>,
 }
 
-/// Creates both plugins. Each checks its settings against the other's for loops.
-pub(super) fn both(host: &Arc<dyn Host>, compatibility: Compatibility) -> [Bridge; 2] {
+/// Creates the egress plugin and the ingress plugin. Each checks its settings against the other's for loops.
+pub fn plugins(host: &Arc<dyn Host>, compatibility: Compatibility) -> [Box<dyn Plugin>; 2] {
     let echoes = Arc::new(LoopCheck::default());
-    [Direction::Egress, Direction::Ingress].map(|direction| Bridge {
-        direction,
-        compatibility,
-        host: host.clone(),
-        echoes: echoes.clone(),
-        service: Mutex::new(None),
+    [Direction::Egress, Direction::Ingress].map(|direction| -> Box<dyn Plugin> {
+        Box::new(Bridge {
+            direction,
+            compatibility,
+            host: host.clone(),
+            echoes: echoes.clone(),
+            service: Mutex::new(None),
+        })
     })
 }
 

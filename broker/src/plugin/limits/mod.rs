@@ -7,11 +7,9 @@
 //! | `auto_subscription` | `rmqtt-auto-subscription` |
 //! | `topic_rewrite` | `rmqtt-topic-rewrite` |
 //! | `flapping_detect` | `rmqtt-flapping-detect` |
-//! | `http_api` | `rmqtt-http-api` |
 
 pub(super) mod auto_subscription;
 pub(super) mod flapping_detect;
-pub(super) mod http_api;
 pub(super) mod retainer;
 pub(super) mod shared_subscription;
 pub(super) mod topic_rewrite;

@@ -1,25 +1,26 @@
 //! Tests that every plugin has a valid example file, and that errors in files are reported.
 
+use super::{HttpControl, all};
 use crate::plugin::{
-    HttpControl, all,
-    contract::{AnonymousClients, Host, Plugin, TestHost},
+    Setup,
+    contract::{AnonymousClients, Plugin, TestHost},
 };
 use raftmq_config::{Compatibility, HttpConfig};
-use std::{collections::BTreeSet, path::Path, sync::Arc};
+use std::{collections::BTreeSet, path::Path};
 
 fn folder() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/plugins")
 }
 
-pub(in crate::plugin) fn plugins() -> Vec<Box<dyn Plugin>> {
+pub(super) fn plugins() -> Vec<Box<dyn Plugin>> {
     let (control, _) = HttpControl::new(&HttpConfig::default(), None);
-    all(
-        &[],
-        control,
-        &(TestHost::new() as Arc<dyn Host>),
-        Compatibility::Off,
-        AnonymousClients::Allowed,
-    )
+    let setup = Setup {
+        host: TestHost::new(),
+        compatibility: Compatibility::Off,
+        anonymous: AnonymousClients::Allowed,
+        members: Vec::new(),
+    };
+    all(&setup, control)
 }
 
 fn example(plugin: &dyn Plugin) -> String {
@@ -89,7 +90,7 @@ fn there_is_no_example_without_a_plugin() {
     }
 }
 
-pub(in crate::plugin) fn named(name: &str) -> Box<dyn Plugin> {
+pub(super) fn named(name: &str) -> Box<dyn Plugin> {
     let mut all = plugins().into_iter();
     all.find(|plugin| plugin.name() == name).expect(name)
 }

@@ -167,7 +167,7 @@ impl HttpControl {
 }
 
 /// The plugin.
-pub(in crate::plugin) struct HttpApi(pub Arc<HttpControl>);
+pub(super) struct HttpApi(pub Arc<HttpControl>);
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
