@@ -50,7 +50,7 @@ impl Node {
 
 /// Whether a client without a password may do everything.
 fn is_open(extensions: &Extensions) -> bool {
-    extensions.authenticators.is_empty() && extensions.access.is_none()
+    extensions.authenticators.is_empty() && !extensions.restricts_topics()
 }
 
 fn publishing(address: SocketAddr, user: Option<&str>) -> Vec<String> {

@@ -58,7 +58,7 @@ pub(super) fn of_absent_publisher(
         );
     }
     let access = Access::Publish(&question.topic);
-    if extensions.access.is_none() && !access.is_to_system() {
+    if !extensions.restricts_topics() && !access.is_to_system() {
         return allowed("there are no access rules");
     }
     let mut rules = extensions.access.iter().flat_map(|access| &access.rules);
@@ -76,13 +76,16 @@ pub(super) fn of_absent_publisher(
             .unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         protocol_version: None,
     };
+    if let Some(reason) = extensions.refusal(&who, &access.into()) {
+        return told(Judgement::Guard(reason), "PUBLISH");
+    }
     let lists = [(RulesOf::Node, extensions.access.as_ref())];
     told(Judgement::new(&lists, &who, access), "PUBLISH")
 }
 
 /// The verdict for an offline subscriber.
 pub(super) fn of_absent_subscriber(extensions: &Extensions) -> AclVerdict {
-    match extensions.access.is_none() && extensions.authenticators.is_empty() {
+    match !extensions.restricts_topics() && extensions.authenticators.is_empty() {
         true => allowed("there are no access rules"),
         false => not_checked(
             "the client is offline: the address and the rules that it will have are not known; what it has subscribed to stays",

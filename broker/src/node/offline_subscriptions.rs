@@ -182,8 +182,9 @@ impl Absent<'_> {
             protocol_version: u8::try_from(attributes.protocol_version).ok(),
         };
         let lists = [(RulesOf::Node, self.extensions.access.as_ref())];
-        attributes.superuser
-            || !Judgement::new(&lists, &who, AccessRequest::subscribe(filter, qos)).denies()
+        let request = AccessRequest::subscribe(filter, qos);
+        self.extensions.refusal(&who, &request).is_none()
+            && (attributes.superuser || !Judgement::new(&lists, &who, request).denies())
     }
 
     fn user_name(&self) -> Option<&str> {

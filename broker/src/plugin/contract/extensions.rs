@@ -1,8 +1,8 @@
 //! The values through which plugins change the engine's behaviour.
 
-use crate::plugin::contract::{
-    AccessRules, AuthenticationMethod, Authenticator, AutoSubscription, FlappingDetector,
-    NoticeListeners, RewriteRules,
+use super::{
+    AccessRequest, AccessRules, AuthenticationMethod, Authenticator, AutoSubscription,
+    FlappingDetector, NoticeListeners, Principal, RewriteRules, TopicGuard,
 };
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
@@ -23,6 +23,8 @@ pub struct Extensions {
     pub methods: Vec<Arc<dyn AuthenticationMethod>>,
     /// Access rules; `None` if `rmqtt-acl` is not loaded.
     pub access: Option<AccessRules>,
+    /// Checks that can refuse a PUBLISH or SUBSCRIBE, whatever the access rules allow.
+    pub guards: Vec<Arc<dyn TopicGuard>>,
     /// Topic rewrite rules.
     pub rewrite: Option<RewriteRules>,
     /// Subscriptions that every client gets when it connects.
@@ -38,6 +40,23 @@ pub struct Extensions {
 }
 
 impl Extensions {
+    /// The reason of the first guard that refuses the request.
+    pub fn refusal(
+        &self,
+        client: &Principal<'_>,
+        request: &AccessRequest<'_>,
+    ) -> Option<&'static str> {
+        self.guards
+            .iter()
+            .find_map(|guard| guard.check(client, request).err())
+    }
+
+    /// Whether the node has access rules or guards.
+    #[inline]
+    pub fn restricts_topics(&self) -> bool {
+        self.access.is_some() || !self.guards.is_empty()
+    }
+
     /// The method of enhanced authentication with this name.
     pub fn method(&self, name: &str) -> Option<Arc<dyn AuthenticationMethod>> {
         let mut methods = self.methods.iter();

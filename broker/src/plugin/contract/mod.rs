@@ -18,6 +18,7 @@ mod plugin;
 mod rewrite;
 mod rmqtt_reasons;
 mod test_host;
+mod topic_guard;
 
 pub use access::{
     Access, AccessRequest, AccessRules, Action, Judgement, Options, PasswordMark, Permission,
@@ -45,4 +46,5 @@ pub use notice::{
 pub use plugin::{Plugin, Prepared};
 pub use rewrite::{RewriteRule, RewriteRules, Rewritten};
 pub use rmqtt_reasons::worded;
-pub use test_host::{PublishedMessage, TestHost};
+pub use test_host::{PublishedMessage, TEST_CLIENT, TestHost};
+pub use topic_guard::TopicGuard;

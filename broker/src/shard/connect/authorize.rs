@@ -352,9 +352,10 @@ fn check_will_access(
         return Ok(());
     };
     let shard = shard.lock();
-    let access = shard.extensions.get().access.as_ref();
+    let extensions = shard.extensions.get();
+    let access = extensions.access.as_ref();
     let will = AccessRequest::publish(&message.topic, request.will_qos, message.retain);
-    if identity.may_set_will(&request.client_id, access, &will) {
+    if identity.may_set_will(&request.client_id, extensions, &will) {
         return Ok(());
     }
     if access.is_some_and(|rules| rules.drops_denied_wills) {

@@ -76,15 +76,20 @@ impl ClientIdentity {
         }
     }
 
-    /// Whether the request is allowed. If no rule matches, it is allowed unless the node's rules deny by default, or it
-    /// publishes to the broker's system topics (§4.7.2).
+    /// Whether the guards and the rules allow the request. If no rule matches, it is allowed unless the node's rules
+    /// deny by default, or it publishes to the broker's system topics (§4.7.2).
     fn allows(
         &self,
         client_id: &str,
-        nodes: Option<&AccessRules>,
+        extensions: &Extensions,
         request: &AccessRequest<'_>,
     ) -> bool {
-        match self.judge(client_id, nodes, request) {
+        if !extensions.guards.is_empty()
+            && extensions.refusal(&self.who(client_id), request).is_some()
+        {
+            return false;
+        }
+        match self.judge(client_id, extensions.access.as_ref(), request) {
             AccessDecision::Allowed => true,
             AccessDecision::DeniedBy(_) => false,
             AccessDecision::Silent => !request.access.is_to_system(),
@@ -119,15 +124,18 @@ impl ClientIdentity {
     fn judgement(
         &self,
         client_id: &str,
-        nodes: Option<&AccessRules>,
+        extensions: &Extensions,
         request: AccessRequest<'_>,
     ) -> Judgement {
+        if let Some(reason) = extensions.refusal(&self.who(client_id), &request) {
+            return Judgement::Guard(reason);
+        }
         if self.superuser {
             return Judgement::Superuser;
         }
         let lists = [
             (RulesOf::Client, self.rules.as_deref()),
-            (RulesOf::Node, nodes),
+            (RulesOf::Node, extensions.access.as_ref()),
         ];
         Judgement::new(&lists, &self.who(client_id), request)
     }
@@ -136,14 +144,14 @@ impl ClientIdentity {
     pub fn may_set_will(
         &self,
         client_id: &str,
-        nodes: Option<&AccessRules>,
+        extensions: &Extensions,
         will: &AccessRequest<'_>,
     ) -> bool {
-        self.allows(client_id, nodes, will)
+        self.allows(client_id, extensions, will)
     }
 
     fn has_rules(&self, extensions: &Extensions) -> bool {
-        extensions.access.is_some() || self.rules.is_some()
+        extensions.restricts_topics() || self.rules.is_some()
     }
 }
 
@@ -221,16 +229,15 @@ impl Policy<'_> {
             return true;
         }
         self.counters.add(Metric::ClientSubscribeCheckAcl, 1);
-        let (nodes, request) = (
-            extensions.access.as_ref(),
-            AccessRequest::subscribe(filter, qos),
-        );
-        let allowed = identity.allows(client_id, nodes, &request);
+        let request = AccessRequest::subscribe(filter, qos);
+        let allowed = identity.allows(client_id, extensions, &request);
         if !allowed {
             self.counters.add(Metric::ClientSubscribeAuthError, 1);
             if let Some(left_out) = DENIED_FILTERS.admit(Instant::now()) {
                 let left_out = Some(left_out).filter(|count| *count > 0);
-                let because = identity.judgement(client_id, nodes, request).to_string();
+                let because = identity
+                    .judgement(client_id, extensions, request)
+                    .to_string();
                 tracing::info!(
                     client_id,
                     filter,
@@ -243,7 +250,7 @@ impl Policy<'_> {
         allowed
     }
 
-    /// Whether any access rules apply to the client.
+    /// Whether any access rules or guards apply to the client.
     pub(in crate::shard) fn has_rules(&self) -> bool {
         let identity = self.identity();
         identity.is_some_and(|(_, identity)| identity.has_rules(self.extensions))
@@ -251,17 +258,17 @@ impl Policy<'_> {
 
     /// Whether the rules deny a subscription that the client has. Counts and logs nothing.
     pub(in crate::shard) fn is_denied(&self, filter: &str, qos: QoS) -> bool {
-        let nodes = self.extensions.access.as_ref();
         let request = AccessRequest::subscribe(filter, qos);
         let identity = self.identity();
-        identity.is_some_and(|(client_id, identity)| !identity.allows(client_id, nodes, &request))
+        identity.is_some_and(|(client_id, identity)| {
+            !identity.allows(client_id, self.extensions, &request)
+        })
     }
 
     /// Evaluates the access rules without changing any metric. Returns `None` if the client is not connected here.
     pub(in crate::shard) fn judgement(&self, access: Access<'_>) -> Option<Judgement> {
         let (client_id, identity) = self.identity()?;
-        let nodes = self.extensions.access.as_ref();
-        Some(identity.judgement(client_id, nodes, access.into()))
+        Some(identity.judgement(client_id, self.extensions, access.into()))
     }
 
     /// Whether a PUBLISH is accepted.
@@ -308,7 +315,7 @@ impl Policy<'_> {
             return true;
         }
         self.counters.add(Metric::ClientPublishCheckAcl, 1);
-        let allowed = identity.allows(client_id, extensions.access.as_ref(), &request);
+        let allowed = identity.allows(client_id, extensions, &request);
         if !allowed {
             self.counters.add(Metric::ClientPublishAuthError, 1);
         }
@@ -347,10 +354,10 @@ mod tests {
             until: Some(end),
         };
         let to_system = AccessRequest::publish("$SYS/brokers", QoS::AtMostOnce, false);
-        assert!(identity.allows("a", None, &to_system));
+        assert!(identity.allows("a", &Extensions::default(), &to_system));
         assert!(!identity.is_over(end - Duration::from_secs(1)) && identity.is_over(end));
         identity.renew(Grant::default());
-        assert!(!identity.allows("a", None, &to_system));
+        assert!(!identity.allows("a", &Extensions::default(), &to_system));
         assert!(!identity.is_over(end));
     }
 }

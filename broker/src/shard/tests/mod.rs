@@ -4,6 +4,7 @@
 //! reach only by chance.
 
 mod connections;
+mod guards;
 mod messages;
 mod operator;
 mod rig;

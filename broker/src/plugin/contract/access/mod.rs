@@ -205,6 +205,8 @@ pub enum RulesOf {
 /// The reason why a request is allowed or denied, for diagnostics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
+    /// A [`TopicGuard`](super::TopicGuard) refuses the request, for this reason.
+    Guard(&'static str),
     /// The client is exempt from all rules.
     Superuser,
     /// No rule matches, and the default is to allow.
@@ -228,6 +230,7 @@ impl fmt::Display for Judgement {
     /// Writes a sentence. For a rule, the caller appends the action that it allows or denies.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (permission, number, of) = match self {
+            Judgement::Guard(reason) => return write!(f, "a plugin refuses it: {reason}"),
             Judgement::Superuser => {
                 return f.write_str("the client is a superuser: access rules do not hold for it");
             }
@@ -290,7 +293,8 @@ impl Judgement {
     pub fn denies(self) -> bool {
         matches!(
             self,
-            Judgement::Reserved
+            Judgement::Guard(_)
+                | Judgement::Reserved
                 | Judgement::NotAllowed
                 | Judgement::Rule {
                     permission: Permission::Deny,

@@ -14,7 +14,13 @@ pub enum Access<'a> {
 /// Mosquitto's bridges publish their connection state below this prefix, also as a will. This broker does not use it.
 const BRIDGE_STATES: &str = "$SYS/broker/connection/";
 
-impl Access<'_> {
+impl<'a> Access<'a> {
+    /// The topic name or filter.
+    pub fn topic(self) -> &'a str {
+        let (Access::Publish(topic) | Access::Subscribe(topic)) = self;
+        topic
+    }
+
     /// Whether this is a PUBLISH to a `$SYS` topic, which would impersonate the broker. Bridge state topics are exempt
     /// for all clients, because an MQTT 5 bridge is indistinguishable from other clients.
     pub fn is_to_system(self) -> bool {
