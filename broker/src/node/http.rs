@@ -6,7 +6,7 @@ use super::{
     replicated::TableView,
     start_error::StartError,
 };
-use crate::{engine::Engine, plugin::PluginHost};
+use crate::{engine::Engine, plugin::PluginRegistry};
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
 use raftmq_tls::{Tls, TlsFiles};
@@ -45,7 +45,7 @@ pub(super) struct Http {
     pub tls: Option<Arc<Tls>>,
     pub control: Arc<HttpControl>,
     /// The API lists, loads and unloads them.
-    pub plugins: Arc<PluginHost>,
+    pub plugins: Arc<PluginRegistry>,
     /// The plugins' way to the engine. It is attached once the node exists.
     pub host: Arc<NodeHost>,
 }

@@ -7,7 +7,7 @@ use crate::{
     admin,
     engine::Engine,
     events::Terms,
-    plugin::{Command, CommandError, PluginHost},
+    plugin::{Command, CommandError, PluginRegistry},
     shard::SubscribeRefusal,
 };
 use futures::{future::join_all, stream};
@@ -40,7 +40,7 @@ const LISTENER_EVENTS_PER_SECOND: u32 = 1_000;
 /// Answers the API's requests about this process.
 pub(super) struct LocalNode {
     pub(super) engine: Arc<Engine>,
-    pub(super) plugins: Arc<PluginHost>,
+    pub(super) plugins: Arc<PluginRegistry>,
     pub(super) data_dir: PathBuf,
     pub(super) posture: Posture,
     started: Instant,
@@ -53,7 +53,7 @@ pub(super) struct LocalNode {
 impl LocalNode {
     pub fn new(
         engine: Arc<Engine>,
-        plugins: Arc<PluginHost>,
+        plugins: Arc<PluginRegistry>,
         config: &Config,
         sampler: Arc<Sampler>,
         phase: watch::Receiver<Phase>,

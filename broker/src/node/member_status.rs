@@ -3,7 +3,7 @@
 use super::{
     budget_watch, drain, local::LocalNode, longest_queues, plugins::HttpControl, queue_view, vitals,
 };
-use crate::{engine::Engine, link::LinkStatus, plugin::PluginHost};
+use crate::{engine::Engine, link::LinkStatus, plugin::PluginRegistry};
 use raftmq_api::node::{
     CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState, TakeoverCount,
 };
@@ -102,7 +102,7 @@ const OF_THE_NODE: &str = "rmqtt-http-api";
 
 /// The active plugins, each with a hash of its public settings. Secrets are excluded, so that they cannot be
 /// brute-forced from the hash.
-async fn active_plugins(plugins: &PluginHost) -> HashMap<String, u64> {
+async fn active_plugins(plugins: &PluginRegistry) -> HashMap<String, u64> {
     let mut hashes = HashMap::new();
     let rows = plugins.rows().await.into_iter();
     for row in rows.filter(|row| row.active) {

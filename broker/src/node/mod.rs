@@ -34,7 +34,7 @@ mod start_error;
 mod stop;
 mod vitals;
 
-use crate::{engine::Engine, plugin::PluginHost, shard::ShardThreads};
+use crate::{engine::Engine, plugin::PluginRegistry, shard::ShardThreads};
 use raftmq_api::Phase;
 use raftmq_store::Readiness;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
@@ -47,7 +47,7 @@ pub use start_error::StartError;
 /// A running node.
 pub struct Node {
     engine: Arc<Engine>,
-    plugins: Arc<PluginHost>,
+    plugins: Arc<PluginRegistry>,
     shards: ShardThreads,
     addresses: Addresses,
     http: HttpEndpoint,

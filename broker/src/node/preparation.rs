@@ -12,7 +12,7 @@ use crate::{
     cluster_port::ClusterPort,
     link,
     plugin::{
-        Deployment, PluginHost, Setup,
+        Deployment, PluginRegistry, Setup,
         contract::{Note, note_on_anonymous},
     },
     upgrade,
@@ -35,7 +35,7 @@ pub(super) struct Preparation {
     pub http_control: Arc<HttpControl>,
     pub later_listeners: mpsc::Receiver<TcpListener>,
     pub host: Arc<NodeHost>,
-    pub plugins: PluginHost,
+    pub plugins: PluginRegistry,
     pub listeners: Vec<Arc<Listener>>,
     pub notes: Vec<Note>,
 }
@@ -105,7 +105,7 @@ fn plugins(
     loaded: &Loaded,
     http: &Arc<HttpControl>,
     host: &Arc<NodeHost>,
-) -> Result<(PluginHost, Vec<Note>), StartError> {
+) -> Result<(PluginRegistry, Vec<Note>), StartError> {
     let config = &loaded.config;
     let deployment = Deployment {
         dir: config.plugins.dir.clone(),
@@ -124,7 +124,7 @@ fn plugins(
         members: members.iter().map(|member| member.to_string()).collect(),
     };
     let all = super::plugins::all(&setup, http.clone());
-    let prepared = PluginHost::prepare(deployment, all);
+    let prepared = PluginRegistry::prepare(deployment, all);
     let (plugins, mut notes) =
         prepared.map_err(|problems| StartError::Plugins(problems.join("\n  ")))?;
     let extensions = plugins.extensions().current();

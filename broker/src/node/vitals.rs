@@ -1,7 +1,7 @@
 //! A node's readiness and features, for the HTTP API.
 
 use super::{budget_watch, queue_view};
-use crate::{engine::Engine, plugin::PluginHost};
+use crate::{engine::Engine, plugin::PluginRegistry};
 use raftmq_api::{
     Phase,
     node::{Backlog, FeaturesReply, LinkVitals, VitalsReply},
@@ -60,7 +60,7 @@ pub(super) fn readiness(engine: &Engine) -> Result<(), String> {
 const AUTO_SUBSCRIPTION: &str = "rmqtt-auto-subscription";
 
 /// The features that this node offers with the currently active plugins.
-pub(super) async fn features(engine: &Engine, plugins: &PluginHost) -> FeaturesReply {
+pub(super) async fn features(engine: &Engine, plugins: &PluginRegistry) -> FeaturesReply {
     let settings = &engine.settings;
     let plugins = plugins.rows().await;
     let mut listeners = engine.listeners.iter();

@@ -22,7 +22,7 @@ mod limits;
 mod observers;
 
 pub(crate) use host::commands::FILE as COMMANDS_FILE;
-pub(crate) use host::registry::{Command, CommandError, PluginHost};
+pub(crate) use host::registry::{Command, CommandError, PluginRegistry};
 pub(crate) use host::startup::Deployment;
 
 use contract::{AnonymousClients, Host, Plugin};

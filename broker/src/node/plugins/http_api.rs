@@ -25,7 +25,7 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-const FOREIGN: [IgnoredSettings; 5] = [
+const IGNORED: [IgnoredSettings; 5] = [
     IgnoredSettings {
         names: &["http_request_log"],
         instead: "log.filter selects the log lines",
@@ -144,7 +144,7 @@ impl HttpControl {
         let _ = self.api.set(api);
     }
 
-    fn take_over(&self, settings: &HttpSettings, listener: Option<TcpListener>) {
+    fn apply(&self, settings: &HttpSettings, listener: Option<TcpListener>) {
         let mut state = self.state.lock();
         state.settings = settings.clone();
         if let Some(api) = self.api.get() {
@@ -229,13 +229,13 @@ impl Plugin for HttpApi {
         Some("the node would have no HTTP API, not even to load the plugin again")
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let file: File = file::parse_without(&FOREIGN, text)?;
-        file.check().map_err(|mistake| mistake.told(text))?;
+        let file: File = file::parse_without(&IGNORED, text)?;
+        file.check().map_err(|mistake| mistake.render(text))?;
         let settings = settings(&self.0.own, &file);
         settings.check_tokens()?;
         let tls = self.0.tls.as_ref().map(|tls| tls.read_again());
@@ -245,7 +245,7 @@ impl Plugin for HttpApi {
         let listener = before.map(|before| {
             listen_beside(before, settings.address).map_err(|error| {
                 let why = format!("cannot listen on {}: {error}", settings.address);
-                Mistake::new("http_laddr", why).told(text)
+                Mistake::new("http_laddr", why).render(text)
             })
         });
         let listener = listener.transpose()?;
@@ -285,7 +285,7 @@ impl Prepared for PreparedApi {
             tls.put_in_force(identity);
         }
         self.control
-            .take_over(&self.settings, self.listener.lock().take());
+            .apply(&self.settings, self.listener.lock().take());
     }
 }
 

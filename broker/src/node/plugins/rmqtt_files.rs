@@ -286,12 +286,16 @@ async fn rmqtt_files_are_accepted_and_ignored_settings_are_reported() {
         let prepared = plugin.prepare(text);
         let problem = prepared.err();
         assert_eq!(problem, None, "{name}");
-        let remarks = ignored_settings::remarks(text, plugin.foreign());
-        for setting in plugin.foreign().iter().flat_map(|foreign| foreign.names) {
-            let told = format!(": {setting} has no effect: ");
-            let is_told = remarks.iter().any(|remark| remark.contains(&told));
+        let remarks = ignored_settings::remarks(text, plugin.ignored_settings());
+        for setting in plugin
+            .ignored_settings()
+            .iter()
+            .flat_map(|ignored| ignored.names)
+        {
+            let expected = format!(": {setting} has no effect: ");
+            let is_reported = remarks.iter().any(|remark| remark.contains(&expected));
             assert!(
-                is_told,
+                is_reported,
                 "{name}: {setting} is not in its file: {remarks:#?}"
             );
         }

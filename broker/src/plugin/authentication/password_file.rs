@@ -124,9 +124,9 @@ impl Plugin for AuthFile {
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
         let settings: File = file::parse(text)?;
         let passwords = settings.passwords();
-        let passwords = passwords.map_err(|mistake| mistake.told(text))?;
+        let passwords = passwords.map_err(|mistake| mistake.render(text))?;
         let of_listeners = settings.passwords_of_listeners();
-        let of_listeners = of_listeners.map_err(|mistake| mistake.told(text))?;
+        let of_listeners = of_listeners.map_err(|mistake| mistake.render(text))?;
         let config = json!(settings);
         // Plugins are prepared on the node's main runtime, at the start and by the HTTP API alike.
         let runtime = Handle::try_current().map_err(|error| error.to_string())?;
@@ -331,7 +331,7 @@ mod tests {
         })
     }
 
-    fn told(decision: Decision) -> &'static str {
+    fn outcome(decision: Decision) -> &'static str {
         match decision {
             Decision::Pass | Decision::Unanswered => "pass",
             Decision::Admit(grant) if grant.superuser => "superuser",
@@ -343,8 +343,8 @@ mod tests {
     }
 
     impl Fixture {
-        async fn told(&self, user_name: Option<&str>, password: Option<&str>) -> &'static str {
-            told(self.verifier.decide(credentials(user_name, password)).await)
+        async fn outcome(&self, user_name: Option<&str>, password: Option<&str>) -> &'static str {
+            outcome(self.verifier.decide(credentials(user_name, password)).await)
         }
     }
 
@@ -368,8 +368,8 @@ mod tests {
             (Some(""), Some("a"), "pass"),
             (None, None, "pass"),
         ] {
-            let told = f.told(user_name, password).await;
-            assert_eq!(told, expected, "{user_name:?} {password:?}");
+            let outcome = f.outcome(user_name, password).await;
+            assert_eq!(outcome, expected, "{user_name:?} {password:?}");
         }
         let attributes = f.prepared.attributes();
         assert_eq!(
@@ -393,30 +393,33 @@ mod tests {
                 login_kind: LoginKind::Certified,
                 ..(*credentials(Some(user_name), password)).clone()
             };
-            let told = told(f.verifier.decide(Arc::new(certified)).await);
-            assert_eq!(told, expected, "{user_name} {password:?}");
+            let outcome = outcome(f.verifier.decide(Arc::new(certified)).await);
+            assert_eq!(outcome, expected, "{user_name} {password:?}");
         }
     }
 
     #[tokio::test]
     async fn an_unknown_user_can_be_passed_to_the_next_plugin() {
         let f = prepare(&two_users(), "unknown_users = 'ignore'").expect("good files");
-        assert_eq!(f.told(Some("eve"), Some("a")).await, "pass");
-        assert_eq!(f.told(Some("ann"), Some("r")).await, "bad credentials");
+        assert_eq!(f.outcome(Some("eve"), Some("a")).await, "pass");
+        assert_eq!(f.outcome(Some("ann"), Some("r")).await, "bad credentials");
         let empty = prepare("", "").expect("good files");
-        assert_eq!(empty.told(Some("eve"), Some("a")).await, "bad credentials");
+        assert_eq!(
+            empty.outcome(Some("eve"), Some("a")).await,
+            "bad credentials"
+        );
     }
 
     #[tokio::test]
     async fn a_client_beyond_max_waiting_gets_server_busy() {
         let f = prepare(&two_users(), "max_waiting = 2").expect("good files");
         let waiting = [(); 2].map(|()| f.verifier.decide(credentials(Some("ann"), Some("a"))));
-        assert_eq!(f.told(Some("ann"), Some("a")).await, "busy");
+        assert_eq!(f.outcome(Some("ann"), Some("a")).await, "busy");
         // Anonymous clients do not wait.
-        assert_eq!(f.told(None, None).await, "pass");
+        assert_eq!(f.outcome(None, None).await, "pass");
         assert_eq!(f.prepared.attributes()["turned_away"], 1);
         drop(waiting);
-        assert_eq!(f.told(Some("ann"), Some("a")).await, "admit");
+        assert_eq!(f.outcome(Some("ann"), Some("a")).await, "admit");
     }
 
     #[tokio::test]

@@ -56,7 +56,7 @@ impl Plugin for AuthScram {
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
         let settings: File = file::parse(text)?;
-        let users = users(&settings).map_err(|mistake| mistake.told(text))?;
+        let users = users(&settings).map_err(|mistake| mistake.render(text))?;
         let names: Vec<_> = settings.users.keys().collect();
         Ok(Box::new(PreparedScram {
             config: json!({"superusers": settings.superusers, "users": names}),
@@ -120,7 +120,7 @@ impl AuthenticationMethod for Scram {
         let nonce = BASE64_STANDARD.encode(random::<[u8; NONCE_BYTES]>());
         Box::new(ScramExchange {
             server: ServerExchange::new(nonce),
-            turn: Turn::First,
+            stage: Stage::First,
             users: self.users.clone(),
             superusers: self.superusers.clone(),
         })
@@ -129,31 +129,31 @@ impl AuthenticationMethod for Scram {
 
 /// The next expected client message.
 #[derive(Clone, Copy)]
-enum Turn {
+enum Stage {
     First,
     Last,
 }
 
 struct ScramExchange {
     server: ServerExchange,
-    turn: Turn,
+    stage: Stage,
     users: Arc<Users>,
     superusers: Arc<BTreeSet<String>>,
 }
 
 impl Exchange for ScramExchange {
     fn step(&mut self, data: Option<&[u8]>) -> Step {
-        match (self.turn, data) {
+        match (self.stage, data) {
             // The client sends the first message, and may send it in AUTH instead of CONNECT.
-            (Turn::First, None) => Step::Continue(None),
-            (Turn::First, Some(message)) => {
-                self.turn = Turn::Last;
+            (Stage::First, None) => Step::Continue(None),
+            (Stage::First, Some(message)) => {
+                self.stage = Stage::Last;
                 match self.server.first(message, &self.users) {
                     Ok(challenge) => Step::Continue(Some(challenge)),
                     Err(failure) => Step::Failed(denial(failure)),
                 }
             }
-            (Turn::Last, message) => match self.server.last(message.unwrap_or_default()) {
+            (Stage::Last, message) => match self.server.last(message.unwrap_or_default()) {
                 Ok((user_name, data)) => Step::Done(self.proven(user_name, data)),
                 Err(failure) => Step::Failed(denial(failure)),
             },

@@ -77,7 +77,7 @@ pub(super) async fn local(host: &dyn Host, entry: &Entry) -> Result<Accepted, Br
         },
     };
     let wire = Wire::new(Box::new(stream), Version::V5, PACKET_SIZE_MAX);
-    tokio::time::timeout(LOCAL_TIMEOUT, shake_hands(wire, &connect))
+    tokio::time::timeout(LOCAL_TIMEOUT, handshake(wire, &connect))
         .await
         .unwrap_or_else(|_| Err(Broken("no answer to CONNECT".into())))
 }
@@ -125,7 +125,7 @@ async fn remote_at(entry: &Entry, remote: &Remote, cluster_id: &str) -> Result<A
             },
         };
         let wire = Wire::new(stream, remote.version, remote.packet_bytes_max);
-        let mut answer = shake_hands(wire, &connect).await;
+        let mut answer = handshake(wire, &connect).await;
         // A broker that does not know the bridge flag takes it for an unknown version.
         if connect.is_bridge
             && answer.as_ref().err() == Some(&refusal(ReasonCode::UnsupportedProtocolVersion, ""))
@@ -136,7 +136,7 @@ async fn remote_at(entry: &Entry, remote: &Remote, cluster_id: &str) -> Result<A
                 remote.version,
                 remote.packet_bytes_max,
             );
-            answer = shake_hands(wire, &connect).await;
+            answer = handshake(wire, &connect).await;
         }
         let mut accepted = answer?;
         // MQTT 3.1.1 has no Receive Maximum, so apply the entry's own limit.
@@ -164,7 +164,7 @@ fn properties<'a>(
 }
 
 /// Sends CONNECT and waits for CONNACK.
-async fn shake_hands(mut wire: Wire, connect: &Connect<'_>) -> Result<Accepted, Broken> {
+async fn handshake(mut wire: Wire, connect: &Connect<'_>) -> Result<Accepted, Broken> {
     let lost = |error: std::io::Error| Broken(format!("no answer to CONNECT: {error}"));
     let mut bytes = Vec::new();
     connect
@@ -241,8 +241,8 @@ fn target_of(version: Version, connack: &ConnAck<'_>) -> Target {
 }
 
 fn cluster_of(connack: &ConnAck<'_>) -> Option<String> {
-    let told = connack.diagnostics.user_properties;
-    let mut told = told.iter();
-    let found = told.find(|(name, value)| *name == BRIDGE_PROPERTY && !value.is_empty());
+    let properties = connack.diagnostics.user_properties;
+    let mut properties = properties.iter();
+    let found = properties.find(|(name, value)| *name == BRIDGE_PROPERTY && !value.is_empty());
     found.map(|(_, cluster)| cluster.to_owned())
 }

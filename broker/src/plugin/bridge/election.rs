@@ -45,13 +45,13 @@ pub(super) fn look(host: &dyn Host, entry: &Entry) -> Claim {
 
 /// Delays this node's claim according to its rank.
 #[derive(Default)]
-pub(super) struct Turn {
+pub(super) struct ClaimDelay {
     free_since: Option<Instant>,
 }
 
-impl Turn {
+impl ClaimDelay {
     /// Whether to claim the client now.
-    pub fn has_come(&mut self, claim: Claim, now: Instant) -> bool {
+    pub fn is_over(&mut self, claim: Claim, now: Instant) -> bool {
         let Claim::Free { rank } = claim else {
             self.free_since = None;
             return false;
@@ -67,14 +67,14 @@ mod tests {
 
     #[test]
     fn a_node_waits_by_rank_and_restarts_the_wait_after_another_claim() {
-        let (mut turn, start) = (Turn::default(), Instant::now());
-        assert!(turn.has_come(Claim::Free { rank: 0 }, start));
-        assert!(!turn.has_come(Claim::Taken { by: 1 }, start));
+        let (mut delay, start) = (ClaimDelay::default(), Instant::now());
+        assert!(delay.is_over(Claim::Free { rank: 0 }, start));
+        assert!(!delay.is_over(Claim::Taken { by: 1 }, start));
         let free = Claim::Free { rank: 2 };
-        assert!(!turn.has_come(free, start));
-        assert!(!turn.has_come(free, start + HEAD_START));
-        assert!(turn.has_come(free, start + 2 * HEAD_START));
-        assert!(!turn.has_come(Claim::NotServing, start + 3 * HEAD_START));
-        assert!(!turn.has_come(free, start + 4 * HEAD_START));
+        assert!(!delay.is_over(free, start));
+        assert!(!delay.is_over(free, start + HEAD_START));
+        assert!(delay.is_over(free, start + 2 * HEAD_START));
+        assert!(!delay.is_over(Claim::NotServing, start + 3 * HEAD_START));
+        assert!(!delay.is_over(free, start + 4 * HEAD_START));
     }
 }

@@ -36,11 +36,11 @@ impl Findings {
     }
 
     pub fn remarks(&self) -> Vec<String> {
-        self.remarks.iter().map(Finding::told).collect()
+        self.remarks.iter().map(Finding::render).collect()
     }
 
     pub fn differences(&self) -> Vec<String> {
-        self.differences.iter().map(Finding::told).collect()
+        self.differences.iter().map(Finding::render).collect()
     }
 }
 
@@ -56,7 +56,7 @@ fn add(findings: &mut Vec<Finding>, line: usize, what: &str) {
 }
 
 impl Finding {
-    fn told(&self) -> String {
+    fn render(&self) -> String {
         let what = &self.what;
         match &self.lines[..] {
             [] => what.clone(),

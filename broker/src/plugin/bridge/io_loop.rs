@@ -136,7 +136,7 @@ impl Serving {
             Some(_) => self.read_two_ways()?,
             None => self.read_one_way()?,
         }
-        self.hand_over();
+        self.queue_output();
         let back = self.back.as_ref().map_or(0, Relay::pending);
         self.tally.set_pending(self.relay.pending() + back);
         Ok(())
@@ -178,18 +178,18 @@ impl Serving {
             near.packets(
                 relay,
                 |_| true,
-                |relay, packet| relay.target_says(packet, now),
+                |relay, packet| relay.handle_target_packet(packet, now),
             )?;
         }
         let far = match &mut self.far {
             RemoteConnection::Up { wire, .. } if is_egress => wire.packets(
                 relay,
                 |_| true,
-                |relay, packet| relay.target_says(packet, now),
+                |relay, packet| relay.handle_target_packet(packet, now),
             ),
-            RemoteConnection::Up { wire, .. } => {
-                wire.packets(relay, more, |relay, packet| relay.source_says(packet, now))
-            }
+            RemoteConnection::Up { wire, .. } => wire.packets(relay, more, |relay, packet| {
+                relay.handle_source_packet(packet, now)
+            }),
             _ => Ok(()),
         };
         if let Err(broken) = far {
@@ -197,12 +197,14 @@ impl Serving {
         }
         let (near, relay) = (&mut self.near, &mut self.relay);
         if is_egress {
-            near.packets(relay, more, |relay, packet| relay.source_says(packet, now))?;
+            near.packets(relay, more, |relay, packet| {
+                relay.handle_source_packet(packet, now)
+            })?;
         }
         Ok(())
     }
 
-    fn hand_over(&mut self) {
+    fn queue_output(&mut self) {
         if let Some(back) = &mut self.back {
             self.near.outgoing.put(&mut back.to_target);
             if let RemoteConnection::Up { wire, .. } = &mut self.far {
@@ -363,7 +365,7 @@ impl Serving {
             since: now,
         };
         // The subscriptions go first, so that the state means that messages are forwarded.
-        self.hand_over();
+        self.queue_output();
         self.publish_state(CONNECTED);
         self.tally.set_remote(true);
         tracing::info!(

@@ -20,7 +20,7 @@ pub(super) struct LoopSettings {
 
 impl LoopSettings {
     /// Marks these settings as active.
-    pub fn holds(&self) {
+    pub fn activate(&self) {
         self.is_over.store(false, Relaxed);
     }
 

@@ -66,20 +66,20 @@ struct Bridge {
     direction: Direction,
     compatibility: Compatibility,
     host: Arc<dyn Host>,
-    echoes: Arc<LoopCheck>,
+    loop_check: Arc<LoopCheck>,
     /// Created by the first `prepare` and kept across reloads.
     service: Mutex<Option<Arc<Service>>>,
 }
 
 /// Creates the egress plugin and the ingress plugin. Each checks its settings against the other's for loops.
 pub fn plugins(host: &Arc<dyn Host>, compatibility: Compatibility) -> [Box<dyn Plugin>; 2] {
-    let echoes = Arc::new(LoopCheck::default());
+    let loop_check = Arc::new(LoopCheck::default());
     [Direction::Egress, Direction::Ingress].map(|direction| -> Box<dyn Plugin> {
         Box::new(Bridge {
             direction,
             compatibility,
             host: host.clone(),
-            echoes: echoes.clone(),
+            loop_check: loop_check.clone(),
             service: Mutex::new(None),
         })
     })
@@ -105,7 +105,9 @@ impl Plugin for Bridge {
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
         let settings = BridgeSettings::read(self.direction, self.compatibility, text)?;
-        let loop_settings = self.echoes.set_loop_settings(self.direction, &settings)?;
+        let loop_settings = self
+            .loop_check
+            .set_loop_settings(self.direction, &settings)?;
         let mut service = self.service.lock();
         let made = || Arc::new(Service::new(self.host.clone()));
         Ok(Box::new(PreparedBridge {
@@ -140,8 +142,8 @@ impl Prepared for PreparedBridge {
     fn extend(&self, _: &mut Extensions) {}
 
     fn begin(&self) {
-        self.loop_settings.holds();
-        self.service.work(&self.settings);
+        self.loop_settings.activate();
+        self.service.apply(&self.settings);
     }
 
     fn end(&self) {

@@ -72,7 +72,7 @@ pub(super) struct Relay {
     pending: VecDeque<Pending>,
     pending_bytes: usize,
     /// Number of pending messages that are in flight to the target.
-    under_way: usize,
+    in_flight: usize,
     target: Option<Target>,
     last_packet_id: u16,
     has_subscribed: bool,
@@ -89,7 +89,7 @@ impl Relay {
             tally,
             pending: VecDeque::new(),
             pending_bytes: 0,
-            under_way: 0,
+            in_flight: 0,
             target: None,
             last_packet_id: 0,
             has_subscribed: false,
@@ -166,7 +166,7 @@ impl Relay {
     pub fn target_is_down(&mut self) {
         self.target = None;
         self.to_target.clear();
-        self.under_way = 0;
+        self.in_flight = 0;
         for pending in &mut self.pending {
             if pending.state != State::Done {
                 pending.state = State::Waiting;
@@ -178,7 +178,11 @@ impl Relay {
     ///
     /// # Errors
     /// The connection must be closed.
-    pub fn source_says(&mut self, packet: &Packet<'_>, now: Instant) -> Result<(), Broken> {
+    pub fn handle_source_packet(
+        &mut self,
+        packet: &Packet<'_>,
+        now: Instant,
+    ) -> Result<(), Broken> {
         match packet {
             Packet::Publish(publish) => {
                 self.take(publish, now)?;
@@ -208,8 +212,12 @@ impl Relay {
     /// Handles a packet from the target.
     ///
     /// # Errors
-    /// As [`source_says`](Self::source_says).
-    pub fn target_says(&mut self, packet: &Packet<'_>, now: Instant) -> Result<(), Broken> {
+    /// As [`handle_source_packet`](Self::source_says).
+    pub fn handle_target_packet(
+        &mut self,
+        packet: &Packet<'_>,
+        now: Instant,
+    ) -> Result<(), Broken> {
         match packet {
             Packet::PubAck(ack) => self.answered(ack, now),
             Packet::PubRec(ack) if is_failure(ack.reason_code) => self.answered(ack, now),
@@ -279,7 +287,7 @@ impl Relay {
         }
         pending.state = State::Done;
         pending.message = None;
-        self.under_way = self.under_way.saturating_sub(1);
+        self.in_flight = self.in_flight.saturating_sub(1);
         match is_failure(ack.reason_code) {
             true => self.tally.dropped(Unforwarded::Refused),
             false => self.tally.forwarded(),
@@ -316,7 +324,7 @@ impl Relay {
     fn pump(&mut self, now: Instant) {
         let Some(target) = self.target else { return };
         for place in 0..self.pending.len() {
-            if self.under_way >= usize::from(target.receive_maximum) {
+            if self.in_flight >= usize::from(target.receive_maximum) {
                 break;
             }
             let is_waiting = self.pending[place].state == State::Waiting;
@@ -358,7 +366,7 @@ impl Relay {
         match (encoded, qos) {
             (Ok(()), QoS::AtMostOnce) => self.tally.forwarded(),
             (Ok(()), _) => {
-                self.under_way += 1;
+                self.in_flight += 1;
                 self.last_packet_id = packet_id.get();
             }
             (Err(EncodeError::FieldTooLong), _) => self.tally.dropped(Unforwarded::BadTopic),

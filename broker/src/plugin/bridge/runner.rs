@@ -2,7 +2,7 @@
 
 use super::{
     connecting,
-    election::{self, Claim, LOOK_INTERVAL, Turn},
+    election::{self, Claim, ClaimDelay, LOOK_INTERVAL},
     io_loop::{Ended, Serving},
     settings::Entry,
     tally::{Role, Tally},
@@ -41,7 +41,7 @@ impl Runner {
         if let Some(before) = before {
             let _ = before.await;
         }
-        let mut turn = Turn::default();
+        let mut delay = ClaimDelay::default();
         while self.is_wanted() {
             let claim = election::look(&*self.host, &self.entry);
             self.tally.set_role(match claim {
@@ -49,8 +49,8 @@ impl Runner {
                 Claim::NotServing | Claim::Free { .. } => Role::Idle,
             });
             let mut rest = LOOK_INTERVAL;
-            if turn.has_come(claim, Instant::now()) {
-                turn = Turn::default();
+            if delay.is_over(claim, Instant::now()) {
+                delay = ClaimDelay::default();
                 rest = self.run_once().await;
             }
             tokio::select! {

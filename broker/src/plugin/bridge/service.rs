@@ -28,11 +28,11 @@ pub(super) struct Service {
 #[derive(Default)]
 struct State {
     threads: Option<Threads>,
-    at_work: BTreeMap<String, RunningEntry>,
+    running: BTreeMap<String, RunningEntry>,
     /// Tasks that are stopping. An entry's next task waits for its previous one.
     leaving: BTreeMap<String, JoinHandle<()>>,
     /// Incremented by each load, reload and unload.
-    turn: u64,
+    revision: u64,
 }
 
 struct RunningEntry {
@@ -78,9 +78,9 @@ impl Service {
     }
 
     /// Applies these settings. Unchanged entries keep running.
-    pub fn work(&self, settings: &BridgeSettings) {
+    pub fn apply(&self, settings: &BridgeSettings) {
         let mut state = self.state.lock();
-        state.turn += 1;
+        state.revision += 1;
         if state.threads.is_none() {
             match Threads::start() {
                 Ok(threads) => state.threads = Some(threads),
@@ -90,10 +90,10 @@ impl Service {
                 }
             }
         }
-        state.take_out(settings);
+        state.stop_changed_entries(settings);
         for entry in &settings.entries {
-            if !state.at_work.contains_key(&entry.id) {
-                state.put_to_work(&self.host, entry);
+            if !state.running.contains_key(&entry.id) {
+                state.start_entry(&self.host, entry);
             }
         }
     }
@@ -101,25 +101,25 @@ impl Service {
     /// Stops all entries and keeps their sessions.
     pub fn end(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        state.turn += 1;
-        let turn = state.turn;
+        state.revision += 1;
+        let revision = state.revision;
         state.stop_all_entries();
         let service = self.clone();
         let Some(threads) = &state.threads else {
             return;
         };
         threads.spawn(async move {
-            while !service.has_ended(turn) {
+            while !service.has_ended(revision) {
                 sleep(END_POLL).await
             }
         });
     }
 
-    /// Stops the thread once its tasks have ended, unless the plugin has been loaded again since `turn`. Returns
+    /// Stops the thread once its tasks have ended, unless the plugin has been loaded again since `revision`. Returns
     /// whether the caller can stop polling.
-    fn has_ended(&self, turn: u64) -> bool {
+    fn has_ended(&self, revision: u64) -> bool {
         let mut state = self.state.lock();
-        if state.turn != turn {
+        if state.revision != revision {
             return true;
         }
         let is_over = state.leaving.values().all(JoinHandle::is_finished);
@@ -133,7 +133,7 @@ impl Service {
     pub async fn stop(&self, deadline: Instant) {
         let leaving = {
             let mut state = self.state.lock();
-            state.turn += 1;
+            state.revision += 1;
             state.stop_all_entries();
             std::mem::take(&mut state.leaving)
         };
@@ -145,21 +145,21 @@ impl Service {
     /// The current error of the first entry that cannot forward messages.
     pub fn trouble(&self) -> Option<String> {
         let state = self.state.lock();
-        let mut entries = state.at_work.values();
+        let mut entries = state.running.values();
         entries.find_map(|at| at.tally.trouble(&at.entry))
     }
 
     /// For the plugin's attributes.
     pub fn shown(&self) -> Value {
         let state = self.state.lock();
-        let entries = state.at_work.values();
+        let entries = state.running.values();
         let entries: Vec<_> = entries.map(|at| at.tally.shown(&at.entry)).collect();
         json!({ "entries": entries })
     }
 }
 
 impl State {
-    fn put_to_work(&mut self, host: &Arc<dyn Host>, entry: &Arc<Entry>) {
+    fn start_entry(&mut self, host: &Arc<dyn Host>, entry: &Arc<Entry>) {
         let (orders, receiver) = watch::channel(Order::Work);
         let tally = Arc::new(Tally::new(host.clone(), entry));
         let runner = Runner {
@@ -173,26 +173,26 @@ impl State {
         let Some(task) = threads.and_then(|threads| threads.spawn(runner.run(before))) else {
             return;
         };
-        let at_work = RunningEntry {
+        let running = RunningEntry {
             entry: entry.clone(),
             tally,
             orders,
             task,
         };
-        self.at_work.insert(entry.id.clone(), at_work);
+        self.running.insert(entry.id.clone(), running);
     }
 
     /// Stops the entries that were changed, disabled or removed.
-    fn take_out(&mut self, settings: &BridgeSettings) {
+    fn stop_changed_entries(&mut self, settings: &BridgeSettings) {
         self.leaving.retain(|_, task| !task.is_finished());
-        let at_work = std::mem::take(&mut self.at_work);
-        for (id, at) in at_work {
+        let running = std::mem::take(&mut self.running);
+        for (id, at) in running {
             let wanted = settings.entries.iter().find(|entry| entry.id == id);
             if wanted.is_some_and(|entry| entry.fingerprint == at.entry.fingerprint) {
-                self.at_work.insert(id, at);
+                self.running.insert(id, at);
                 continue;
             }
-            let stays = wanted.is_some() || settings.resting.contains(&id);
+            let stays = wanted.is_some() || settings.disabled.contains(&id);
             self.stop_entry(
                 id,
                 at,
@@ -206,7 +206,7 @@ impl State {
     }
 
     fn stop_all_entries(&mut self) {
-        for (id, at) in std::mem::take(&mut self.at_work) {
+        for (id, at) in std::mem::take(&mut self.running) {
             self.stop_entry(id, at, Order::StepDown);
         }
     }

@@ -56,7 +56,7 @@ pub(super) struct BridgeSettings {
     /// The entries of enabled bridges.
     pub entries: Vec<Arc<Entry>>,
     /// Identifiers of the entries of disabled bridges. Their sessions are kept so that they can resume.
-    pub resting: BTreeSet<String>,
+    pub disabled: BTreeSet<String>,
     pub shown: Value,
     pub findings: Findings,
 }
@@ -234,7 +234,7 @@ impl BridgeSettings {
         let file: File<E> = file::parse(text)?;
         let mut names = BTreeSet::new();
         let (mut entries, mut shown) = (Vec::new(), Vec::new());
-        let (mut resting, mut findings) = (BTreeSet::new(), Findings::new(compatibility));
+        let (mut disabled, mut findings) = (BTreeSet::new(), Findings::new(compatibility));
         let defaults = Defaults::new(compatibility);
         for written in &file.bridges {
             let line = file::line_of(text, written.span().start);
@@ -247,7 +247,7 @@ impl BridgeSettings {
             let is_enabled = bridge.enable.unwrap_or(defaults.enable);
             match is_enabled {
                 true => entries.extend(all),
-                false => resting.extend(all.iter().map(|entry| entry.id.clone())),
+                false => disabled.extend(all.iter().map(|entry| entry.id.clone())),
             }
             shown.push(bridge.shown(&defaults));
             bridge.remark(text, line, &defaults, &mut findings);
@@ -257,12 +257,12 @@ impl BridgeSettings {
         }
         if entries.len() > ENTRIES_MAX {
             let why = format!("at most {ENTRIES_MAX} entries are possible");
-            return Err(Mistake::new("bridges", why).told(text));
+            return Err(Mistake::new("bridges", why).render(text));
         }
         let shown = json!({ "bridges": shown });
         Ok(BridgeSettings {
             entries,
-            resting,
+            disabled,
             shown,
             findings,
         })

@@ -25,7 +25,7 @@ pub(super) enum Role {
 /// One entry's state and counters since its task started.
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The node that hears of losses, and the client that they are attributed to.
+    /// The node that counts the losses, and the client that they are attributed to.
     reported_to: Option<(Arc<dyn Host>, String)>,
     role: Mutex<Role>,
     remote_is_up: Mutex<bool>,

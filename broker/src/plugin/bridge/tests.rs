@@ -254,7 +254,7 @@ fn an_entry_keeps_its_id_when_the_file_is_reordered() {
 fn a_disabled_bridge_runs_no_entries() {
     let settings = egress("enable = false", &out_to("a", "b")).expect("good");
     assert!(settings.entries.is_empty());
-    assert_eq!(settings.resting.len(), 1);
+    assert_eq!(settings.disabled.len(), 1);
 }
 
 #[test]
@@ -446,17 +446,17 @@ fn a_looping_configuration_is_refused_with_its_line() {
         ),
         (v4, ("#", "x"), ("$share/g/+", "${remote.topic}"), true),
     ] {
-        let echoes = LoopCheck::default();
+        let loop_check = LoopCheck::default();
         let out = egress(keys, &out_to(out.0, out.1)).expect("good");
         let back = ingress(v4, &in_from(back.0, back.1)).expect("good");
         let back = match keys {
             "" => ingress("", &in_from("a/#", "${remote.topic}")).expect("good"),
             _ => back,
         };
-        let first = echoes
+        let first = loop_check
             .set_loop_settings(Direction::Egress, &out)
             .expect("alone");
-        let second = echoes.set_loop_settings(Direction::Ingress, &back);
+        let second = loop_check.set_loop_settings(Direction::Ingress, &back);
         assert_eq!(second.is_err(), is_refused, "{keys}");
         if let Err(wrong) = second {
             assert!(
@@ -465,7 +465,11 @@ fn a_looping_configuration_is_refused_with_its_line() {
         }
         // The settings of a plugin that is not loaded cannot cause a loop.
         first.ended();
-        assert!(echoes.set_loop_settings(Direction::Ingress, &back).is_ok());
+        assert!(
+            loop_check
+                .set_loop_settings(Direction::Ingress, &back)
+                .is_ok()
+        );
     }
 }
 
@@ -509,16 +513,16 @@ impl Played {
     fn take(&mut self, arriving: &Arriving) {
         let bytes = arriving.encoded();
         let (relay, now) = (&mut self.relay, self.now);
-        let taken = with_packet(&bytes, |packet| relay.source_says(packet, now));
+        let taken = with_packet(&bytes, |packet| relay.handle_source_packet(packet, now));
         assert_eq!(taken, Ok(()));
     }
 
-    fn target_says(&mut self, packet: &Packet<'_>) -> Result<(), Broken> {
-        self.relay.target_says(packet, self.now)
+    fn handle_target_packet(&mut self, packet: &Packet<'_>) -> Result<(), Broken> {
+        self.relay.handle_target_packet(packet, self.now)
     }
 
     fn acknowledged(&mut self, id: u16) {
-        let done = self.target_says(&Packet::PubAck(ack(id, ReasonCode::Success)));
+        let done = self.handle_target_packet(&Packet::PubAck(ack(id, ReasonCode::Success)));
         assert_eq!(done, Ok(()));
     }
 
@@ -600,16 +604,16 @@ fn a_qos_2_message_is_done_after_pubcomp() {
         ..Arriving::new(9)
     });
     played.target_gets();
-    let released = played.target_says(&Packet::PubRec(ack(1, ReasonCode::Success)));
+    let released = played.handle_target_packet(&Packet::PubRec(ack(1, ReasonCode::Success)));
     assert_eq!(released, Ok(()));
     assert_eq!(played.target_gets(), [(PubRel, 1)]);
     assert_eq!(played.source_gets(), []);
-    let done = played.target_says(&Packet::PubComp(ack(1, ReasonCode::Success)));
+    let done = played.handle_target_packet(&Packet::PubComp(ack(1, ReasonCode::Success)));
     assert_eq!(done, Ok(()));
     assert_eq!(played.source_gets(), [(PubRec, 9)]);
     let (relay, now) = (&mut played.relay, played.now);
     let release = Packet::PubRel(ack(9, ReasonCode::Success));
-    assert_eq!(relay.source_says(&release, now), Ok(()));
+    assert_eq!(relay.handle_source_packet(&release, now), Ok(()));
     assert_eq!(played.source_gets(), [(PubComp, 9)]);
 }
 
@@ -676,7 +680,10 @@ fn an_unforwardable_message_is_acknowledged_and_counted() {
     assert_eq!(played.shown("/dropped/too_large"), 1);
     played.take(&Arriving::new(3));
     let refused = ack(1, ReasonCode::NotAuthorized);
-    assert_eq!(played.target_says(&Packet::PubAck(refused)), Ok(()));
+    assert_eq!(
+        played.handle_target_packet(&Packet::PubAck(refused)),
+        Ok(())
+    );
     assert_eq!(played.source_gets(), [(PubAck, 3)]);
     assert_eq!(played.shown("/dropped/refused"), 1);
     assert_eq!(played.shown("/forwarded"), 0);
@@ -687,7 +694,7 @@ fn a_message_is_retried_after_quota_exceeded() {
     let mut played = Played::new().up();
     played.take(&Arriving::new(1));
     let full = ack(1, ReasonCode::QuotaExceeded);
-    assert!(played.target_says(&Packet::PubAck(full)).is_err());
+    assert!(played.handle_target_packet(&Packet::PubAck(full)).is_err());
     assert_eq!(played.source_gets(), []);
     assert_eq!(played.relay.pending(), 1);
 }
@@ -750,7 +757,7 @@ fn a_refused_subscription_fails_the_source_connection() {
         diagnostics: Default::default(),
         reason_codes: codec::ReasonCodes::new(&codes),
     });
-    let refused = played.relay.source_says(&refusal, played.now);
+    let refused = played.relay.handle_source_packet(&refusal, played.now);
     assert!(refused.is_err_and(|Broken(why)| why.contains("NotAuthorized")));
 }
 

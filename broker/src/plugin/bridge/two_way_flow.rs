@@ -73,7 +73,9 @@ fn dispatch(
     now: Instant,
 ) -> Result<(), Broken> {
     match packet {
-        Packet::PubAck(_) | Packet::PubRec(_) | Packet::PubComp(_) => to.target_says(packet, now),
-        _ => from.source_says(packet, now),
+        Packet::PubAck(_) | Packet::PubRec(_) | Packet::PubComp(_) => {
+            to.handle_target_packet(packet, now)
+        }
+        _ => from.handle_source_packet(packet, now),
     }
 }

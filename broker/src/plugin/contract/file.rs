@@ -57,32 +57,32 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 /// # Errors
 /// As [`parse`].
 pub fn parse_without<T: DeserializeOwned>(
-    foreign: &[IgnoredSettings],
+    ignored: &[IgnoredSettings],
     text: &str,
 ) -> Result<T, String> {
-    let told = |error: toml::de::Error| {
+    let render = |error: toml::de::Error| {
         let at = error.span().map_or(0, |span| span.start);
         let message = without_value(error.message());
-        let hint = hint_about(&message, foreign);
+        let hint = hint_about(&message, ignored);
         format!("line {}: {message}{hint}", line_of(text, at))
     };
-    let mut root = DeTable::parse(text).map_err(told)?;
-    for name in foreign.iter().flat_map(|foreign| foreign.names) {
+    let mut root = DeTable::parse(text).map_err(render)?;
+    for name in ignored.iter().flat_map(|ignored| ignored.names) {
         root.get_mut().remove(*name);
     }
-    T::deserialize(TomlDeserializer::from(root)).map_err(told)
+    T::deserialize(TomlDeserializer::from(root)).map_err(render)
 }
 
 /// Suggests the known setting closest to an unknown one. serde's message lists both between backticks.
-fn hint_about(message: &str, foreign: &[IgnoredSettings]) -> String {
+fn hint_about(message: &str, ignored: &[IgnoredSettings]) -> String {
     let Some(named) = message.strip_prefix("unknown field `") else {
         return String::new();
     };
     let mut names = named.split('`').step_by(2);
     let unknown = names.next().unwrap_or_default();
-    let without_effect = foreign
+    let without_effect = ignored
         .iter()
-        .flat_map(|foreign| foreign.names.iter().copied());
+        .flat_map(|ignored| ignored.names.iter().copied());
     hint(unknown, names.chain(without_effect))
 }
 
@@ -218,12 +218,12 @@ mod tests {
 
     #[test]
     fn a_misspelled_setting_gets_a_suggestion() {
-        const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+        const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
             names: &["storage"],
             instead: "",
         }];
         for (text, meant) in [("numbr = 2", "number"), ("storag = 2", "storage")] {
-            let wrong = parse_without::<Settings>(&FOREIGN, text).expect_err("unknown");
+            let wrong = parse_without::<Settings>(&IGNORED, text).expect_err("unknown");
             let hint = format!("; did you mean {meant:?}?");
             assert!(wrong.ends_with(&hint), "{wrong}");
         }

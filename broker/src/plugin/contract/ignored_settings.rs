@@ -13,14 +13,14 @@ pub struct IgnoredSettings {
 }
 
 /// Lists the ignored settings of a file with their lines, in file order.
-pub fn remarks(text: &str, foreign: &[IgnoredSettings]) -> Vec<String> {
+pub fn remarks(text: &str, ignored: &[IgnoredSettings]) -> Vec<String> {
     let Ok(root) = DeTable::parse(text) else {
         return Vec::new();
     };
     let mut found = Vec::new();
     for (name, _) in root.get_ref() {
-        let known = |foreign: &&IgnoredSettings| foreign.names.contains(&&**name.get_ref());
-        if let Some(IgnoredSettings { instead, .. }) = foreign.iter().find(known) {
+        let known = |ignored: &&IgnoredSettings| ignored.names.contains(&&**name.get_ref());
+        if let Some(IgnoredSettings { instead, .. }) = ignored.iter().find(known) {
             let (line, name) = (file::line_of(text, name.span().start), name.get_ref());
             found.push((
                 line,
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+    const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
         names: &["storage", "a"],
         instead: "there is another one",
     }];
@@ -45,10 +45,10 @@ mod tests {
     #[test]
     fn only_ignored_settings_are_skipped_and_reported() {
         let text = "storage.type = 'x'\nown = 1\nstorage.x.y = 2\na = 3";
-        let settings: BTreeMap<String, u8> = file::parse_without(&FOREIGN, text).expect("good");
+        let settings: BTreeMap<String, u8> = file::parse_without(&IGNORED, text).expect("good");
         assert_eq!(settings, BTreeMap::from([("own".to_owned(), 1)]));
         assert_eq!(
-            remarks(text, &FOREIGN),
+            remarks(text, &IGNORED),
             [
                 "line 1: storage has no effect: there is another one",
                 "line 4: a has no effect: there is another one"

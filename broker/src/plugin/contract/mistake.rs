@@ -30,7 +30,7 @@ impl Mistake {
     }
 
     /// Formats the error: `line 3: http_auth_req.url: this is not a URL`. A missing setting gets the line of its table.
-    pub fn told(&self, text: &str) -> String {
+    pub fn render(&self, text: &str) -> String {
         let root = DeTable::parse(text).map(|root| DeValue::Table(root.into_inner()));
         let mut outer = root.as_ref().ok();
         let (mut place, mut names) = (0, Vec::new());
@@ -102,7 +102,7 @@ mod tests {
                 "line 4: rules.name: wrong",
             ),
         ] {
-            assert_eq!(mistake.told(text), expected, "{text}");
+            assert_eq!(mistake.render(text), expected, "{text}");
         }
     }
 }

@@ -362,13 +362,13 @@ pub trait NoticeListener: Send + Sync {
 
     /// Receives the notices of one turn of one shard, which may include notices that only other plugins want. Runs
     /// within that turn, so it must neither block nor do the work itself.
-    fn hear(&self, notices: &[Arc<Notice>]);
+    fn receive(&self, notices: &[Arc<Notice>]);
 
     /// Whether the plugin can queue many more notices. Only callers that can wait check this.
     fn has_room(&self) -> bool;
 
-    /// Resolves when the plugin has passed on the notices that it has heard so far. The caller sets a deadline.
-    fn passed_on(&self) -> BoxFuture<'static, ()>;
+    /// Resolves when the plugin has passed on the notices that it has received so far. The caller sets a deadline.
+    fn flushed(&self) -> BoxFuture<'static, ()>;
 }
 
 /// All plugins that receive notices.
@@ -403,18 +403,20 @@ impl NoticeListeners {
         self.all.iter().all(|listener| listener.has_room())
     }
 
-    /// See [`NoticeListener::passed_on`]. Leaves out the plugins that do not report the end of a connection.
-    pub fn passed_on(&self) -> JoinAll<BoxFuture<'static, ()>> {
+    /// See [`NoticeListener::flushed`]. Leaves out the plugins that do not report the end of a connection.
+    pub fn flushed(&self) -> JoinAll<BoxFuture<'static, ()>> {
         let concerned = self
             .all
             .iter()
             .filter(|l| l.interest().has(NoticeKind::ClientDisconnected));
-        join_all(concerned.map(|listener| listener.passed_on()))
+        join_all(concerned.map(|listener| listener.flushed()))
     }
 
     /// Passes the notices to every plugin.
-    pub fn tell(&self, notices: &[Arc<Notice>]) {
-        self.all.iter().for_each(|listener| listener.hear(notices));
+    pub fn notify(&self, notices: &[Arc<Notice>]) {
+        self.all
+            .iter()
+            .for_each(|listener| listener.receive(notices));
     }
 }
 

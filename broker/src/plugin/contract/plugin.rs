@@ -29,7 +29,7 @@ pub trait Plugin: Send + Sync {
     }
 
     /// RMQTT settings that the plugin accepts but ignores.
-    fn foreign(&self) -> &'static [IgnoredSettings] {
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
         &[]
     }
 

@@ -37,7 +37,7 @@ pub(in crate::plugin) struct BuiltIn {
     name: &'static str,
     description: &'static str,
     attributes: Value,
-    foreign: &'static [IgnoredSettings],
+    ignored: &'static [IgnoredSettings],
 }
 
 impl BuiltIn {
@@ -47,7 +47,7 @@ impl BuiltIn {
             name: "rmqtt-counter",
             description: "Counters and gauges of everything that happens",
             attributes: json!({}),
-            foreign: &[],
+            ignored: &[],
         }
     }
 
@@ -57,7 +57,7 @@ impl BuiltIn {
             name: "rmqtt-cluster-raft",
             description: "Sessions, subscriptions, routes and retained messages replicated by Raft",
             attributes: json!({"members": members}),
-            foreign: &OF_A_CLUSTER,
+            ignored: &OF_A_CLUSTER,
         }
     }
 }
@@ -86,7 +86,7 @@ impl BuiltIn {
         }
         let why = "these are several nodes, and this node's own configuration names no other: say there in \
                    cluster.peers who they are, or take this setting out";
-        Err(Mistake::new("node_grpc_addrs", why).told(text))
+        Err(Mistake::new("node_grpc_addrs", why).render(text))
     }
 }
 
@@ -113,12 +113,12 @@ impl Plugin for BuiltIn {
         true
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        self.foreign
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        self.ignored
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let File {} = file::parse_without(self.foreign, text)?;
+        let File {} = file::parse_without(self.ignored, text)?;
         self.check_nodes(text)?;
         Ok(Box::new(PreparedBuiltIn(self.attributes.clone())))
     }

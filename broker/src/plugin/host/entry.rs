@@ -54,15 +54,15 @@ impl Entry {
         let text = file::text(&path)?;
         let prepare = |text: &str| self.plugin.prepare(text);
         let read = overlay::read(&path, &text, &self.overrides, prepare)?;
-        let mut remarks = ignored_settings::remarks(&read.text, self.plugin.foreign());
+        let mut remarks = ignored_settings::remarks(&read.text, self.plugin.ignored_settings());
         remarks.extend(read.prepared.remarks());
-        let told = |remark: String| read.lines.told(&remark);
-        let mut remarks: Vec<_> = remarks.into_iter().map(told).collect();
+        let render = |remark: String| read.lines.render(&remark);
+        let mut remarks: Vec<_> = remarks.into_iter().map(render).collect();
         let differences = match deployment.is_compatibility_given {
             true => Vec::new(),
             false => read.prepared.differences(),
         };
-        let differences: Vec<_> = differences.into_iter().map(told).collect();
+        let differences: Vec<_> = differences.into_iter().map(render).collect();
         remarks.extend(differences.iter().cloned());
         Ok(Reading {
             prepared: read.prepared,
@@ -97,7 +97,7 @@ impl Entry {
     }
 
     /// Stores settings that were read while the node runs, and logs the same warnings as at startup.
-    pub fn take_over(&mut self, reading: Reading) {
+    pub fn apply(&mut self, reading: Reading) {
         for remark in &reading.remarks {
             tracing::warn!(plugin = self.plugin.name(), remark, "a plugin's file");
         }

@@ -86,7 +86,7 @@ pub(in crate::plugin) fn read(
             Err(problem) => problem,
         };
         let Some((index, why)) = lines.overridden(&problem) else {
-            return Err(format!("{}: {}", path.display(), lines.told(&problem)));
+            return Err(format!("{}: {}", path.display(), lines.render(&problem)));
         };
         refusals[index].push(why.to_owned());
         tried[index] += 1;
@@ -121,7 +121,7 @@ pub(in crate::plugin) struct Lines {
 
 impl Lines {
     /// Replaces the leading line number of a message with the file's line or the variable's name.
-    pub fn told(&self, message: &str) -> String {
+    pub fn render(&self, message: &str) -> String {
         match self.source(message) {
             Some((Source::File(line), why)) => format!("line {line}: {why}"),
             Some((Source::Override(index), why)) => format!("{}: {why}", self.variables[index]),

@@ -44,7 +44,7 @@ pub enum CommandError {
 }
 
 /// All plugins of a node.
-pub(crate) struct PluginHost {
+pub(crate) struct PluginRegistry {
     deployment: Deployment,
     plugins: Mutex<Plugins>,
     cell: Arc<ExtensionsCell>,
@@ -55,7 +55,7 @@ struct Plugins {
     commands: Commands,
 }
 
-impl PluginHost {
+impl PluginRegistry {
     /// Reads the files of the plugins that are active at startup. Changes nothing and starts no plugin.
     ///
     /// # Errors
@@ -63,7 +63,7 @@ impl PluginHost {
     pub fn prepare(
         deployment: Deployment,
         plugins: Vec<Box<dyn Plugin>>,
-    ) -> Result<(PluginHost, Vec<Note>), Vec<String>> {
+    ) -> Result<(PluginRegistry, Vec<Note>), Vec<String>> {
         let names: Vec<_> = plugins.iter().map(|plugin| plugin.name()).collect();
         let (mut problems, mut notes) = deployment.judge_names(&names);
         let commands = match Commands::read(&deployment.data_dir) {
@@ -86,12 +86,12 @@ impl PluginHost {
         if !problems.is_empty() {
             return Err(problems);
         }
-        let host = PluginHost {
+        let registry = PluginRegistry {
             deployment,
             cell: Arc::new(ExtensionsCell::new(extensions_of(&entries))),
             plugins: Mutex::new(Plugins { entries, commands }),
         };
-        Ok((host, notes))
+        Ok((registry, notes))
     }
 
     /// The extensions of all loaded plugins.
@@ -195,7 +195,7 @@ impl PluginHost {
                 };
                 self.keep(commands, entry, Activity::Active)?;
                 entry.active = true;
-                reading.map(|reading| entry.take_over(reading)).is_some()
+                reading.map(|reading| entry.apply(reading)).is_some()
             }
             Command::Unload => {
                 entry.check_unload()?;
@@ -209,7 +209,7 @@ impl PluginHost {
                 let reading = entry
                     .read(&self.deployment)
                     .map_err(CommandError::Refused)?;
-                entry.take_over(reading);
+                entry.apply(reading);
                 true
             }
         };

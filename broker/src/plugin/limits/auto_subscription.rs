@@ -73,7 +73,7 @@ impl Plugin for AutoSubscriptionPlugin {
         let settings: File = file::parse(text)?;
         let subscriptions = settings.subscribes.iter().enumerate().map(|(at, item)| {
             let item = item.read();
-            item.map_err(|mistake| mistake.within(at).within("subscribes").told(text))
+            item.map_err(|mistake| mistake.within(at).within("subscribes").render(text))
         });
         Ok(Box::new(PreparedSubscriptions {
             subscriptions: subscriptions.collect::<Result<_, _>>()?,

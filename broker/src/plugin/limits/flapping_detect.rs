@@ -65,7 +65,7 @@ impl Plugin for FlappingDetect {
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
         let settings: File = file::parse(text)?;
         let detector = settings.detector();
-        let detector = detector.map_err(|mistake| mistake.told(text))?;
+        let detector = detector.map_err(|mistake| mistake.render(text))?;
         Ok(Box::new(PreparedDetector {
             detector: Arc::new(detector),
             config: json!(settings),

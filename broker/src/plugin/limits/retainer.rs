@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 pub(in crate::plugin) struct Retainer;
 
-const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
     names: &[
         "storage",
         "backend_timeout",
@@ -76,14 +76,14 @@ impl Plugin for Retainer {
         "Retained messages, with limits of count, size and age"
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let settings: File = file::parse_without(&FOREIGN, text)?;
+        let settings: File = file::parse_without(&IGNORED, text)?;
         Ok(Box::new(PreparedLimits {
-            limits: settings.limits().map_err(|mistake| mistake.told(text))?,
+            limits: settings.limits().map_err(|mistake| mistake.render(text))?,
             config: json!(settings),
         }))
     }

@@ -17,7 +17,7 @@ pub(in crate::plugin) struct SharedSubscription {
     pub compatibility: Compatibility,
 }
 
-const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
     names: &["sticky_cache_size"],
     instead: "which member a group sticks to follows from the names of its members, so nothing is remembered",
 }];
@@ -63,19 +63,19 @@ impl Plugin for SharedSubscription {
         "How the member of a share group that gets a message is chosen"
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let file: File = file::parse_without(&FOREIGN, text)?;
+        let file: File = file::parse_without(&IGNORED, text)?;
         let mut differences = Vec::new();
         let strategy = match (file.strategy.0, self.compatibility) {
             (ShareStrategy::Sticky, Compatibility::Rmqtt) => ShareStrategy::HashClientid,
             (ShareStrategy::Sticky, Compatibility::Off) => {
                 let meaning = "\"sticky\" gives all messages of a group to one member; in RMQTT each publisher has a \
                                member of its own, which is \"hash_clientid\" here";
-                differences.push(Mistake::new("strategy", meaning).told(text));
+                differences.push(Mistake::new("strategy", meaning).render(text));
                 ShareStrategy::Sticky
             }
             (strategy, _) => strategy,

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 pub(in crate::plugin) struct TopicRewrite;
 
-const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
     names: &["priority"],
     instead: "topics are rewritten before anything else happens with them",
 }];
@@ -87,20 +87,20 @@ impl Plugin for TopicRewrite {
         "Other topics in the place of those that clients name"
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let settings: File = file::parse_without(&FOREIGN, text)?;
+        let settings: File = file::parse_without(&IGNORED, text)?;
         let (mut rules, mut remarks) = (Vec::new(), Vec::new());
         for (at, item) in settings.rules.iter().enumerate() {
-            let told = |mistake: Mistake| mistake.within(at).within("rules").told(text);
-            let rule = item.read().map_err(told)?;
+            let render = |mistake: Mistake| mistake.within(at).within("rules").render(text);
+            let rule = item.read().map_err(render)?;
             if let Some(group) = rule.missing_group() {
                 let why =
                     format!("regex has no group ${group}, so this rule never rewrites a topic");
-                remarks.push(told(Mistake::new("dest_topic", why)));
+                remarks.push(render(Mistake::new("dest_topic", why)));
             }
             rules.push(rule);
         }

@@ -102,7 +102,7 @@ async fn events_arrived(shard: &ShardRef, client_id: &str) {
         shard.reporter().hand_over_notices();
         (
             shard.engine.clone(),
-            shard.extensions.get().listeners.passed_on(),
+            shard.extensions.get().listeners.flushed(),
         )
     };
     passed_on.await;

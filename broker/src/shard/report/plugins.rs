@@ -75,7 +75,7 @@ impl Reporter<'_> {
         if self.reports.notices.is_empty() {
             return;
         }
-        self.extensions.listeners.tell(&self.reports.notices);
+        self.extensions.listeners.notify(&self.reports.notices);
         self.reports.notices.clear();
     }
 

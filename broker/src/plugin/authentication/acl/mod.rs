@@ -37,7 +37,7 @@ pub(in crate::plugin) struct AccessControl {
     pub compatibility: Compatibility,
 }
 
-const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
     names: &["priority"],
     instead: "these rules are asked when no plugin that knows clients has decided",
 }];
@@ -146,8 +146,8 @@ impl Plugin for AccessControl {
         "Access rules for CONNECT, PUBLISH and SUBSCRIBE, by user, client, address and topic"
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
     }
 
     fn needed_because(&self) -> Option<&'static str> {
@@ -156,7 +156,7 @@ impl Plugin for AccessControl {
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let settings: File = file::parse_without(&FOREIGN, text)?;
+        let settings: File = file::parse_without(&IGNORED, text)?;
         let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
         let reading = match &settings.rules {
             Some(rules) => Reading::new(text, rules)?,

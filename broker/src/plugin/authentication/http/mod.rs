@@ -47,7 +47,7 @@ pub(in crate::plugin) struct AuthHttp {
     pub anonymous: AnonymousClients,
 }
 
-const FOREIGN: [IgnoredSettings; 3] = [
+const IGNORED: [IgnoredSettings; 3] = [
     IgnoredSettings {
         names: &["priority", "break_if_allow"],
         instead: "plugins that know clients are asked in the order of their names",
@@ -158,13 +158,13 @@ impl AuthHttp {
         if self.compatibility == Compatibility::Rmqtt {
             return Vec::new();
         }
-        let told = |what: &str| Mistake::new("http_auth_req", what).told(text);
-        let mut differences = vec![told(
+        let render = |what: &str| Mistake::new("http_auth_req", what).render(text);
+        let mut differences = vec![render(
             "only the answer allow accepts a client, and 4xx refuses it; RMQTT accepts it with each 2xx answer but deny \
              and ignore, and takes 4xx and 5xx for ignore",
         )];
         if self.anonymous == AnonymousClients::Allowed {
-            differences.push(told(
+            differences.push(render(
                 "the server is asked about clients without a user name, too, and may refuse them; RMQTT accepts them \
                  without asking while mqtt.allow_anonymous is true",
             ));
@@ -182,14 +182,14 @@ impl Plugin for AuthHttp {
         "Authenticates clients by an HTTP server, which can also return access rules"
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let settings: File = file::parse_without(&FOREIGN, text)?;
+        let settings: File = file::parse_without(&IGNORED, text)?;
         let inquiry = settings.inquiry(self.compatibility);
-        let inquiry = inquiry.map_err(|mistake| mistake.told(text))?;
+        let inquiry = inquiry.map_err(|mistake| mistake.render(text))?;
         // Plugins are prepared on the node's main runtime, at the start and by the HTTP API alike.
         let runtime = Handle::try_current().map_err(|error| error.to_string())?;
         let verifier = Verifier {
@@ -289,10 +289,10 @@ impl Inquiry {
 
     async fn ask(&self, about: &Credentials) -> Result<Answer, String> {
         // The URL may contain secrets.
-        let told = |error: reqwest::Error| format!("{:?}", error.without_url());
-        let mut response = self.asker.request(about).send().await.map_err(told)?;
+        let render = |error: reqwest::Error| format!("{:?}", error.without_url());
+        let mut response = self.asker.request(about).send().await.map_err(render)?;
         let mut body = Vec::new();
-        while let Some(piece) = response.chunk().await.map_err(told)? {
+        while let Some(piece) = response.chunk().await.map_err(render)? {
             if body.len() + piece.len() > ANSWER_BYTES_MAX {
                 return Err(format!("its answer has more than {ANSWER_BYTES_MAX} bytes"));
             }

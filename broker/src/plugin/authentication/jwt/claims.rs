@@ -245,8 +245,8 @@ mod tests {
             let problem = Expectations::read(&settings, Compatibility::Off)
                 .err()
                 .expect(wrong);
-            let told = problem.told(wrong);
-            assert!(told.contains(": it has to be "), "{told}");
+            let message = problem.render(wrong);
+            assert!(message.contains(": it has to be "), "{message}");
         }
     }
 }

@@ -40,7 +40,7 @@ pub(in crate::plugin) struct AuthJwt {
     pub compatibility: Compatibility,
 }
 
-const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
     names: &["priority"],
     instead: "plugins that know clients are asked in the order of their names",
 }];
@@ -125,7 +125,7 @@ impl File {
         let what = "a token without exp is refused, and each token from the second that exp names; RMQTT accepts tokens \
                     without exp, and expired ones for 60 more seconds";
         let difference = Mistake::new("exp", what).within("validate_claims");
-        vec![difference.told(text)]
+        vec![difference.render(text)]
     }
 
     fn hmac_key(&self) -> Result<Key, String> {
@@ -143,7 +143,7 @@ impl File {
     fn remarks(&self, text: &str) -> Vec<String> {
         let secret = self.hmac_secret.as_ref().and_then(toml::Value::as_str);
         let why = "this is the secret of RMQTT's example file, so anybody can make tokens with it: choose another one";
-        let remark = || Mistake::new("hmac_secret", why).told(text);
+        let remark = || Mistake::new("hmac_secret", why).render(text);
         let is_known = secret == Some(SECRET_OF_RMQTT);
         is_known.then(remark).into_iter().collect()
     }
@@ -187,14 +187,14 @@ impl Plugin for AuthJwt {
         "Authenticates clients by JSON Web Tokens, which can also contain access rules"
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
-        let settings: File = file::parse_without(&FOREIGN, text)?;
+        let settings: File = file::parse_without(&IGNORED, text)?;
         let checker = settings.checker(self.compatibility);
-        let checker = checker.map_err(|mistake| mistake.told(text))?;
+        let checker = checker.map_err(|mistake| mistake.render(text))?;
         Ok(Box::new(PreparedJwt {
             checker: Arc::new(checker),
             config: settings.shown(),

@@ -15,7 +15,7 @@ const RULES: &str = "rmqtt-acl";
 
 struct Fixture {
     dir: tempfile::TempDir,
-    host: PluginHost,
+    registry: PluginRegistry,
     cell: Arc<ExtensionsCell>,
     notes: String,
 }
@@ -59,15 +59,15 @@ fn prepare_and_begin(
         }),
         Box::new(BuiltIn::counter()),
     ];
-    let (mut host, notes) = PluginHost::prepare(deployment, plugins)?;
-    host.begin();
-    host.forget_overruled().expect("a writable folder");
-    let cell = host.extensions();
+    let (mut registry, notes) = PluginRegistry::prepare(deployment, plugins)?;
+    registry.begin();
+    registry.forget_overruled().expect("a writable folder");
+    let cell = registry.extensions();
     let notes: Vec<_> = notes.iter().map(ToString::to_string).collect();
     let notes = notes.join("\n");
     Ok(Fixture {
         dir,
-        host,
+        registry,
         cell,
         notes,
     })
@@ -85,7 +85,7 @@ impl Fixture {
     }
 
     async fn is_active(&self, name: &str) -> bool {
-        let rows = self.host.rows().await;
+        let rows = self.registry.rows().await;
         rows.iter().any(|row| row.name == name && row.active)
     }
 
@@ -94,7 +94,7 @@ impl Fixture {
     }
 
     async fn row(&self) -> PluginRow {
-        let rows = self.host.rows().await;
+        let rows = self.registry.rows().await;
         rows.into_iter().find(|row| row.name == NAME).expect("it")
     }
 }
@@ -104,29 +104,29 @@ async fn a_plugin_is_loaded_unloaded_and_loaded_again() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
     assert!(!f.row().await.active && !f.row().await.inited);
     assert_eq!(f.strategy(), ShareStrategy::default());
-    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(true));
+    assert_eq!(f.registry.command(NAME, Command::Load).await, Ok(true));
     assert!(f.row().await.active && f.row().await.inited);
     assert_eq!(f.strategy(), ShareStrategy::Random);
-    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(false));
-    assert_eq!(f.host.command(NAME, Command::Unload).await, Ok(true));
+    assert_eq!(f.registry.command(NAME, Command::Load).await, Ok(false));
+    assert_eq!(f.registry.command(NAME, Command::Unload).await, Ok(true));
     assert_eq!(f.strategy(), ShareStrategy::default());
-    assert_eq!(f.host.command(NAME, Command::Unload).await, Ok(false));
+    assert_eq!(f.registry.command(NAME, Command::Unload).await, Ok(false));
 }
 
 #[tokio::test]
 async fn a_reload_with_an_invalid_file_keeps_the_old_settings() {
     let f = start(&[NAME], "strategy = \"random\"").expect("good files");
     f.write("strategy = \"random\"\nfoo = 1\n");
-    let refused = f.host.command(NAME, Command::Reload).await;
+    let refused = f.registry.command(NAME, Command::Reload).await;
     assert!(
         matches!(&refused, Err(CommandError::Refused(why)) if why.contains("line 2")),
         "{refused:?}"
     );
     assert_eq!(f.strategy(), ShareStrategy::Random);
     f.write("strategy = \"sticky\"\n");
-    assert_eq!(f.host.command(NAME, Command::Reload).await, Ok(true));
+    assert_eq!(f.registry.command(NAME, Command::Reload).await, Ok(true));
     assert_eq!(f.strategy(), ShareStrategy::Sticky);
-    let config = f.host.config(NAME).await.expect("its settings");
+    let config = f.registry.config(NAME).await.expect("its settings");
     assert_eq!(config, r#"{"strategy":"sticky"}"#);
 }
 
@@ -134,20 +134,20 @@ async fn a_reload_with_an_invalid_file_keeps_the_old_settings() {
 async fn ignored_rmqtt_settings_are_reported() {
     let f = start(&[NAME], "strategy = \"local\"\nsticky_cache_size = 5").expect("good files");
     assert_eq!(f.strategy(), ShareStrategy::LocalFirst);
-    let told = f.row().await.attributes_json;
+    let attributes = f.row().await.attributes_json;
     assert!(
-        told.contains("line 2: sticky_cache_size has no effect"),
-        "{told}"
+        attributes.contains("line 2: sticky_cache_size has no effect"),
+        "{attributes}"
     );
     f.write("strategy = \"local\"");
-    assert_eq!(f.host.command(NAME, Command::Reload).await, Ok(true));
+    assert_eq!(f.registry.command(NAME, Command::Reload).await, Ok(true));
     assert_eq!(f.row().await.attributes_json, "{}");
 }
 
 #[tokio::test]
 async fn a_reload_does_not_load_an_inactive_plugin() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
-    assert_eq!(f.host.command(NAME, Command::Reload).await, Ok(true));
+    assert_eq!(f.registry.command(NAME, Command::Reload).await, Ok(true));
     assert!(!f.row().await.active);
     assert_eq!(f.strategy(), ShareStrategy::default());
 }
@@ -156,12 +156,12 @@ async fn a_reload_does_not_load_an_inactive_plugin() {
 async fn an_immutable_plugin_refuses_and_an_unknown_one_is_not_found() {
     let f = start(&[], "").expect("good files");
     for command in [Command::Load, Command::Unload, Command::Reload] {
-        let refused = f.host.command("rmqtt-counter", command).await;
+        let refused = f.registry.command("rmqtt-counter", command).await;
         assert!(
             matches!(refused, Err(CommandError::Refused(_))),
             "{refused:?}"
         );
-        let unknown = f.host.command("rmqtt-nothing", command).await;
+        let unknown = f.registry.command("rmqtt-nothing", command).await;
         assert_eq!(unknown, Err(CommandError::UnknownPlugin));
     }
 }
@@ -189,7 +189,7 @@ async fn only_the_acl_plugin_is_activated_by_its_file_alone() {
     );
     let inactive = format!("warning: {NAME} is inactive, so its file");
     assert!(f.notes.contains(&inactive), "{}", f.notes);
-    let notices = f.host.notices().await;
+    let notices = f.registry.notices().await;
     let inactive = notices
         .iter()
         .filter(|notice| notice.kind() == PluginNoticeKind::InactiveWithFile);
@@ -202,18 +202,18 @@ async fn the_last_command_survives_restarts_until_the_configuration_changes() {
     let f = start(&[], "strategy = \"random\"").expect("good files");
     std::fs::write(f.dir.path().join("rmqtt-acl.toml"), "").expect("a file");
     let f = f.restart(&[]);
-    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(true));
-    assert_eq!(f.host.command(RULES, Command::Unload).await, Ok(true));
+    assert_eq!(f.registry.command(NAME, Command::Load).await, Ok(true));
+    assert_eq!(f.registry.command(RULES, Command::Unload).await, Ok(true));
     let f = f.restart(&[]);
     assert!(f.is_active(NAME).await && !f.is_active(RULES).await);
     assert_eq!(f.strategy(), ShareStrategy::Random);
-    let told = "rmqtt-acl is inactive because it was unloaded";
-    assert!(f.notes.contains(told), "{}", f.notes);
+    let note = "rmqtt-acl is inactive because it was unloaded";
+    assert!(f.notes.contains(note), "{}", f.notes);
     // Listing a plugin in the configuration deletes its command, which does not return when the name is removed.
     let f = f.restart(&[NAME]);
     assert!(f.is_active(NAME).await && !f.is_active(RULES).await);
-    let told = "so the command to load it over the HTTP API is forgotten";
-    assert!(f.notes.contains(told), "{}", f.notes);
+    let note = "so the command to load it over the HTTP API is forgotten";
+    assert!(f.notes.contains(note), "{}", f.notes);
     let f = f.restart(&[]);
     assert!(!f.is_active(NAME).await && !f.is_active(RULES).await);
     let f = f.restart(&[RULES]);
@@ -223,7 +223,7 @@ async fn the_last_command_survives_restarts_until_the_configuration_changes() {
 #[tokio::test]
 async fn an_invalid_file_of_a_loaded_plugin_fails_the_startup() {
     let f = start(&[], "").expect("good files");
-    assert_eq!(f.host.command(NAME, Command::Load).await, Ok(true));
+    assert_eq!(f.registry.command(NAME, Command::Load).await, Ok(true));
     f.write("strategy = 1");
     let problems = start_in(f.dir, &[], &[]).err().expect("refused");
     let [problem] = &problems[..] else {
@@ -238,7 +238,7 @@ async fn a_command_that_cannot_be_stored_is_refused_and_changes_nothing() {
     let f = start(&[], "").expect("good files");
     let path = f.dir.path().join(crate::plugin::COMMANDS_FILE);
     std::fs::create_dir(path).expect("a folder in its place");
-    let refused = f.host.command(NAME, Command::Load).await;
+    let refused = f.registry.command(NAME, Command::Load).await;
     assert!(
         matches!(refused, Err(CommandError::Failed(_))),
         "{refused:?}"
@@ -303,10 +303,10 @@ async fn differences_from_rmqtt_are_reported_until_compatibility_is_set() {
             ..Deployment::default()
         };
         let f = prepare_and_begin(dir, deployment).expect("good files");
-        let notices = f.host.notices().await.into_iter();
+        let notices = f.registry.notices().await.into_iter();
         let differs = PluginNoticeKind::DiffersFromRmqtt as i32;
-        let told = notices.filter(|notice| notice.kind == differs).count();
-        assert_eq!(told == 0, is_compatibility_given, "{}", f.notes);
+        let count = notices.filter(|notice| notice.kind == differs).count();
+        assert_eq!(count == 0, is_compatibility_given, "{}", f.notes);
     }
 }
 
@@ -325,7 +325,7 @@ async fn a_file_that_has_vanished_changes_nothing() {
     };
     assert_eq!(rules(), Some(1));
     std::fs::remove_file(&file).expect("the file");
-    let refused = f.host.command(RULES, Command::Reload).await;
+    let refused = f.registry.command(RULES, Command::Reload).await;
     assert!(
         matches!(&refused, Err(CommandError::Refused(why)) if why.contains("the file is gone")),
         "{refused:?}"

@@ -48,24 +48,24 @@ const KINDS: [NoticeKind; 6] = [
 ];
 
 /// The plugin.
-pub(in crate::plugin) struct SysTopic(Arc<Office>);
+pub(in crate::plugin) struct SysTopic(Arc<Shared>);
 
 /// The state that survives a reload.
-struct Office {
+struct Shared {
     compatibility: Compatibility,
     host: Arc<dyn Host>,
     inbox: Arc<Inbox<Arc<Notice>>>,
     interest: Interest,
     tally: Arc<Tally>,
-    work: Mutex<Option<Work>>,
+    running: Mutex<Option<RunningTask>>,
 }
 
-struct Work {
+struct RunningTask {
     settings: watch::Sender<Arc<SysTopicSettings>>,
     task: AbortHandle,
 }
 
-impl Drop for Work {
+impl Drop for RunningTask {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -76,19 +76,19 @@ impl SysTopic {
     pub fn new(host: Arc<dyn Host>, compatibility: Compatibility) -> SysTopic {
         let mut interest = Interest::default();
         KINDS.into_iter().for_each(|kind| interest.add(kind, None));
-        SysTopic(Arc::new(Office {
+        SysTopic(Arc::new(Shared {
             compatibility,
             host,
             inbox: Arc::new(Inbox::new(WAITING_LIMITS)),
             interest,
             tally: Arc::default(),
-            work: Mutex::new(None),
+            running: Mutex::new(None),
         }))
     }
 }
 
 struct PreparedTopics {
-    office: Arc<Office>,
+    shared: Arc<Shared>,
     settings: Arc<SysTopicSettings>,
     runtime: Handle,
 }
@@ -102,13 +102,13 @@ impl Plugin for SysTopic {
         "The state of nodes, clients and sessions as messages on $SYS topics"
     }
 
-    fn foreign(&self) -> &'static [IgnoredSettings] {
-        &settings::FOREIGN
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &settings::IGNORED
     }
 
     fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
         Ok(Box::new(PreparedTopics {
-            office: self.0.clone(),
+            shared: self.0.clone(),
             settings: Arc::new(SysTopicSettings::read(text)?),
             // Plugins are prepared on the node's main runtime, at the start and by the HTTP API alike.
             runtime: Handle::try_current().map_err(|error| error.to_string())?,
@@ -122,50 +122,50 @@ impl Prepared for PreparedTopics {
     }
 
     fn attributes(&self) -> Value {
-        let office = &self.office;
+        let shared = &self.shared;
         json!({
-            "waiting": office.inbox.unfinished(),
-            "dropped": office.inbox.lost(),
-            "published": office.tally.published.load(Relaxed),
-            "failed": office.tally.failed.load(Relaxed),
+            "waiting": shared.inbox.unfinished(),
+            "dropped": shared.inbox.lost(),
+            "published": shared.tally.published.load(Relaxed),
+            "failed": shared.tally.failed.load(Relaxed),
         })
     }
 
     fn extend(&self, extensions: &mut Extensions) {
-        extensions.listeners.add(self.office.clone());
+        extensions.listeners.add(self.shared.clone());
     }
 
     fn begin(&self) {
-        let mut work = self.office.work.lock();
-        if let Some(work) = &*work {
-            work.settings.send_replace(self.settings.clone());
+        let mut running = self.shared.running.lock();
+        if let Some(running) = &*running {
+            running.settings.send_replace(self.settings.clone());
             return;
         }
         let (settings, receiver) = watch::channel(self.settings.clone());
         let publisher = Publisher {
-            compatibility: self.office.compatibility,
-            host: self.office.host.clone(),
-            inbox: self.office.inbox.clone(),
+            compatibility: self.shared.compatibility,
+            host: self.shared.host.clone(),
+            inbox: self.shared.inbox.clone(),
             settings: receiver,
-            tally: self.office.tally.clone(),
-            under_way: VecDeque::new(),
+            tally: self.shared.tally.clone(),
+            in_flight: VecDeque::new(),
         };
         let task = self.runtime.spawn(publisher.run()).abort_handle();
-        *work = Some(Work { settings, task });
+        *running = Some(RunningTask { settings, task });
     }
 
     fn end(&self) {
-        *self.office.work.lock() = None;
-        self.office.inbox.clear();
+        *self.shared.running.lock() = None;
+        self.shared.inbox.clear();
     }
 }
 
-impl NoticeListener for Office {
+impl NoticeListener for Shared {
     fn interest(&self) -> &Interest {
         &self.interest
     }
 
-    fn hear(&self, notices: &[Arc<Notice>]) {
+    fn receive(&self, notices: &[Arc<Notice>]) {
         let wanted = notices
             .iter()
             .filter(|notice| self.interest.has(notice.kind()))
@@ -177,7 +177,7 @@ impl NoticeListener for Office {
         self.inbox.has_room()
     }
 
-    fn passed_on(&self) -> futures::future::BoxFuture<'static, ()> {
+    fn flushed(&self) -> futures::future::BoxFuture<'static, ()> {
         Box::pin(self.inbox.all_finished())
     }
 }

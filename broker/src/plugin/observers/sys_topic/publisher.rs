@@ -22,7 +22,7 @@ use tokio::{
 };
 
 /// Maximum number of messages in flight.
-const UNDER_WAY_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 /// Timeout for the oldest message in flight.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Notices per batch.
@@ -44,7 +44,7 @@ pub(super) struct Publisher {
     pub inbox: Arc<Inbox<Arc<Notice>>>,
     pub settings: watch::Receiver<Arc<SysTopicSettings>>,
     pub tally: Arc<Tally>,
-    pub under_way: VecDeque<Receipt>,
+    pub in_flight: VecDeque<Receipt>,
 }
 
 impl Publisher {
@@ -128,7 +128,7 @@ impl Publisher {
         };
         self.make_room().await;
         match self.host.publish(message) {
-            Ok(receipt) => self.under_way.push_back(receipt),
+            Ok(receipt) => self.in_flight.push_back(receipt),
             Err(PublishError::InvalidTopic) => self.count(None),
             Err(PublishError::NotRunning) => {}
         }
@@ -136,16 +136,16 @@ impl Publisher {
 
     /// Waits until the in-flight window has space for another message.
     async fn make_room(&mut self) {
-        while let Some(oldest) = self.under_way.front_mut() {
+        while let Some(oldest) = self.in_flight.front_mut() {
             if let Some(outcome) = oldest.now_or_never() {
-                self.under_way.pop_front();
+                self.in_flight.pop_front();
                 self.count(Some(outcome));
                 continue;
             }
-            if self.under_way.len() < UNDER_WAY_MAX {
+            if self.in_flight.len() < IN_FLIGHT_MAX {
                 return;
             }
-            if let Some(oldest) = self.under_way.pop_front() {
+            if let Some(oldest) = self.in_flight.pop_front() {
                 let outcome = timeout(ANSWER_TIMEOUT, oldest).await;
                 self.count(outcome.ok());
             }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-pub(super) const FOREIGN: [IgnoredSettings; 1] = [IgnoredSettings {
+pub(super) const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
     names: &["message_storage_available"],
     instead: "messages are kept for sessions that subscribe to them, as all others",
 }];
@@ -53,8 +53,8 @@ impl SysTopicSettings {
     /// # Errors
     /// The file is invalid. The message gives the line.
     pub fn read(text: &str) -> Result<SysTopicSettings, String> {
-        let file: File = file::parse_without(&FOREIGN, text)?;
-        file.settings().map_err(|mistake| mistake.told(text))
+        let file: File = file::parse_without(&IGNORED, text)?;
+        file.settings().map_err(|mistake| mistake.render(text))
     }
 }
 

@@ -39,7 +39,7 @@ async fn an_event_of_a_client_is_published_but_never_retained() {
     let mut extensions = Extensions::default();
     prepared.extend(&mut extensions);
     let created = notice(What::SessionCreated { created_at_ms: 7 });
-    extensions.listeners.tell(&[Arc::new(created)]);
+    extensions.listeners.notify(&[Arc::new(created)]);
     let mut message = host.next_published().await;
     while message.topic != "$SYS/brokers/2/session/c/created" {
         message = host.next_published().await;

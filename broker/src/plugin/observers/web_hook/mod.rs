@@ -62,7 +62,7 @@ struct PreparedHook {
 }
 
 /// Receives notices from the shards, for one version of the rules.
-struct Ear {
+struct Listener {
     service: Arc<Service>,
     rules: Arc<RuleSet>,
 }
@@ -120,15 +120,15 @@ impl Prepared for PreparedHook {
     }
 
     fn extend(&self, extensions: &mut Extensions) {
-        let ear = Ear {
+        let listener = Listener {
             service: self.service.clone(),
             rules: self.settings.rules.clone(),
         };
-        extensions.listeners.add(Arc::new(ear));
+        extensions.listeners.add(Arc::new(listener));
     }
 
     fn begin(&self) {
-        self.service.work(&self.settings, self.sending.clone());
+        self.service.apply(&self.settings, self.sending.clone());
     }
 
     fn end(&self) {
@@ -141,12 +141,12 @@ impl Prepared for PreparedHook {
     }
 }
 
-impl NoticeListener for Ear {
+impl NoticeListener for Listener {
     fn interest(&self) -> &Interest {
         self.rules.interest()
     }
 
-    fn hear(&self, notices: &[Arc<Notice>]) {
+    fn receive(&self, notices: &[Arc<Notice>]) {
         let interest = self.rules.interest();
         let wanted = notices
             .iter()
@@ -159,7 +159,7 @@ impl NoticeListener for Ear {
         self.service.has_room()
     }
 
-    fn passed_on(&self) -> BoxFuture<'static, ()> {
+    fn flushed(&self) -> BoxFuture<'static, ()> {
         Box::pin(self.service.clone().until_sent())
     }
 }

@@ -63,12 +63,12 @@ impl Sending {
             return append(&target.url, events).await;
         }
         // The URL may contain secrets.
-        let told = |error: reqwest::Error| innermost(&error.without_url());
+        let render = |error: reqwest::Error| innermost(&error.without_url());
         let request = self.request(target, events);
-        let mut response = request.send().await.map_err(told)?;
+        let mut response = request.send().await.map_err(render)?;
         let status = response.status();
         let mut read = 0;
-        while let Some(piece) = response.chunk().await.map_err(told)? {
+        while let Some(piece) = response.chunk().await.map_err(render)? {
             read += piece.len();
             if read > ANSWER_BYTES_MAX {
                 break;

@@ -31,13 +31,13 @@ const PIECE_NOTICES: usize = 256;
 const IDLE_POLL: Duration = Duration::from_millis(10);
 
 /// A notice, with the rules that were in effect when it was created.
-pub(super) type Heard = (Arc<RuleSet>, Arc<Notice>);
+pub(super) type QueuedNotice = (Arc<RuleSet>, Arc<Notice>);
 
 /// Queues and tasks.
 pub(super) struct Service {
     host: Arc<dyn Host>,
     compatibility: Compatibility,
-    pub inbox: Arc<Inbox<Heard>>,
+    pub inbox: Arc<Inbox<QueuedNotice>>,
     state: Mutex<State>,
     /// Unsent events that were dropped when the plugin was unloaded.
     abandoned: AtomicU64,
@@ -49,9 +49,9 @@ struct State {
     outboxes: BTreeMap<Target, Arc<Outbox>>,
     threads: Option<Threads>,
     /// Incremented by each load, reload and unload.
-    turn: u64,
+    revision: u64,
     /// Incremented when the threads start or stop.
-    life: u64,
+    generation: u64,
 }
 
 /// The plugin's runtime. Dropping it does not wait for its threads.
@@ -100,8 +100,8 @@ impl Service {
                 sending,
                 outboxes: BTreeMap::new(),
                 threads: None,
-                turn: 0,
-                life: 0,
+                revision: 0,
+                generation: 0,
             }),
             abandoned: AtomicU64::new(0),
         }
@@ -113,10 +113,10 @@ impl Service {
     }
 
     /// Applies these settings. Queued events are kept.
-    pub fn work(self: &Arc<Self>, settings: &WebHookSettings, sending: Arc<Sending>) {
+    pub fn apply(self: &Arc<Self>, settings: &WebHookSettings, sending: Arc<Sending>) {
         self.inbox.limit(settings.limits);
         let mut state = self.state.lock();
-        state.turn += 1;
+        state.revision += 1;
         state.limits = settings.limits;
         state.sending = sending;
         let is_used = |target: &Target| settings.rules.targets().any(|used| used == target);
@@ -131,8 +131,8 @@ impl Service {
         }
         match Threads::start(settings.worker_threads) {
             Ok(threads) => {
-                state.life += 1;
-                threads.spawn(self.clone().dispatch(state.life));
+                state.generation += 1;
+                threads.spawn(self.clone().dispatch(state.generation));
                 state.threads = Some(threads);
             }
             Err(error) => {
@@ -145,8 +145,8 @@ impl Service {
     /// loaded again.
     pub fn end(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        state.turn += 1;
-        let turn = state.turn;
+        state.revision += 1;
+        let revision = state.revision;
         let deadline = Instant::now() + state.sending.settings.flush_timeout;
         let service = self.clone();
         if let Some(threads) = &state.threads {
@@ -154,7 +154,7 @@ impl Service {
                 while !service.is_idle() && Instant::now() < deadline {
                     tokio::time::sleep(IDLE_POLL).await;
                 }
-                service.finish(Some(turn));
+                service.finish(Some(revision));
             });
         }
     }
@@ -167,10 +167,10 @@ impl Service {
         self.finish(None);
     }
 
-    /// Drops the remaining events and stops the threads, unless the plugin has been loaded again since `turn`.
-    fn finish(&self, turn: Option<u64>) {
+    /// Drops the remaining events and stops the threads, unless the plugin has been loaded again since `revision`.
+    fn finish(&self, revision: Option<u64>) {
         let mut state = self.state.lock();
-        if turn.is_some_and(|turn| turn != state.turn) {
+        if revision.is_some_and(|revision| revision != state.revision) {
             return;
         }
         let left: usize = state.outboxes.values().map(|outbox| outbox.waiting()).sum();
@@ -183,7 +183,7 @@ impl Service {
         self.abandoned.fetch_add(left as u64, Relaxed);
         // The lanes' tasks end with the threads, so the queues cannot be reused.
         state.outboxes.clear();
-        state.life += 1;
+        state.generation += 1;
         state.threads = None;
         drop(state);
         self.inbox.clear();
@@ -221,19 +221,19 @@ impl Service {
     }
 
     /// Converts notices to JSON and queues them for their URLs. Runs forever.
-    async fn dispatch(self: Arc<Self>, life: u64) {
+    async fn dispatch(self: Arc<Self>, generation: u64) {
         loop {
-            let heard = self.inbox.take(PIECE_NOTICES).await;
-            let count = heard.len();
-            for (rules, notice) in heard {
-                self.queue(&rules, &notice, life);
+            let notices = self.inbox.take(PIECE_NOTICES).await;
+            let count = notices.len();
+            for (rules, notice) in notices {
+                self.queue(&rules, &notice, generation);
             }
             self.inbox.finished(count);
             tokio::task::yield_now().await;
         }
     }
 
-    fn queue(self: &Arc<Self>, rules: &RuleSet, notice: &Notice, life: u64) {
+    fn queue(self: &Arc<Self>, rules: &RuleSet, notice: &Notice, generation: u64) {
         let mut body = event_json::body(notice, self.compatibility, &|client_id| {
             self.host.session(client_id)
         });
@@ -246,7 +246,7 @@ impl Service {
             let text = Bytes::from(text);
             for target in &rule.targets {
                 // If the service has stopped meanwhile, no task would empty the queue.
-                let Some(outbox) = self.outbox(target, life) else {
+                let Some(outbox) = self.outbox(target, generation) else {
                     return;
                 };
                 if outbox.put(lane, text.clone()) == Put::Task {
@@ -257,9 +257,9 @@ impl Service {
     }
 
     /// The queue of a URL. `None`: the caller's threads have been stopped.
-    fn outbox(&self, target: &Target, life: u64) -> Option<Arc<Outbox>> {
+    fn outbox(&self, target: &Target, generation: u64) -> Option<Arc<Outbox>> {
         let mut state = self.state.lock();
-        if state.life != life {
+        if state.generation != generation {
             return None;
         }
         if let Some(outbox) = state.outboxes.get(target) {

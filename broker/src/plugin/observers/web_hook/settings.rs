@@ -92,11 +92,11 @@ impl WebHookSettings {
     /// The file is invalid. The message gives the line.
     pub fn read(text: &str, compatibility: Compatibility) -> Result<WebHookSettings, String> {
         let file: File = file::parse(text)?;
-        let told = |mistake: Mistake| mistake.told(text);
-        file.check_ranges().map_err(told)?;
+        let render = |mistake: Mistake| mistake.render(text);
+        file.check_ranges().map_err(render)?;
         let mut places = Vec::new();
         for (at, url) in file.urls.iter().enumerate() {
-            let wrong = |problem| told(Mistake::new(at, problem).within("urls"));
+            let wrong = |problem| render(Mistake::new(at, problem).within("urls"));
             places.push(place(url).map_err(wrong)?);
         }
         let common = Common {
@@ -123,11 +123,12 @@ impl WebHookSettings {
             }
         }
         Ok(WebHookSettings {
-            delivery: Arc::new(file.delivery(&places).map_err(told)?),
+            delivery: Arc::new(file.delivery(&places).map_err(render)?),
             worker_threads: file.worker_threads,
             limits: InboxLimits {
                 entries_max: file.queue_capacity,
-                bytes_max: usize::try_from(file.queue_bytes().map_err(told)?).unwrap_or(usize::MAX),
+                bytes_max: usize::try_from(file.queue_bytes().map_err(render)?)
+                    .unwrap_or(usize::MAX),
             },
             shown: file.shown(&rules),
             rules: Arc::new(rules),

@@ -98,14 +98,14 @@ fn prepare(hook: &WebHook, text: &str) -> Box<dyn Prepared> {
         .unwrap_or_else(|problem| panic!("{problem}"))
 }
 
-fn tell(prepared: &dyn Prepared, topics: &[&str]) {
+fn notify(prepared: &dyn Prepared, topics: &[&str]) {
     let mut extensions = Extensions::default();
     prepared.extend(&mut extensions);
     let published = topics
         .iter()
         .map(|topic| notice(What::Publish(copied(topic))));
     let published: Vec<_> = published.map(Arc::new).collect();
-    extensions.listeners.tell(&published);
+    extensions.listeners.notify(&published);
 }
 
 async fn attributes_when(prepared: &dyn Prepared, is_it: impl Fn(&Value) -> bool) -> Value {
@@ -132,7 +132,7 @@ async fn only_matching_events_are_sent_to_all_urls_of_the_rule() {
     );
     let prepared = prepare(&hook, &text);
     prepared.begin();
-    tell(&*prepared, &["b", "a/1"]);
+    notify(&*prepared, &["b", "a/1"]);
     for server in [&mut one, &mut other] {
         let (first, body) = server.next().await;
         assert_eq!(first, "POST /hook HTTP/1.1");
@@ -162,7 +162,7 @@ async fn an_event_names_a_publisher_that_is_connected_to_another_node() {
     let mut extensions = Extensions::default();
     prepared.extend(&mut extensions);
     let delivered = notice(What::Delivered(copied("a")));
-    extensions.listeners.tell(&[Arc::new(delivered)]);
+    extensions.listeners.notify(&[Arc::new(delivered)]);
     let event: Value = serde_json::from_str(&server.next().await.1).expect("JSON");
     assert_eq!(event["from_node"], 3);
     assert_eq!(event["from_username"], "ann");
@@ -175,7 +175,7 @@ async fn get_sends_the_fields_as_parameters() {
     let rule = format!("[{{ method = 'get', urls = ['{}?key=1'] }}]", server.url);
     let prepared = prepare(&hook, &format!("rule.message_publish = {rule}"));
     prepared.begin();
-    tell(&*prepared, &["a/1"]);
+    notify(&*prepared, &["a/1"]);
     let (first, body) = server.next().await;
     assert!(
         first.starts_with("GET /hook?key=1&action=message_publish&"),
@@ -195,9 +195,9 @@ async fn a_failed_event_is_retried_first_and_later_events_follow_in_batches() {
     );
     let prepared = prepare(&hook, &text);
     prepared.begin();
-    tell(&*prepared, &["0"]);
+    notify(&*prepared, &["0"]);
     assert_eq!(server.next_topics().await, ["0"]);
-    tell(&*prepared, &["1", "2", "3", "4"]);
+    notify(&*prepared, &["1", "2", "3", "4"]);
     server.status.store(200, SeqCst);
     assert_eq!(server.next_topics().await, ["0"]);
     assert_eq!(server.next_topics().await, ["1", "2", "3"]);
@@ -218,7 +218,7 @@ async fn each_retry_waits_longer_than_the_previous_one() {
     let prepared = prepare(&hook, &text);
     prepared.begin();
     let begun = Instant::now();
-    tell(&*prepared, &["0"]);
+    notify(&*prepared, &["0"]);
     for pauses_milliseconds in [0, 500, 500 + 1_500] {
         assert_eq!(server.next_topics().await, ["0"]);
         let least = Duration::from_millis(pauses_milliseconds);
@@ -236,7 +236,7 @@ async fn an_event_is_dropped_and_counted_when_its_retries_run_out() {
     );
     let prepared = prepare(&hook, &text);
     prepared.begin();
-    tell(&*prepared, &["0", "1"]);
+    notify(&*prepared, &["0", "1"]);
     let given_up = attributes_when(&*prepared, |a| a["urls"][0]["given_up"] == 2).await;
     assert_eq!(given_up["urls"][0]["waiting"], 0);
 }
@@ -248,13 +248,13 @@ async fn a_reload_keeps_queued_events_under_the_old_rules() {
     let text = |url: &str| format!("urls = ['{url}']\nrule.message_publish = [{{}}]");
     let before = prepare(&hook, &text(&old.url));
     before.begin();
-    tell(&*before, &["0"]);
+    notify(&*before, &["0"]);
     assert_eq!(old.next_topics().await, ["0"]);
     let after = prepare(&hook, &text(&new.url));
     // A shard that has not seen the change yet.
     after.begin();
-    tell(&*before, &["1"]);
-    tell(&*after, &["2"]);
+    notify(&*before, &["1"]);
+    notify(&*after, &["2"]);
     assert_eq!(new.next_topics().await, ["2"]);
     old.status.store(200, SeqCst);
     assert_eq!(old.next_topics().await, ["0"]);
@@ -274,7 +274,7 @@ async fn unloading_sends_queued_events_until_the_flush_timeout() {
     let (patient, hasty) = (text("flush_timeout = '10s'"), text("flush_timeout = '0s'"));
     let prepared = prepare(&hook, &patient);
     prepared.begin();
-    tell(&*prepared, &["0"]);
+    notify(&*prepared, &["0"]);
     assert_eq!(server.next_topics().await, ["0"]);
     prepared.end();
     server.status.store(200, SeqCst);
@@ -285,7 +285,7 @@ async fn unloading_sends_queued_events_until_the_flush_timeout() {
     server.status.store(500, SeqCst);
     let prepared = prepare(&hook, &hasty);
     prepared.begin();
-    tell(&*prepared, &["1", "2"]);
+    notify(&*prepared, &["1", "2"]);
     assert_eq!(server.next_topics().await, ["1"]);
     prepared.end();
     attributes_when(&*prepared, |a| a["abandoned"] == 2).await;
@@ -298,7 +298,7 @@ async fn a_node_that_stops_waits_until_its_deadline() {
     let text = format!("urls = ['{}']\nrule.message_publish = [{{}}]", server.url);
     let prepared = prepare(&hook, &text);
     prepared.begin();
-    tell(&*prepared, &["0"]);
+    notify(&*prepared, &["0"]);
     prepared
         .stop(Instant::now() + Duration::from_secs(10))
         .await;
