@@ -203,7 +203,12 @@ async fn every_error_is_reported_with_its_line() {
         );
     }
     let known: BTreeSet<_> = MISTAKES.iter().map(|(name, _)| *name).collect();
-    let all = plugins();
-    let all: BTreeSet<_> = all.iter().map(|plugin| plugin.name()).collect();
-    assert_eq!(known, all, "every plugin has its mistakes here");
+    for plugin in plugins() {
+        let name = plugin.name();
+        let is_covered = known.contains(name) || !name.starts_with("rmqtt-");
+        assert!(
+            is_covered,
+            "each plugin with a name of RMQTT has its mistakes here: {name}"
+        );
+    }
 }

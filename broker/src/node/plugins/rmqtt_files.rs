@@ -305,15 +305,11 @@ async fn rmqtt_files_are_accepted_and_ignored_settings_are_reported() {
 #[test]
 fn every_plugin_shared_with_rmqtt_has_a_test_file() {
     // These have no file in RMQTT, or are not its plugins.
-    let others = [
-        "raftmq-auth-scram",
-        "rmqtt-auth-file",
-        "rmqtt-counter",
-        "rmqtt-flapping-detect",
-    ];
+    let others = ["rmqtt-auth-file", "rmqtt-counter", "rmqtt-flapping-detect"];
     let files = FILES.iter().map(|(name, _)| *name);
     let known: BTreeSet<_> = files.chain(others).collect();
     let plugins = plugins();
-    let plugins: BTreeSet<_> = plugins.iter().map(|plugin| plugin.name()).collect();
+    let names = plugins.iter().map(|plugin| plugin.name());
+    let plugins: BTreeSet<_> = names.filter(|name| name.starts_with("rmqtt-")).collect();
     assert_eq!(known, plugins);
 }
