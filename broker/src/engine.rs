@@ -12,7 +12,6 @@ use crate::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
     moves::Moves,
-    plugin::contract::ExtensionsCell,
     router::{PendingSubscriptions, Resolver},
     shard::event_loop::mailbox::Mailbox,
 };
@@ -20,6 +19,7 @@ use raftmq_mqtt::budget::{Budget, Part};
 use raftmq_net::{
     connection_limit::ConnectionLimit, engine_settings::EngineSettings, listener::Listener,
 };
+use raftmq_plugin_api::ExtensionsCell;
 use raftmq_proto::v1;
 use raftmq_store::{Lease, ProposeError, Store, table::Outcome};
 use std::{

@@ -8,19 +8,19 @@ use crate::{
     ids::shard_of,
     metrics::{counters::ShardCounters, gauges::Gauges, takeovers::Takeovers},
     moves::Moves,
-    plugin::contract::{BrokenOn, ExtensionsView, Notice, NoticeKind, What},
     shard::event_loop::{
         mailbox::{Mail, Mailbox},
         table_events::{SessionChange, SessionEvent},
     },
 };
 use raftmq_mqtt::publication::{Origin, Publication, Target};
+use raftmq_plugin_api::{BrokenOn, ExtensionsView, Notice, NoticeKind, What};
 use raftmq_store::{
     Observer, Phase,
     table::{ChosenMember, Countable, Counts, DueWill, EndReason, Session, TableEvent},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
 use raftmq_telemetry::{
+    clock::wall_clock_ms,
     counters::Metric,
     event::{ClaimName, EventClient},
 };

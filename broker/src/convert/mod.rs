@@ -21,10 +21,11 @@ mod report;
 mod rmqtt;
 mod source;
 
-use crate::{ctl::output::printable, plugin::Note};
+use crate::ctl::output::printable;
 pub use layout::Members;
 use layout::Site;
 use raftmq_config::Loaded;
+use raftmq_plugin_api::Note;
 use report::{Place, Report};
 use std::path::{Path, PathBuf};
 

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::Node;
-use crate::plugin::contract::Extensions;
 use raftmq_config::{ProxyProtocol, TransportKind};
+use raftmq_plugin_api::Extensions;
 
 /// A user name for nodes that require one but do not check it.
 const ANY_USER: &str = "me";

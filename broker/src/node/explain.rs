@@ -4,7 +4,6 @@
 use super::{explain_access, local::LocalNode, member_status::link_states, queue_view};
 use crate::{
     ids::shard_of,
-    plugin::contract::{Extensions, Judgement},
     router::{self, DryRun, Explained, Explanation},
     shard::ReceiverState,
 };
@@ -17,6 +16,7 @@ use raftmq_mqtt::{
     session::{OutboundLimits, QueueDrop, QueuedQos0},
     topic::DelayedName,
 };
+use raftmq_plugin_api::{Extensions, Judgement};
 use std::{collections::BTreeMap, sync::Arc};
 
 impl LocalNode {

@@ -1,8 +1,8 @@
 //! Access-rule verdicts for a dry run. Rules granted at authentication belong to the client's connection. For a client
 //! without a connection no authenticator is called, because a dry run must not look like a login.
 
-use crate::plugin::contract::{Access, Extensions, Judgement, Principal, RulesOf};
 use raftmq_api::node::{AclVerdict, ExplainQuestion};
+use raftmq_plugin_api::{Access, Extensions, Judgement, Principal, RulesOf};
 use std::net::{IpAddr, Ipv4Addr};
 
 const ALLOWED: &str = "allowed";
@@ -96,7 +96,7 @@ pub(super) fn of_absent_subscriber(extensions: &Extensions) -> AclVerdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugin::contract::{
+    use raftmq_plugin_api::{
         AccessRules, Action, Options, Permission, Rule, Subject, TopicPattern,
     };
 

@@ -2,16 +2,14 @@
 //! not be up. The settings and the node's rules apply as they did to the client's last connection.
 
 use super::cleanup::not_replicated;
-use crate::{
-    engine::Engine,
-    plugin::contract::{AccessRequest, Extensions, Judgement, Principal, RulesOf},
-};
+use crate::engine::Engine;
 use raftmq_api::{CleanupError, OfflineChange};
 use raftmq_mqtt::{
     codec::QoS,
     topic::{self, SharedFilter},
 };
 use raftmq_net::engine_settings::EngineSettings;
+use raftmq_plugin_api::{AccessRequest, Extensions, Judgement, Principal, RulesOf};
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{
     ProposeError,

@@ -11,14 +11,12 @@ use super::{
 use crate::{
     cluster_port::ClusterPort,
     link,
-    plugin::{
-        Deployment, PluginRegistry, Setup,
-        contract::{Note, note_on_anonymous},
-    },
+    plugin::{Deployment, PluginRegistry, Setup},
     upgrade,
 };
 use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
 use raftmq_net::listener::{self, Listener};
+use raftmq_plugin_api::{Note, note_on_anonymous};
 use raftmq_proto::versions::Spoken;
 use raftmq_store::{Dialer, Identity, Limits, OpenError, Peer, Store, StoreConfig, Timing};
 use raftmq_tls::Tls;

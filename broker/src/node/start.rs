@@ -24,7 +24,6 @@ use crate::{
     metrics::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
-    plugin::contract::{ExtensionsView, Note},
     queues::{self, Duties},
     quic,
     router::PendingSubscriptions,
@@ -45,6 +44,7 @@ use raftmq_net::{
         open::{self, Opened},
     },
 };
+use raftmq_plugin_api::{ExtensionsView, Note};
 use raftmq_store::Store;
 use std::{
     collections::BTreeMap,

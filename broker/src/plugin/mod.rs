@@ -8,7 +8,6 @@
 //! | folder | concern |
 //! | --- | --- |
 //! | [`host`] | loads, unloads and reloads plugins, and reads their files |
-//! | [`contract`] | the types and traits through which the engine consults plugins |
 //! | [`authentication`] | logins and access rules |
 //! | [`limits`] | plugins that only configure the engine |
 //! | [`observers`] | web hooks and `$SYS` topics |
@@ -16,7 +15,6 @@
 
 mod authentication;
 pub(crate) mod bridge;
-pub(crate) mod contract;
 mod host;
 mod limits;
 mod observers;
@@ -25,8 +23,8 @@ pub(crate) use host::commands::FILE as COMMANDS_FILE;
 pub(crate) use host::registry::{Command, CommandError, PluginRegistry};
 pub(crate) use host::startup::Deployment;
 
-use contract::{AnonymousClients, Host, Plugin};
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{AnonymousClients, Host, Plugin};
 use std::sync::Arc;
 
 /// The values that a node offers to the constructors of its plugins.

@@ -5,9 +5,9 @@ use crate::{
     engine::Engine,
     events::EventSink,
     ids::shard_of,
-    plugin::contract::{ExtensionsView, NoticeKind},
     shard::event_loop::{mailbox::Mailbox, visit::Budget},
 };
+use raftmq_plugin_api::{ExtensionsView, NoticeKind};
 use raftmq_store::{
     QueueObserver,
     queues::{Effects, Loss, Message, Options, Path, Queue, SessionId, Target},

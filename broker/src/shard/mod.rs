@@ -57,12 +57,10 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
-    plugin::contract::ExtensionsView,
-};
+use crate::{clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters};
 use parking_lot::{Mutex, MutexGuard};
 use raftmq_mqtt::fanout::Scratch;
+use raftmq_plugin_api::ExtensionsView;
 use sessions::Sessions;
 use std::{
     ops::{Deref, DerefMut},

@@ -26,9 +26,10 @@ mod progress;
 #[cfg(test)]
 mod tests;
 
-use crate::{engine::Engine, plugin::contract::Note};
+use crate::engine::Engine;
 use capacity::Capacity;
 use plan::Plan;
+use raftmq_plugin_api::Note;
 use raftmq_store::{
     Identity,
     segments::{Owner, SegmentError},

@@ -1,9 +1,7 @@
 //! The settings of an RMQTT file by their dotted names. A converter takes each one out, so none is forgotten.
 
-use crate::{
-    convert::report::{Place, Report},
-    plugin::contract::file::{bytes as rmqtt_size, duration as rmqtt_duration, line_of},
-};
+use crate::convert::report::{Place, Report};
+use raftmq_plugin_api::file::{bytes as rmqtt_size, duration as rmqtt_duration, line_of};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},

@@ -5,10 +5,6 @@ use crate::{
     engine::Engine,
     events::count_loss,
     node::local::LocalNode,
-    plugin::contract::{
-        Counters, Host, KnownClient, LocalClient, Message, NodeState, NodeStatus, PublishError,
-        Receipt,
-    },
     shard::{AcceptedSocket, PublishOutcome, event_loop::mailbox::Mail},
 };
 use futures::future::BoxFuture;
@@ -20,8 +16,10 @@ use raftmq_net::{
     listener::Listener,
     transport::{Transport, tls::Named},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
-use raftmq_telemetry::counters::LossReason;
+use raftmq_plugin_api::{
+    Counters, Host, KnownClient, LocalClient, Message, NodeState, NodeStatus, PublishError, Receipt,
+};
+use raftmq_telemetry::{clock::wall_clock_ms, counters::LossReason};
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},

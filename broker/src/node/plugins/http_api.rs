@@ -10,11 +10,11 @@
 //! A non-default value in the node's configuration overrides this file. A new address is opened before the old one is
 //! closed, and requests in flight complete. A reload also rereads the certificate and its key.
 
-use crate::plugin::contract::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use parking_lot::Mutex;
 use raftmq_api::Api;
 use raftmq_config::{HttpConfig, Secret};
 use raftmq_net::listener::open;
+use raftmq_plugin_api::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use raftmq_tls::{Tls, TlsIdentity};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Connects the plugins to this node: the list of all plugins, their [`Host`](crate::plugin::contract::Host), and the
+//! Connects the plugins to this node: the list of all plugins, their [`Host`](raftmq_plugin_api::Host), and the
 //! one plugin that configures the node itself.
 
 #[cfg(test)]
@@ -11,7 +11,8 @@ mod rmqtt_files;
 pub(super) use host::NodeHost;
 pub(super) use http_api::{HttpControl, HttpSettings};
 
-use crate::plugin::{Setup, contract::Plugin};
+use crate::plugin::Setup;
+use raftmq_plugin_api::Plugin;
 use std::sync::Arc;
 
 /// All plugins of a node. Each connector is a crate of its own, and has a line here.

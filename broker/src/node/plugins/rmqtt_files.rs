@@ -2,7 +2,7 @@
 //! forms that RMQTT accepts.
 
 use super::examples::{named, plugins};
-use crate::plugin::contract::ignored_settings;
+use raftmq_plugin_api::ignored_settings;
 use std::collections::BTreeSet;
 
 const FILES: [(&str, &str); 13] = [

@@ -9,9 +9,9 @@
 //! then allows nothing, a deny rule applies with its other fields, and the field is logged. With `node.compatibility =
 //! "rmqtt"`, unknown fields are ignored, as in RMQTT. A client whose rules cannot be parsed is refused.
 
-use crate::plugin::contract::{Action, Options, Permission, Rule, Subject, TopicPattern};
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, topic};
+use raftmq_plugin_api::{Action, Options, Permission, Rule, Subject, TopicPattern};
 use raftmq_telemetry::log_limit::LogLimit;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
@@ -145,7 +145,7 @@ fn pattern(text: &str) -> Result<TopicPattern, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugin::contract::{Access, AccessRequest, AccessRules, Principal, Verdict};
+    use raftmq_plugin_api::{Access, AccessRequest, AccessRules, Principal, Verdict};
     use serde_json::json;
 
     fn read(acl: &Value) -> Result<Vec<Rule>, String> {

@@ -17,14 +17,12 @@
 //! Anonymous clients are passed on. A client whose certificate proves its user name needs no password. If its user is
 //! listed in `superusers`, the correct password still makes it a superuser.
 
-use crate::{
-    passwords::file::{Candidate, Passwords},
-    plugin::contract::{
-        Authenticator, Credentials, Decision, Denial, Extensions, Grant, LoginKind, Mistake,
-        Plugin, Prepared, file,
-    },
-};
+use crate::passwords::file::{Candidate, Passwords};
 use futures::future::BoxFuture;
+use raftmq_plugin_api::{
+    Authenticator, Credentials, Decision, Denial, Extensions, Grant, LoginKind, Mistake, Plugin,
+    Prepared, file,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{

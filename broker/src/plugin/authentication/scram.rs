@@ -10,14 +10,12 @@
 //! The prefix is `raftmq-` because RMQTT has no such plugin. A step costs the server only a few hashes, so it runs on
 //! the shard's thread. The client does the expensive iterations.
 
-use crate::{
-    plugin::contract::{
-        AuthenticationMethod, Denial, Exchange, Extensions, Grant, Mistake, Plugin, Prepared,
-        Proven, Step, file,
-    },
-    scram::{self, Failure, ServerExchange, Users, Verifier},
-};
+use crate::scram::{self, Failure, ServerExchange, Users, Verifier};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use raftmq_plugin_api::{
+    AuthenticationMethod, Denial, Exchange, Extensions, Grant, Mistake, Plugin, Prepared, Proven,
+    Step, file,
+};
 use rand::random;
 use serde::Deserialize;
 use serde_json::{Value, json};

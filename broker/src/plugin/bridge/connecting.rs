@@ -7,7 +7,6 @@ use super::{
     settings::{Direction, Entry},
     two_way::StateTopic,
 };
-use crate::plugin::contract::{Host, LocalClient};
 use raftmq_mqtt::codec::{
     ConnAck, Connect, ConnectProperties, PACKET_SIZE_MAX, Packet, QoS, ReasonCode, UserProperties,
     Version,
@@ -17,6 +16,7 @@ use raftmq_net::{
     engine_settings::EXPIRY_NEVER,
     mqtt_client::{Broken, Wire, reach},
 };
+use raftmq_plugin_api::{Host, LocalClient};
 use std::{
     num::{NonZeroU16, NonZeroU32},
     sync::Arc,

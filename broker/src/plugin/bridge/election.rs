@@ -6,7 +6,7 @@
 //! one claims.
 
 use super::settings::Entry;
-use crate::plugin::contract::{Host, NodeStatus};
+use raftmq_plugin_api::{Host, NodeStatus};
 use std::time::{Duration, Instant};
 
 /// Polling interval for the owner of the local client.

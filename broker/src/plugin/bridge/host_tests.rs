@@ -1,7 +1,7 @@
 //! Tests of the election and of the reports to the node.
 
 use super::{mapping::Unforwarded, tally::Tally, *};
-use crate::plugin::contract::{KnownClient, NodeStatus, TestHost};
+use raftmq_plugin_api::{KnownClient, NodeStatus, TestHost};
 use raftmq_telemetry::counters::LossReason;
 use std::time::Duration;
 use tokio::{

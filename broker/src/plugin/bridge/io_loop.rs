@@ -13,9 +13,9 @@ use super::{
     two_way::{CONNECTED, DISCONNECTED},
     two_way_flow::{self, Relays, Sides},
 };
-use crate::plugin::contract::{Host, NodeStatus};
 use futures::future::BoxFuture;
 use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, Wire};
+use raftmq_plugin_api::{Host, NodeStatus};
 use std::{
     future::pending,
     io,

@@ -1,12 +1,12 @@
 //! The will that the remote broker publishes when an entry's connection is lost.
 
 use super::checks::qos;
-use crate::plugin::contract::file;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use raftmq_mqtt::{
     codec::{Property, QoS, Will, WillProperties},
     topic,
 };
+use raftmq_plugin_api::file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

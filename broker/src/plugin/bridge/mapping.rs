@@ -6,11 +6,11 @@
 //! configurations that would loop over 3.1.1.
 
 use super::settings::{Direction, Entry};
-use crate::plugin::contract::placeholder::filled;
 use raftmq_mqtt::{
     codec::{Property, Publish, QoS},
     topic,
 };
+use raftmq_plugin_api::placeholder::filled;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Placeholder for the original topic in an ingress entry.

@@ -50,11 +50,11 @@ mod tests;
 mod two_way;
 mod two_way_flow;
 
-use crate::plugin::contract::{Extensions, Host, Plugin, Prepared};
 use futures::future::BoxFuture;
 use loop_check::{LoopCheck, LoopSettings};
 use parking_lot::Mutex;
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{Extensions, Host, Plugin, Prepared};
 use serde_json::Value;
 use service::Service;
 use settings::{BridgeSettings, Direction};

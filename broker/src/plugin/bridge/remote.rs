@@ -1,9 +1,9 @@
 //! The remote broker of a bridge: its address, TLS settings and CONNECT parameters.
 
 use super::last_will::{CheckedWill, LastWill};
-use crate::plugin::contract::file;
 use raftmq_mqtt::codec::Version;
 use raftmq_net::mqtt_client::Address;
+use raftmq_plugin_api::file;
 use raftmq_tls::{TlsFiles, tls_config};
 use rustls::{ClientConfig, pki_types::ServerName};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use super::{
     settings::Entry,
     tally::{Role, Tally},
 };
-use crate::plugin::contract::Host;
+use raftmq_plugin_api::Host;
 use std::{
     sync::Arc,
     time::{Duration, Instant},

@@ -5,8 +5,8 @@ use super::{
     settings::{BridgeSettings, Entry},
     tally::Tally,
 };
-use crate::plugin::contract::Host;
 use parking_lot::Mutex;
+use raftmq_plugin_api::Host;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{

@@ -7,10 +7,10 @@ use super::{
     remote::{Link, ProtocolVersion, Remote, V4, V5},
     two_way::{Prefixed, TwoWay, TwoWayTable},
 };
-use crate::plugin::contract::{Mistake, file};
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{codec::QoS, topic::SharedFilter};
 use raftmq_net::{connect_request::RESERVED_PREFIX, engine_settings::BRIDGE_QUEUE_MESSAGES};
+use raftmq_plugin_api::{Mistake, file};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::{

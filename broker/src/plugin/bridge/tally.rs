@@ -1,8 +1,8 @@
 //! The status of an entry: its runner, its connection state, and counts of forwarded and dropped messages.
 
 use super::{mapping::Unforwarded, settings::Entry};
-use crate::plugin::contract::Host;
 use parking_lot::Mutex;
+use raftmq_plugin_api::Host;
 use raftmq_telemetry::counters::LossReason;
 use serde_json::{Value, json};
 use std::sync::{

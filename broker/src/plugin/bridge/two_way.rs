@@ -12,11 +12,11 @@ use super::{
     remote::Remote,
     settings::{Direction, Entry},
 };
-use crate::plugin::contract::file;
 use raftmq_mqtt::{
     codec::{OutgoingPublish, PACKET_SIZE_MAX, QoS, Version, Will, WillProperties},
     topic::{self, SharedFilter},
 };
+use raftmq_plugin_api::file;
 use serde::{Deserialize, Serialize};
 use std::{
     hash::{DefaultHasher, Hash, Hasher},

@@ -1,6 +1,6 @@
 //! Plugins of RMQTT that are part of every node here: they are listed, and cannot be changed.
 
-use crate::plugin::contract::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
+use raftmq_plugin_api::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::net::IpAddr;

@@ -5,7 +5,7 @@ use super::{
     registry::CommandError,
     startup::Deployment,
 };
-use crate::plugin::contract::{Extensions, Plugin, Prepared, file, ignored_settings};
+use raftmq_plugin_api::{Extensions, Plugin, Prepared, file, ignored_settings};
 use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
 
 /// A plugin and the state of its file.

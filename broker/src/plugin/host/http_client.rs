@@ -1,6 +1,6 @@
 //! The HTTP and HTTPS client of plugins. It contacts only the configured servers and keeps secrets out of messages.
 
-use crate::plugin::contract::Mistake;
+use raftmq_plugin_api::Mistake;
 use raftmq_tls::tls_config;
 use reqwest::{
     Client, StatusCode, Url,

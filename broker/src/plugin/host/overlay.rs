@@ -5,8 +5,8 @@
 //! message about such a line names the variable instead. Variables are untyped, so each interpretation is tried until
 //! the plugin accepts one.
 
-use crate::plugin::contract::Prepared;
 use raftmq_config::RmqttVariable;
+use raftmq_plugin_api::Prepared;
 use std::path::Path;
 use toml_edit::{Array, DocumentMut, Item, Table, TableLike, Value};
 
@@ -211,8 +211,8 @@ fn put(table: &mut dyn TableLike, path: &[String], value: Value) -> Result<(), S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugin::contract::Extensions;
-    use crate::plugin::contract::file;
+    use raftmq_plugin_api::Extensions;
+    use raftmq_plugin_api::file;
     use serde::{Deserialize, Serialize};
 
     #[derive(Debug, Default, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use super::{
     startup::{self, Deployment},
     unused_files,
 };
-use crate::plugin::contract::{Extensions, ExtensionsCell, Note, Plugin};
+use raftmq_plugin_api::{Extensions, ExtensionsCell, Note, Plugin};
 use raftmq_proto::v1::{PluginNotice, PluginRow};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::Mutex, time::Instant};

@@ -6,8 +6,8 @@
 //! changes; see [`super::commands`].
 
 use super::commands::{Commands, Configured, Kept};
-use crate::plugin::contract::{Note, Plugin};
 use raftmq_config::RmqttVariable;
+use raftmq_plugin_api::{Note, Plugin};
 use std::{
     fs, io,
     path::{Path, PathBuf},

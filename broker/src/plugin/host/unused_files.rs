@@ -1,6 +1,6 @@
 //! Files in `plugins.dir` that look like a plugin's and that no plugin reads.
 
-use crate::plugin::contract::Note;
+use raftmq_plugin_api::Note;
 use std::{io, path::Path};
 
 /// The prefixes of plugin names.

@@ -6,11 +6,11 @@
 //! ]
 //! ```
 
-use crate::plugin::contract::{AutoSubscription, Extensions, Mistake, Plugin, Prepared, file};
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionOptions, Version},
     topic,
 };
+use raftmq_plugin_api::{AutoSubscription, Extensions, Mistake, Plugin, Prepared, file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -10,7 +10,7 @@
 //! without DISCONNECT. A client cannot evade the count by changing nodes, and the ban applies on all nodes. The number
 //! of tracked clients is bounded. At the limit, disconnects of further clients only increment `not_counted`.
 
-use crate::plugin::contract::{Extensions, FlappingDetector, Mistake, Plugin, Prepared, file};
+use raftmq_plugin_api::{Extensions, FlappingDetector, Mistake, Plugin, Prepared, file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

@@ -6,7 +6,7 @@
 //! retained_message_ttl = "0s"    # "0s" or "": no limit but the message's own
 //! ```
 
-use crate::plugin::contract::{
+use raftmq_plugin_api::{
     Extensions, IgnoredSettings, Mistake, Plugin, Prepared, RetainLimits, file,
 };
 use serde::{Deserialize, Serialize};

@@ -7,9 +7,9 @@
 //! RMQTT's `sticky` gives each publisher a member of its own, which is `hash_clientid` here; ours gives one member all
 //! messages of the group. `node.compatibility = "rmqtt"` gives the word RMQTT's meaning.
 
-use crate::plugin::contract::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use raftmq_config::Compatibility;
 use raftmq_mqtt::share::ShareStrategy;
+use raftmq_plugin_api::{Extensions, IgnoredSettings, Mistake, Plugin, Prepared, file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

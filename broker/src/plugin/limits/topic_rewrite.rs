@@ -9,11 +9,11 @@
 //!
 //! `contract::rewrite` describes which rule applies.
 
-use crate::plugin::contract::{
+use raftmq_mqtt::topic;
+use raftmq_plugin_api::{
     Extensions, IgnoredSettings, Mistake, Plugin, Prepared, RewriteRule, RewriteRules, Rewritten,
     file,
 };
-use raftmq_mqtt::topic;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,6 +1,5 @@
 //! Converts a notice to JSON, with the fields of RMQTT's web hooks. The events of a connection also have its epoch.
 
-use crate::plugin::contract::{Copied, Introduction, KnownClient, Notice, What, worded};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::{Timestamp, tz::TimeZone};
 use raftmq_config::Compatibility;
@@ -8,6 +7,7 @@ use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     publication::Origin,
 };
+use raftmq_plugin_api::{Copied, Introduction, KnownClient, Notice, What, worded};
 use raftmq_proto::v1;
 use raftmq_telemetry::event::EventClient;
 use serde_json::{Map, Value, json};
@@ -230,7 +230,7 @@ fn local_time(at_ms: u64) -> String {
 #[cfg(test)]
 pub(in crate::plugin) mod tests {
     use super::*;
-    use crate::plugin::contract::NoticedMessage;
+    use raftmq_plugin_api::NoticedMessage;
     use std::sync::Arc;
 
     pub(in crate::plugin) fn notice(what: What) -> Notice {

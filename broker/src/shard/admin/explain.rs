@@ -2,7 +2,7 @@
 //! the receiving sessions.
 
 use super::Inspector;
-use crate::plugin::contract::{Access, Judgement};
+use raftmq_plugin_api::{Access, Judgement};
 use std::sync::Arc;
 
 /// A client identifier, and the client's filters that match the message.

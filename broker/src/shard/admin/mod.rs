@@ -14,7 +14,8 @@ use super::{
     publish::route::Routes,
     sessions::{SessionKey, Sessions},
 };
-use crate::{engine::Engine, metrics::counters::ShardCounters, plugin::contract::Extensions};
+use crate::{engine::Engine, metrics::counters::ShardCounters};
+use raftmq_plugin_api::Extensions;
 
 /// Answers queries. It cannot change a session.
 pub(crate) struct Inspector<'s> {

@@ -7,15 +7,13 @@ use super::{
     authorize::{Refusal, refused_by_plugin},
     handshake::receive,
 };
-use crate::{
-    plugin::contract::{AuthenticationMethod, Exchange, Proven, Step},
-    shard::{Shard, ShardRef, connection::reauthenticate::answer, report::reasons},
-};
+use crate::shard::{Shard, ShardRef, connection::reauthenticate::answer, report::reasons};
 use raftmq_mqtt::codec::{self, Packet, ReasonCode, Version};
 use raftmq_net::{
     connect_request::ConnectRequest, connection_memory::ConnectionMemory, listener::Listener,
     transport::Transport,
 };
+use raftmq_plugin_api::{AuthenticationMethod, Exchange, Proven, Step};
 use raftmq_telemetry::counters::Metric;
 use tokio::time::timeout;
 

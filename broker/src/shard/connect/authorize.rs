@@ -6,16 +6,10 @@ use super::{
     bans,
     wait_until_serving::until_closed,
 };
-use crate::{
-    plugin::contract::{
-        AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind, Logins,
-        admits_undecided, decide,
-    },
-    shard::{
-        Shard, ShardRef,
-        connection::reauthenticate::Authentication,
-        policy::{access::ClientIdentity, retain_limits::retain_available},
-    },
+use crate::shard::{
+    Shard, ShardRef,
+    connection::reauthenticate::Authentication,
+    policy::{access::ClientIdentity, retain_limits::retain_available},
 };
 use raftmq_config::Compatibility;
 use raftmq_mqtt::{
@@ -27,8 +21,11 @@ use raftmq_net::{
     engine_settings::EngineSettings,
     listener::Listener,
 };
-use raftmq_telemetry::counters::Metric;
-use raftmq_telemetry::log_limit::LogLimit;
+use raftmq_plugin_api::{
+    AccessRequest, AnonymousClients, Credentials, Decision, Denial, Grant, LoginKind, Logins,
+    admits_undecided, decide,
+};
+use raftmq_telemetry::{counters::Metric, log_limit::LogLimit};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -219,7 +216,7 @@ fn own_client() -> Grant {
     }
 }
 
-/// Asks the login plugins, then the access rules for CONNECT. `plugin::contract::authentication` has the decision
+/// Asks the login plugins, then the access rules for CONNECT. [`LoginKind`] has the decision
 /// table.
 async fn authenticate(
     shard: &ShardRef,

@@ -1,7 +1,6 @@
 //! CONNACK (MQTT 5 §3.2): the values granted to a client, and the node's limits and features.
 
 use super::authorize::Proof;
-use crate::plugin::contract::placeholder;
 use raftmq_mqtt::{
     codec::{ConnAck, ConnAckProperties, Diagnostics, QoS, ReasonCode, UserProperties, Version},
     topic,
@@ -10,6 +9,7 @@ use raftmq_net::{
     connect_request::{BRIDGE_PROPERTY, ConnectRequest},
     engine_settings::EngineSettings,
 };
+use raftmq_plugin_api::placeholder;
 use std::num::{NonZeroU16, NonZeroU32};
 
 /// The inputs for a successful CONNACK.

@@ -3,10 +3,10 @@
 use super::old_connection::read_received_bytes;
 use crate::{
     engine::Engine,
-    plugin::contract::NoticeKind,
     scheduler,
     shard::{Shard, ShardRef, event_loop::mailbox::Mail, proposals},
 };
+use raftmq_plugin_api::NoticeKind;
 use raftmq_proto::v1;
 use std::{sync::atomic::Ordering, time::Duration};
 use tokio::{

@@ -8,7 +8,6 @@ use crate::{
     clock::CoarseClock,
     engine::Engine,
     metrics::counters::ShardCounters,
-    plugin::contract::Extensions,
     shard::{
         Turn,
         connection::state::{Connection, ConnectionId},
@@ -26,6 +25,7 @@ use raftmq_net::{
     listener::{Listener, client_rate::ClientRate},
     transport::Transport,
 };
+use raftmq_plugin_api::Extensions;
 use raftmq_store::table::Epoch;
 use raftmq_telemetry::counters::{Metric, Stat};
 use std::sync::Arc;

@@ -10,12 +10,12 @@ use super::{
 };
 use crate::{
     engine::Engine,
-    plugin::contract::NoticeKind,
     queues::carry_places,
     shard::{Shard, ShardRef, sessions::SessionKey},
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
+use raftmq_plugin_api::NoticeKind;
 use raftmq_store::{
     queues::{Claim, Owner, Record, Records, TABLE_LOG},
     table::Previous,

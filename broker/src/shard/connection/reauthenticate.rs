@@ -3,11 +3,9 @@
 //! It must finish within `mqtt.connect_timeout`. Meanwhile other packets are handled under the previous authentication.
 
 use super::{Reader, packets::Next, state::Connection};
-use crate::{
-    plugin::contract::{Denial, Exchange, Proven, Step},
-    shard::sessions::SessionKey,
-};
+use crate::shard::sessions::SessionKey;
 use raftmq_mqtt::codec::{Auth, ReasonCode};
+use raftmq_plugin_api::{Denial, Exchange, Proven, Step};
 
 /// The state of enhanced authentication on an established connection.
 pub(in crate::shard) struct Authentication {

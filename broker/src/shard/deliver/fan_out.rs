@@ -10,7 +10,6 @@ use super::{
 use crate::{
     ids::shard_of,
     metrics::counters::{self, ShardCounters},
-    plugin::contract::NoticeKind,
     shard::{
         report::plugins::SentCopy,
         sessions::{SessionEntry, SessionKey},
@@ -22,6 +21,7 @@ use raftmq_mqtt::{
     publication::{Origin, Publication},
     session::{Delivery, DropReason, Session, Waiting},
 };
+use raftmq_plugin_api::NoticeKind;
 use raftmq_telemetry::{
     counters::{LossReason, Metric},
     event::EventClient,

@@ -10,16 +10,14 @@ use super::{
     send_queued::Dequeued,
     subscriber::unpacked,
 };
-use crate::{
-    plugin::contract::{NoticeKind, ReadFilter},
-    shard::{connection::state::Connection, records::RecordBuffer, sessions::SessionKey},
-};
+use crate::shard::{connection::state::Connection, records::RecordBuffer, sessions::SessionKey};
 use raftmq_mqtt::{
     codec::QoS,
     fanout::Scratch,
     publication::{Publication, Stored},
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
 };
+use raftmq_plugin_api::{NoticeKind, ReadFilter};
 use raftmq_store::queues::{self, Queue, Queues, Record, Stage};
 
 /// The parts of the shard that one connection needs while it reads its queue.

@@ -40,11 +40,9 @@ use super::{
     report::{Reporter, Reports},
     sessions::{SessionKey, Sessions, memory::Memory},
 };
-use crate::{
-    clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters,
-    plugin::contract::Extensions,
-};
+use crate::{clock::CoarseClock, engine::Engine, ids::ShardId, metrics::counters::ShardCounters};
 use raftmq_mqtt::fanout::Scratch;
+use raftmq_plugin_api::Extensions;
 use share_group_leavers::LeftMembers;
 
 /// Delivers messages. It borrows only the parts below it, so it cannot route, answer a publisher or stage a command.

@@ -5,9 +5,10 @@
 //! [`table_observer`](crate::table_observer)). Only the node where the connection broke proposes the ban.
 
 use super::{Disconnector, end::End};
-use crate::{plugin::contract::BrokenOn, scheduler};
+use crate::scheduler;
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::connect_request;
+use raftmq_plugin_api::BrokenOn;
 use raftmq_store::table::{Ban, BanOf, Outcome};
 use std::{
     sync::Arc,

@@ -19,10 +19,8 @@ use super::{
     deliver::{Deliverer, borrow_deliverer},
     handle::Handle,
 };
-use crate::{
-    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters,
-    plugin::contract::Extensions,
-};
+use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
+use raftmq_plugin_api::Extensions;
 use releases::Releases;
 use std::sync::Arc;
 

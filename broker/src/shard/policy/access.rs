@@ -1,14 +1,13 @@
 //! Applies the plugins' rules to a client: permissions to publish, subscribe and retain, and topic rewriting.
 
 use super::{Policy, retain_limits::NotRetained};
-use crate::plugin::contract::{
+use raftmq_mqtt::codec::{PayloadFormat, Publish, QoS, ReasonCode, Version};
+use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
+use raftmq_plugin_api::{
     Access, AccessRequest, AccessRules, Extensions, Grant, Judgement, PasswordMark, Principal,
     RulesOf, Unmatched, Verdict,
 };
-use raftmq_mqtt::codec::{PayloadFormat, Publish, QoS, ReasonCode, Version};
-use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
-use raftmq_telemetry::counters::Metric;
-use raftmq_telemetry::log_limit::LogLimit;
+use raftmq_telemetry::{counters::Metric, log_limit::LogLimit};
 use std::{
     borrow::Cow,
     net::SocketAddr,

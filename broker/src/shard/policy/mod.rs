@@ -13,8 +13,9 @@ mod reading;
 pub(super) mod retain_limits;
 
 use super::sessions::SessionEntry;
-use crate::{engine::Engine, metrics::counters::ShardCounters, plugin::contract::Extensions};
+use crate::{engine::Engine, metrics::counters::ShardCounters};
 use raftmq_net::engine_settings::EngineSettings;
+use raftmq_plugin_api::Extensions;
 
 /// The rules for one client. It sees no other session, changes only counters, and returns decisions.
 pub(super) struct Policy<'s> {

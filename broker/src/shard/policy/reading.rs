@@ -4,10 +4,8 @@
 //! replicated queues (`publish/route.rs`). The filter outlives the connection for the sake of `mqtt.queue_qos0`. After
 //! a restart or a change of the rules, an offline session has none.
 
-use crate::{
-    plugin::contract::{Extensions, ReadFilter},
-    shard::sessions::SessionEntry,
-};
+use crate::shard::sessions::SessionEntry;
+use raftmq_plugin_api::{Extensions, ReadFilter};
 
 impl SessionEntry {
     /// Builds the filter for the session's present connection, and drops the queued messages that it denies.

@@ -1,11 +1,9 @@
 //! The limits for retained messages.
 
 use super::Policy;
-use crate::{
-    engine::Engine,
-    plugin::contract::{Extensions, RetainLimits},
-};
+use crate::engine::Engine;
 use raftmq_mqtt::{codec::Publish, publication::Publication};
+use raftmq_plugin_api::{Extensions, RetainLimits};
 use raftmq_store::table::TableFull;
 
 /// The encoding overhead of a command that carries a message: numeric fields and length prefixes.

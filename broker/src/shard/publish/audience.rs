@@ -4,7 +4,6 @@
 use crate::{
     engine::Engine,
     ids::{ShardId, shard_of},
-    plugin::contract::Extensions,
     router::{
         ALLOCATION_BYTES, Addressee, Charge, FilterSet, GroupMember, Meter, PendingSubscription,
         ShareGroup, bytes_of,
@@ -14,6 +13,7 @@ use crate::{
         sessions::Sessions,
     },
 };
+use raftmq_plugin_api::Extensions;
 use raftmq_store::table::{FilterId, NodeId, Table};
 use std::sync::{Arc, OnceLock};
 

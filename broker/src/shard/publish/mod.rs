@@ -42,12 +42,10 @@ use super::{
     proposals::{Continuation, Proposals},
     sessions::{SessionEntry, SessionKey},
 };
-use crate::{
-    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters,
-    plugin::contract::Extensions,
-};
+use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
 use parked::Parked;
 use pending_acks::PendingAcks;
+use raftmq_plugin_api::Extensions;
 use raftmq_proto::v1;
 use route::{Route, Routes};
 use std::sync::{Arc, atomic::Ordering};

@@ -4,15 +4,14 @@ use super::audience::{Addressees, Audience, Groups, Lookup, Queued};
 use crate::{
     engine::Engine,
     ids::ShardId,
-    plugin::contract::Extensions,
     router::{Addressee, CacheOwner, Chooser, FilterSet, GroupMember, ShareGroup, TopicCache},
     shard::{
         deliver::{Deliverer, subscriber::OwnSubscriber},
         sessions::{SessionKey, Sessions},
     },
 };
-use raftmq_mqtt::budget::Part;
-use raftmq_mqtt::publication::Publication;
+use raftmq_mqtt::{budget::Part, publication::Publication};
+use raftmq_plugin_api::Extensions;
 use std::{
     ops::Deref,
     sync::{

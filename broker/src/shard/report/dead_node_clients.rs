@@ -8,10 +8,10 @@
 use super::Reporter;
 use crate::{
     engine::Engine,
-    plugin::contract::{Notice, NoticeKind, What},
     scheduler,
     shard::{Shard, ShardRef},
 };
+use raftmq_plugin_api::{Notice, NoticeKind, What};
 use raftmq_telemetry::event::{Event, EventClient, EventKind};
 use std::{
     collections::BTreeMap,

@@ -18,8 +18,8 @@ use super::{Shard, output::Output, sessions::Sessions};
 use crate::{
     clock::CoarseClock,
     events::{DropTally, EventSink, LossTally},
-    plugin::contract::{Extensions, Notice},
 };
+use raftmq_plugin_api::{Extensions, Notice};
 use std::sync::Arc;
 
 /// The events that the shard has collected and not yet passed on.

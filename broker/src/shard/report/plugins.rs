@@ -7,12 +7,9 @@ use super::{
     Reporter,
     tail::{drop_name, named},
 };
-use crate::{
-    plugin::contract::{Copied, Introduction, Notice, NoticeKind, NoticedMessage, What},
-    shard::{
-        connection::state::Connection,
-        sessions::{SessionEntry, SessionKey},
-    },
+use crate::shard::{
+    connection::state::Connection,
+    sessions::{SessionEntry, SessionKey},
 };
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, SubscriptionIdentifier, SubscriptionOptions},
@@ -21,6 +18,7 @@ use raftmq_mqtt::{
     topic,
 };
 use raftmq_net::connect_request::ConnectRequest;
+use raftmq_plugin_api::{Copied, Introduction, Notice, NoticeKind, NoticedMessage, What};
 use raftmq_proto::v1;
 use raftmq_telemetry::event::EventClient;
 use std::{net::SocketAddr, sync::Arc};

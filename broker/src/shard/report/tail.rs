@@ -6,13 +6,13 @@ use super::{Reporter, Reports};
 use crate::{
     events::DropTally,
     metrics::counters::loss_reason,
-    plugin::contract::{NoticeKind, What},
     shard::{connection::state::Connection, sessions::SessionKey},
 };
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     session::DropReason,
 };
+use raftmq_plugin_api::{NoticeKind, What};
 use raftmq_proto::v1;
 use raftmq_telemetry::{
     counters::LossReason,
@@ -284,8 +284,8 @@ pub(in crate::shard) fn drop_name(reason: DropReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::{super::reasons, *};
-    use crate::plugin::contract::worded;
     use raftmq_config::Compatibility;
+    use raftmq_plugin_api::worded;
 
     #[test]
     fn reasons_map_to_their_rmqtt_names() {

@@ -8,10 +8,11 @@ use super::{
     deliver::{cursor::Cursor, retained::Replay},
     report::gauges::{self, Held, Load},
 };
-use crate::{ids::publisher_key, plugin::contract::ReadFilter};
+use crate::ids::publisher_key;
 use memory::Weight;
 use ownership::{ClaimInFlight, Ownership};
 use raftmq_mqtt::session::{OutboundLimits, Session};
+use raftmq_plugin_api::ReadFilter;
 use raftmq_store::table::SessionId;
 use rustc_hash::FxHashMap;
 use std::{cell::OnceCell, sync::Arc};

@@ -30,10 +30,8 @@ use super::{
     proposals::{Continuation, Proposals},
     sessions::SessionKey,
 };
-use crate::{
-    clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters,
-    plugin::contract::Extensions,
-};
+use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
+use raftmq_plugin_api::Extensions;
 use raftmq_proto::v1;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Plugins that refuse requests by their topic.
 
 use super::rig::*;
-use crate::plugin::contract::{
+use raftmq_plugin_api::{
     AccessRequest, AccessRules, Action, Extensions, Judgement, Options, Permission, Principal,
     Rule, Subject, TopicGuard, TopicPattern,
 };

@@ -1,7 +1,7 @@
 //! Queries of the HTTP API, gauges, and plugins that change while the node runs.
 
 use super::rig::*;
-use crate::plugin::contract::{Extensions, RewriteRule, RewriteRules, Rewritten};
+use raftmq_plugin_api::{Extensions, RewriteRule, RewriteRules, Rewritten};
 use raftmq_telemetry::counters::Stat;
 
 /// Plugins that only rewrite `old` to `new`.

@@ -2,7 +2,6 @@
 
 use super::rig::*;
 use crate::{
-    plugin::contract::Extensions,
     scheduler,
     shard::{
         Turn,
@@ -15,6 +14,7 @@ use crate::{
 };
 use raftmq_config::ByteCount;
 use raftmq_mqtt::{codec::QoS, publication::Publication};
+use raftmq_plugin_api::Extensions;
 use std::{
     sync::{Arc, Barrier},
     time::{Duration, Instant},

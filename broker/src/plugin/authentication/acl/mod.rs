@@ -25,11 +25,11 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
-use crate::plugin::contract::{
+use raftmq_config::Compatibility;
+use raftmq_plugin_api::{
     AccessRules, Action, Extensions, IgnoredSettings, Permission, Plugin, Prepared, Rule,
     RuleIndex, Subject, TopicPattern, Unmatched, file,
 };
-use raftmq_config::Compatibility;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

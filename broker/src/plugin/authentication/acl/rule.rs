@@ -1,10 +1,8 @@
 //! Parses one rule: `["allow" or "deny", subject, action, [topics]]`.
 
-use crate::plugin::contract::{
-    Action, Options, PasswordMark, Permission, Rule, Subject, TopicPattern,
-};
 use ipnet::IpNet;
 use raftmq_mqtt::topic;
+use raftmq_plugin_api::{Action, Options, PasswordMark, Permission, Rule, Subject, TopicPattern};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 

@@ -1,7 +1,7 @@
 //! Tests of rule files, with and without RMQTT compatibility.
 
 use super::*;
-use crate::plugin::contract::{
+use raftmq_plugin_api::{
     Access, Decision, LoginKind, Logins, PasswordMark, Principal, ReadFilter, Verdict,
 };
 

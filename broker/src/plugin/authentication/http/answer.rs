@@ -14,11 +14,9 @@
 //!
 //! After an error, `deny_if_error` decides whether the client is refused.
 
-use crate::plugin::{
-    authentication::granted_rules,
-    contract::{Denial, Rule},
-};
+use crate::plugin::authentication::granted_rules;
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{Denial, Rule};
 use reqwest::{
     StatusCode,
     header::{HeaderMap, HeaderValue},

@@ -15,17 +15,15 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-use crate::plugin::{
-    contract::{
-        AUTHENTICATION_TIME_MAX, AccessRules, AnonymousClients, Authenticator, Credentials,
-        Decision, Denial, Extensions, Grant, IgnoredSettings, Mistake, Plugin, Prepared, file,
-    },
-    host::http_client::without_values,
-};
+use crate::plugin::host::http_client::without_values;
 use answer::{Allowed, Answer, Reader};
 use futures::future::BoxFuture;
 use health::Health;
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{
+    AUTHENTICATION_TIME_MAX, AccessRules, AnonymousClients, Authenticator, Credentials, Decision,
+    Denial, Extensions, Grant, IgnoredSettings, Mistake, Plugin, Prepared, file,
+};
 use request::{Asker, RequestSettings};
 use serde::Deserialize;
 use serde_json::{Value, json};

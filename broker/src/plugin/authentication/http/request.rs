@@ -1,9 +1,9 @@
 //! Builds the HTTP request that authenticates a client.
 
-use crate::plugin::{
-    contract::{Credentials, Mistake, placeholder},
-    host::http_client::{self, Connections, Trust, read_headers, shown_url, without_values},
+use crate::plugin::host::http_client::{
+    self, Connections, Trust, read_headers, shown_url, without_values,
 };
+use raftmq_plugin_api::{Credentials, Mistake, placeholder};
 use reqwest::{Client, RequestBuilder, Url, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Tests against a mock HTTP server.
 
 use super::*;
-use crate::plugin::contract::LoginKind;
+use raftmq_plugin_api::LoginKind;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -109,7 +109,7 @@ fn prepare(settings: &str) -> Result<Extensions, String> {
 
 async fn decide(settings: &str) -> Decision {
     let extensions = prepare(settings).expect("good settings");
-    crate::plugin::contract::decide(&extensions.authenticators, credentials()).await
+    raftmq_plugin_api::decide(&extensions.authenticators, credentials()).await
 }
 
 fn is_unavailable(decision: &Decision) -> bool {
@@ -212,7 +212,7 @@ async fn a_failing_server_is_reported_until_it_responds() {
     assert_eq!(prepared.trouble(), None);
     let mut extensions = Extensions::default();
     prepared.extend(&mut extensions);
-    crate::plugin::contract::decide(&extensions.authenticators, credentials()).await;
+    raftmq_plugin_api::decide(&extensions.authenticators, credentials()).await;
     let trouble = prepared.trouble().expect("trouble");
     assert!(
         trouble.contains(&broken.url) && trouble.contains("500"),
@@ -248,7 +248,7 @@ async fn a_client_that_gets_no_request_permit_in_time_is_refused() {
         silent.url
     );
     let extensions = prepare(&settings).expect("good settings");
-    let one = || crate::plugin::contract::decide(&extensions.authenticators, credentials());
+    let one = || raftmq_plugin_api::decide(&extensions.authenticators, credentials());
     let decisions = futures::future::join_all((0..=REQUESTS_MAX).map(|_| one())).await;
     let unavailable = decisions.iter().filter(|d| is_unavailable(d)).count();
     assert_eq!(unavailable, 1);

@@ -1,7 +1,7 @@
 //! Validates the claims of a token.
 
-use crate::plugin::contract::{Credentials, Mistake, placeholder};
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{Credentials, Mistake, placeholder};
 use serde_json::{Map, Value};
 use std::{
     collections::BTreeMap,

@@ -11,16 +11,14 @@ mod claims;
 mod test_keys;
 mod token;
 
-use crate::plugin::{
-    authentication::granted_rules,
-    contract::{
-        AccessRules, Authenticator, Credentials, Decision, Denial, Extensions, Grant,
-        IgnoredSettings, LoginKind, Mistake, Plugin, Prepared, file,
-    },
-};
+use crate::plugin::authentication::granted_rules;
 use claims::Expectations;
 use futures::future::BoxFuture;
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{
+    AccessRules, Authenticator, Credentials, Decision, Denial, Extensions, Grant, IgnoredSettings,
+    LoginKind, Mistake, Plugin, Prepared, file,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::{
@@ -292,8 +290,8 @@ impl TokenChecker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugin::contract::{Access, Principal, Verdict};
     use jsonwebtoken::{EncodingKey, Header, encode};
+    use raftmq_plugin_api::{Access, Principal, Verdict};
     use std::time::Duration;
 
     pub(in crate::plugin) fn credentials(
@@ -332,7 +330,7 @@ mod tests {
         let prepared = plugin.prepare(&text).expect("good settings");
         let mut extensions = Extensions::default();
         prepared.extend(&mut extensions);
-        crate::plugin::contract::decide(&extensions.authenticators, credentials).await
+        raftmq_plugin_api::decide(&extensions.authenticators, credentials).await
     }
 
     async fn granted(settings: &str, claims: &Value) -> Grant {

@@ -16,13 +16,13 @@ mod settings;
 mod tests;
 mod topics;
 
-use crate::plugin::contract::{
-    Extensions, Host, IgnoredSettings, Inbox, InboxLimits, Interest, Notice,
-    NoticeKind, NoticeListener, Plugin, Prepared,
-};
 use parking_lot::Mutex;
 use publisher::{Publisher, Tally};
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{
+    Extensions, Host, IgnoredSettings, Inbox, InboxLimits, Interest, Notice,
+    NoticeKind, NoticeListener, Plugin, Prepared,
+};
 use serde_json::{Value, json};
 use settings::SysTopicSettings;
 use std::{

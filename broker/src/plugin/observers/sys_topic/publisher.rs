@@ -1,12 +1,10 @@
 //! The task that publishes the events queued by the shards and, periodically, the node's state.
 
 use super::{settings::SysTopicSettings, topics};
-use crate::plugin::{
-    contract::{Host, Inbox, Message, NodeStatus, Notice, PublishError, Receipt},
-    observers::event_json,
-};
+use crate::plugin::observers::event_json;
 use futures::FutureExt;
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{Host, Inbox, Message, NodeStatus, Notice, PublishError, Receipt};
 use serde_json::json;
 use std::{
     collections::VecDeque,

@@ -1,7 +1,7 @@
 //! `rmqtt-sys-topic.toml`.
 
-use crate::plugin::contract::{IgnoredSettings, Mistake, file};
 use raftmq_mqtt::codec::QoS;
+use raftmq_plugin_api::{IgnoredSettings, Mistake, file};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;

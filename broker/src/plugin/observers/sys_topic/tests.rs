@@ -1,11 +1,9 @@
 //! Tests of the messages that the plugin publishes.
 
 use super::*;
-use crate::plugin::{
-    contract::{PublishedMessage, TestHost, What},
-    observers::event_json::tests::notice,
-};
+use crate::plugin::observers::event_json::tests::notice;
 use raftmq_mqtt::codec::QoS;
+use raftmq_plugin_api::{PublishedMessage, TestHost, What};
 
 fn begin(host: &Arc<TestHost>) -> Box<dyn Prepared> {
     let plugin = SysTopic::new(host.clone(), Compatibility::Off);

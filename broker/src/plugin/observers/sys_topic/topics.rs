@@ -1,6 +1,6 @@
 //! The names of the `$SYS` topics, which are RMQTT's.
 
-use crate::plugin::contract::NoticeKind;
+use raftmq_plugin_api::NoticeKind;
 use std::borrow::Cow;
 
 /// The nodes of the cluster.

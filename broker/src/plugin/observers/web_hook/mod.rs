@@ -23,12 +23,12 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::plugin::contract::{
-    Extensions, Host, Interest, Notice, NoticeListener, Plugin, Prepared,
-};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{
+    Extensions, Host, Interest, Notice, NoticeListener, Plugin, Prepared,
+};
 use rules::RuleSet;
 use sending::Sending;
 use serde_json::Value;

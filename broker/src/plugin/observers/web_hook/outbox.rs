@@ -5,9 +5,10 @@
 //! is sent or its retries run out.
 
 use super::rules::Target;
-use crate::plugin::{contract::InboxLimits, host::http_client};
+use crate::plugin::host::http_client;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use raftmq_plugin_api::InboxLimits;
 use serde_json::{Value, json};
 use std::{
     collections::VecDeque,

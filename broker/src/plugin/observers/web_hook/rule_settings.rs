@@ -1,12 +1,10 @@
 //! The rules of `rmqtt-web-hook.toml`, as they are written.
 
 use super::rules::{Rule, Target};
-use crate::plugin::{
-    contract::{NoticeKind, file},
-    host::http_client,
-};
+use crate::plugin::host::http_client;
 use raftmq_config::Compatibility;
 use raftmq_mqtt::topic;
+use raftmq_plugin_api::{NoticeKind, file};
 use reqwest::Url;
 use serde::{
     Deserialize, Deserializer,

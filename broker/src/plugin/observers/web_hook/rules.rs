@@ -1,11 +1,9 @@
 //! The rules that route events to URLs.
 
 use super::rule_settings::Method;
-use crate::plugin::{
-    contract::{Interest, Notice, NoticeKind},
-    host::http_client,
-};
+use crate::plugin::host::http_client;
 use raftmq_mqtt::topic;
+use raftmq_plugin_api::{Interest, Notice, NoticeKind};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -99,11 +97,9 @@ impl RuleSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugin::{
-        contract::What,
-        observers::event_json::tests::{copied, notice},
-    };
+    use crate::plugin::observers::event_json::tests::{copied, notice};
     use raftmq_mqtt::publication::Origin;
+    use raftmq_plugin_api::What;
 
     #[test]
     fn system_messages_are_reported_only_if_a_rule_asks_for_them() {

@@ -7,13 +7,11 @@ use super::{
     sending::{Sending, empty_lane},
     settings::WebHookSettings,
 };
-use crate::plugin::{
-    contract::{Host, Inbox, InboxLimits, Notice},
-    observers::event_json,
-};
+use crate::plugin::observers::event_json;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_config::Compatibility;
+use raftmq_plugin_api::{Host, Inbox, InboxLimits, Notice};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

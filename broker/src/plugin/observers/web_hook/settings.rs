@@ -4,11 +4,9 @@ use super::{
     rule_settings::{Common, Reading, Rules, place},
     rules::RuleSet,
 };
-use crate::plugin::{
-    contract::{InboxLimits, Mistake, NoticeKind, file},
-    host::http_client::{self, Trust},
-};
+use crate::plugin::host::http_client::{self, Trust};
 use raftmq_config::{Compatibility, hint};
+use raftmq_plugin_api::{InboxLimits, Mistake, NoticeKind, file};
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::{Value, json};

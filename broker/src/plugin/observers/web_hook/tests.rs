@@ -1,10 +1,8 @@
 //! Tests against a mock HTTP server.
 
 use super::*;
-use crate::plugin::{
-    contract::{KnownClient, TestHost, What},
-    observers::event_json::tests::{copied, notice},
-};
+use crate::plugin::observers::event_json::tests::{copied, notice};
+use raftmq_plugin_api::{KnownClient, TestHost, What};
 use std::{
     sync::atomic::{AtomicU16, Ordering::SeqCst},
     time::Duration,

@@ -1,23 +1,6 @@
-//! Decides which clients are admitted. The broker classifies a client once ([`LoginKind`]) before it calls a plugin:
-//!
-//! | client | login plugins | rules for `"connect"` | when none has decided |
-//! | --- | --- | --- | --- |
-//! | certified: a certificate has proved its user name | are called, and require no password | apply | admitted |
-//! | anonymous: no user name, or an empty one | may identify it by other means | apply | depends on `mqtt.allow_anonymous` |
-//! | named: it sends a user name | must admit it | apply; with login plugins, only rules that check a password or address admit it | refused, or admitted if there are no login plugins |
-//!
-//! Login plugins are called in the order of their names until one decides: `rmqtt-auth-file`, `rmqtt-auth-http`,
-//! `rmqtt-auth-jwt`. A plugin passes on a client that it does not know: the user is not in the file and `unknown_users`
-//! is `ignore`, the server responds `ignore`, or there is no token. The rules for `"connect"` (`AccessRules::decide`)
-//! come last.
-//!
-//! Enhanced authentication (`raftmq-auth-scram`) proves a user name by itself and skips these steps. The plugin still
-//! counts as a login plugin, because a client that does not use it has not proved its name.
-//!
-//! With `node.compatibility = "rmqtt"`, anonymous clients skip the login plugins while `mqtt.allow_anonymous` is on. In
-//! that mode, any matching allow rule admits a named client that all login plugins have passed on.
+//! Decides which clients are admitted. [`LoginKind`] has the rules.
 
-use crate::plugin::contract::{AccessRules, Extensions, Note};
+use crate::{AccessRules, Extensions, Note};
 use futures::future::BoxFuture;
 use std::{
     net::SocketAddr,
@@ -25,7 +8,24 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// How a client identifies itself.
+/// How a client identifies itself. The broker classifies a client once, before it calls a plugin:
+///
+/// | client | login plugins | rules for `"connect"` | when none has decided |
+/// | --- | --- | --- | --- |
+/// | certified: a certificate has proved its user name | are called, and require no password | apply | admitted |
+/// | anonymous: no user name, or an empty one | may identify it by other means | apply | depends on `mqtt.allow_anonymous` |
+/// | named: it sends a user name | must admit it | apply; with login plugins, only rules that check a password or address admit it | refused, or admitted if there are no login plugins |
+///
+/// Login plugins are called in the order of their names until one decides: `rmqtt-auth-file`, `rmqtt-auth-http`,
+/// `rmqtt-auth-jwt`. A plugin passes on a client that it does not know: the user is not in the file and `unknown_users`
+/// is `ignore`, the server responds `ignore`, or there is no token. The rules for `"connect"` (`AccessRules::decide`)
+/// come last.
+///
+/// Enhanced authentication (`raftmq-auth-scram`) proves a user name by itself and skips these steps. The plugin still
+/// counts as a login plugin, because a client that does not use it has not proved its name.
+///
+/// With `node.compatibility = "rmqtt"`, anonymous clients skip the login plugins while `mqtt.allow_anonymous` is on. In
+/// that mode, any matching allow rule admits a named client that all login plugins have passed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoginKind {
     /// A verified certificate names its user.

@@ -2,7 +2,7 @@
 //! delivery only matches a few topic filters. A client with many such rules uses the shared index instead.
 
 use super::{Access, AccessRules, Action, PasswordMark, Permission, Principal, Rule, TopicPattern};
-use crate::plugin::contract::placeholder::{self, Placed};
+use crate::placeholder::{self, Placed};
 use raftmq_mqtt::topic;
 use raftmq_proto::v1::ClientAttributes;
 use std::{

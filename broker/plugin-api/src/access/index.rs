@@ -2,7 +2,7 @@
 //! clients and topics. The index may name a rule that does not apply, but never misses one.
 
 use super::{Access, AccessRules, Permission, Principal, Rule, TopicPattern};
-use crate::plugin::contract::placeholder;
+use crate::placeholder;
 use raftmq_mqtt::topic::FilterTree;
 use rustc_hash::FxHashMap;
 use std::{borrow::Cow, sync::Arc};

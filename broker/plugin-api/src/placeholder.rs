@@ -23,7 +23,7 @@ const UNKNOWN: &str = "\0";
 pub enum Placed<'t> {
     /// All levels are known.
     Known(Cow<'t, str>),
-    /// Some levels are [`UNKNOWN`].
+    /// Some levels are unknown. Each of them is the character U+0000.
     Unknown(String),
 }
 

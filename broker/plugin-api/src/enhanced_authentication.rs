@@ -3,7 +3,7 @@
 //! A method is selected by name, and owns all state of its exchanges. It runs on the runtime of a shard, so each step
 //! must be fast.
 
-use crate::plugin::contract::{Denial, Grant};
+use crate::{Denial, Grant};
 
 /// A method that plugins offer.
 pub trait AuthenticationMethod: Send + Sync {

@@ -20,7 +20,7 @@ pub use read_filter::ReadFilter;
 pub use request::{Access, AccessRequest, Options};
 
 use super::placeholder::{self, Placed, Wildcards};
-use crate::plugin::contract::{Decision, Denial, Grant, LoginKind, Logins};
+use crate::{Decision, Denial, Grant, LoginKind, Logins};
 use ipnet::IpNet;
 use raftmq_mqtt::topic;
 use sha2::{Digest, Sha256};
