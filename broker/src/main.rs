@@ -5,9 +5,10 @@ use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
     convert, ctl, dev, health, logging,
     node::{self, Node},
-    passwords, startup, verify,
+    startup, verify,
 };
 use raftmq_config as config;
+use raftmq_plugins::passwords;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 

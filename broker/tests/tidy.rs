@@ -152,15 +152,14 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     ),
     // An authentication is decided by its messages alone.
     (
-        "broker/src/scram",
+        "broker/plugins/src/scram",
         &[
             "tokio",
             "rand::",
             "std::time",
             "SystemTime",
             "raftmq_mqtt",
-            "crate::plugin",
-            "crate::shard",
+            "raftmq_plugin_api",
         ],
     ),
     // Routing reads only from memory and never waits.

@@ -22,12 +22,11 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::cluster_ca;
-use crate::passwords;
-use crate::{dev, health, stopped};
+use crate::{cluster_ca, dev, health, stopped};
 pub use flags::ConfigArgs;
 pub use manual::Manual;
 use raftmq_config::{self as config, Loaded, Sources};
+use raftmq_plugins::passwords;
 pub use refusal::Refusal;
 
 /// The action that the command line requests.

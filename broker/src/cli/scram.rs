@@ -1,11 +1,11 @@
 //! `raftmq scram NAME`: makes a user's line for the plugin raftmq-auth-scram.
 
 use super::{Job, PASSWORD_HELP, Refusal};
-use crate::{
+use clap::Args;
+use raftmq_plugins::{
     passwords::prompt,
     scram::{ITERATIONS_DEFAULT, Verifier, prepared},
 };
-use clap::Args;
 use rand::random;
 
 /// Bytes of a new salt.

@@ -1,7 +1,8 @@
 //! Creates the data directory and checks this process's access to it. The check changes nothing, so it is safe while
 //! another process uses the directory.
 
-use crate::{plugin, upgrade};
+use crate::upgrade;
+use raftmq_plugins::COMMANDS_FILE;
 use rustix::fs::{Access, access};
 use std::{
     fmt,
@@ -18,7 +19,7 @@ const OURS: [&str; 9] = [
     "identity",
     "lock",
     "log",
-    plugin::COMMANDS_FILE,
+    COMMANDS_FILE,
     "raft",
     upgrade::JOURNAL_DIR,
     "snapshots",

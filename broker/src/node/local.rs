@@ -3,13 +3,7 @@
 mod clients;
 
 use super::{drain, member_status::Posture, plugins::HttpControl, sampling::Sampler, vitals};
-use crate::{
-    admin,
-    engine::Engine,
-    events::Terms,
-    plugin::{Command, CommandError, PluginRegistry},
-    shard::SubscribeRefusal,
-};
+use crate::{admin, engine::Engine, events::Terms, shard::SubscribeRefusal};
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
 use raftmq_api::{
@@ -22,6 +16,7 @@ use raftmq_api::{
 };
 use raftmq_config::Config;
 use raftmq_mqtt::codec::QoS;
+use raftmq_plugins::{Command, CommandError, PluginRegistry};
 use raftmq_telemetry::{
     counters::{FINE_MS, History, Metric, Metrics, Sample, Stats},
     event::EventFilter,

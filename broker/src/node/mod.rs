@@ -34,8 +34,9 @@ mod start_error;
 mod stop;
 mod vitals;
 
-use crate::{engine::Engine, plugin::PluginRegistry, shard::ShardThreads};
+use crate::{engine::Engine, shard::ShardThreads};
 use raftmq_api::Phase;
+use raftmq_plugins::PluginRegistry;
 use raftmq_store::Readiness;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 use tokio::{sync::watch, task::JoinHandle};

@@ -8,15 +8,11 @@ use super::{
     plugins::{HttpControl, NodeHost},
     start_error::StartError,
 };
-use crate::{
-    cluster_port::ClusterPort,
-    link,
-    plugin::{Deployment, PluginRegistry, Setup},
-    upgrade,
-};
+use crate::{cluster_port::ClusterPort, link, upgrade};
 use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
 use raftmq_net::listener::{self, Listener};
 use raftmq_plugin_api::{Note, note_on_anonymous};
+use raftmq_plugins::{Deployment, PluginRegistry, Setup};
 use raftmq_proto::versions::Spoken;
 use raftmq_store::{Dialer, Identity, Limits, OpenError, Peer, Store, StoreConfig, Timing};
 use raftmq_tls::Tls;

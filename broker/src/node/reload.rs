@@ -1,8 +1,8 @@
 //! Handles SIGHUP: reloads the files that can change while a node runs.
 
 use super::Node;
-use crate::plugin::Command;
 use raftmq_api::node::PluginNoticeKind;
+use raftmq_plugins::Command;
 
 impl Node {
     /// Reloads the files of active plugins, the password files that they name, and the certificates. An invalid file is

@@ -46,7 +46,7 @@ const FORMATS: [(&str, &str, &str); 10] = [
     ),
     (
         "plugin_commands",
-        "broker/src/plugin/host/commands.rs",
+        "broker/plugins/src/loader/commands.rs",
         r"const FORMAT_VERSION: u32 = ",
     ),
     (

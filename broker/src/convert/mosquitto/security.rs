@@ -11,16 +11,14 @@ use super::{
     syntax::Line,
     tls::Identity,
 };
-use crate::{
-    convert::{
-        document::Value,
-        plan::Plan,
-        report::{Place, Report},
-        source,
-    },
-    passwords::file::Passwords,
+use crate::convert::{
+    document::Value,
+    plan::Plan,
+    report::{Place, Report},
+    source,
 };
 use raftmq_config::quoted;
+use raftmq_plugins::passwords::Passwords;
 use std::path::Path;
 
 const LOGINS: &str = "rmqtt-auth-file";

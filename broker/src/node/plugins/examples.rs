@@ -1,9 +1,9 @@
 //! Tests that every plugin has a valid example file, and that errors in files are reported.
 
 use super::{HttpControl, all};
-use crate::plugin::Setup;
 use raftmq_config::{Compatibility, HttpConfig};
 use raftmq_plugin_api::{AnonymousClients, Plugin, TestHost};
+use raftmq_plugins::Setup;
 use std::{collections::BTreeSet, path::Path};
 
 fn folder() -> std::path::PathBuf {

@@ -11,14 +11,14 @@ mod rmqtt_files;
 pub(super) use host::NodeHost;
 pub(super) use http_api::{HttpControl, HttpSettings};
 
-use crate::plugin::Setup;
 use raftmq_plugin_api::Plugin;
+use raftmq_plugins::Setup;
 use std::sync::Arc;
 
 /// All plugins of a node. Each connector is a crate of its own, and has a line here.
 pub(super) fn all(setup: &Setup, http: Arc<HttpControl>) -> Vec<Box<dyn Plugin>> {
-    let mut plugins = crate::plugin::all(setup);
-    plugins.extend(crate::plugin::bridge::plugins(
+    let mut plugins = raftmq_plugins::all(setup);
+    plugins.extend(raftmq_connector_mqtt::plugins(
         &setup.host,
         setup.compatibility,
     ));

@@ -1,0 +1,158 @@
+//! `rmqtt-bridge-ingress-mqtt` and `rmqtt-bridge-egress-mqtt`: messages from another broker, and to one.
+//!
+//! ```text
+//!   egress:   local node ── persistent session, not acknowledged yet ──▶ relay ── PUBLISH ──▶ remote broker
+//!   ingress:  local node ◀── PUBLISH ── relay ◀── persistent session, not acknowledged yet ── remote broker
+//! ```
+//!
+//! Each entry of the file is a pair of clients: an in-process client of the local node, and a client of the remote
+//! broker. The bridge acknowledges a message to the source only after the target has acknowledged it. It therefore
+//! stores nothing: queued messages stay in the persistent session at the source, and the in-flight window bounds the
+//! memory. After a failure, a message may be duplicated but is never lost.
+//!
+//! **One runner in the cluster.** Every node with the plugin loaded is a candidate. The node on which the entry's local
+//! client is connected runs the entry. The replicated table records that node, and the claim of the client identifier
+//! decides between candidates (see `election`). These identifiers are reserved for bridges.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `settings`, `entries`, `checks`, `remote`, `last_will` | parse and validate the files |
+//! | `two_way`, `two_way_flow` | both directions over one connection |
+//! | `findings` | warnings about valid files |
+//! | `loop_check` | detects configurations that loop |
+//! | `mapping` | maps topic, QoS and RETAIN, and adds marks against loops |
+//! | `relay` | messages in flight and their acknowledgements, without socket or clock |
+//! | `connecting` | CONNECT and CONNACK |
+//! | `election` | elects the node that runs an entry |
+//! | `runner`, `io_loop` | the task of an entry |
+//! | `service` | runs all tasks on a dedicated thread |
+//! | `tally` | status and counters of an entry |
+
+mod checks;
+mod connecting;
+mod election;
+mod entries;
+mod findings;
+#[cfg(test)]
+mod host_tests;
+mod io_loop;
+mod last_will;
+mod loop_check;
+mod mapping;
+mod relay;
+mod remote;
+mod runner;
+mod service;
+mod settings;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod two_way;
+mod two_way_flow;
+
+use futures::future::BoxFuture;
+use loop_check::{LoopCheck, LoopSettings};
+use parking_lot::Mutex;
+use raftmq_config::Compatibility;
+use raftmq_plugin_api::{Extensions, Host, Plugin, Prepared};
+use serde_json::Value;
+use service::Service;
+use settings::{BridgeSettings, Direction};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// One of the two plugins.
+struct Bridge {
+    direction: Direction,
+    compatibility: Compatibility,
+    host: Arc<dyn Host>,
+    loop_check: Arc<LoopCheck>,
+    /// Created by the first `prepare` and kept across reloads.
+    service: Mutex<Option<Arc<Service>>>,
+}
+
+/// Creates the egress plugin and the ingress plugin. Each checks its settings against the other's for loops.
+pub fn plugins(host: &Arc<dyn Host>, compatibility: Compatibility) -> [Box<dyn Plugin>; 2] {
+    let loop_check = Arc::new(LoopCheck::default());
+    [Direction::Egress, Direction::Ingress].map(|direction| -> Box<dyn Plugin> {
+        Box::new(Bridge {
+            direction,
+            compatibility,
+            host: host.clone(),
+            loop_check: loop_check.clone(),
+            service: Mutex::new(None),
+        })
+    })
+}
+
+struct PreparedBridge {
+    service: Arc<Service>,
+    settings: BridgeSettings,
+    loop_settings: Arc<LoopSettings>,
+}
+
+impl Plugin for Bridge {
+    fn name(&self) -> &'static str {
+        self.direction.plugin_name()
+    }
+
+    fn description(&self) -> &'static str {
+        match self.direction {
+            Direction::Ingress => "Messages of other brokers are published here",
+            Direction::Egress => "Messages are published to other brokers",
+        }
+    }
+
+    fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
+        let settings = BridgeSettings::read(self.direction, self.compatibility, text)?;
+        let loop_settings = self
+            .loop_check
+            .set_loop_settings(self.direction, &settings)?;
+        let mut service = self.service.lock();
+        let made = || Arc::new(Service::new(self.host.clone()));
+        Ok(Box::new(PreparedBridge {
+            service: service.get_or_insert_with(made).clone(),
+            settings,
+            loop_settings,
+        }))
+    }
+}
+
+impl Prepared for PreparedBridge {
+    fn config(&self) -> Value {
+        self.settings.shown.clone()
+    }
+
+    fn attributes(&self) -> Value {
+        self.service.shown()
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        self.settings.findings.remarks()
+    }
+
+    fn differences(&self) -> Vec<String> {
+        self.settings.findings.differences()
+    }
+
+    fn trouble(&self) -> Option<String> {
+        self.service.trouble()
+    }
+
+    fn extend(&self, _: &mut Extensions) {}
+
+    fn begin(&self) {
+        self.loop_settings.activate();
+        self.service.apply(&self.settings);
+    }
+
+    fn end(&self) {
+        self.loop_settings.ended();
+        self.service.end();
+    }
+
+    fn stop(&self, deadline: Instant) -> BoxFuture<'static, ()> {
+        let service = self.service.clone();
+        Box::pin(async move { service.stop(deadline).await })
+    }
+}

@@ -1,0 +1,229 @@
+//! `rmqtt-acl`: access rules for CONNECT, PUBLISH and SUBSCRIBE, read from a file.
+//!
+//! ```toml
+//! disconnect_if_pub_rejected = false
+//! rules = [
+//!     ["allow", { user = "admin", password = "secret", superuser = true }],
+//!     ["deny", { ipaddr = "10.0.9.0/24" }, "connect"],
+//!     ["allow", { ipaddr = "10.0.0.0/8", clientid = "gateway" }, "pubsub", ["sensors/#"]],
+//!     ["allow", "all", "publish", ["of/%u/%c/#"]],
+//!     ["deny", "all", "subscribe", ["$SYS/#", { eq = "#" }]],
+//!     ["allow", "all"],
+//! ]
+//! ```
+//!
+//! The rules for "connect" do not concern clients that a login plugin has admitted, as in RMQTT.
+//!
+//! | | `node.compatibility = "off"` | `"rmqtt"` |
+//! | --- | --- | --- |
+//! | a request that no rule matches | allowed | denied, CONNECT of a client with a user name included |
+//! | `rules` left out | no rules | [`BUILT_IN`] |
+//! | `disconnect_if_pub_rejected` left out | false | true |
+//! | the plugin | can be unloaded | is always active |
+
+mod rule;
+#[cfg(test)]
+mod tests;
+
+use raftmq_config::Compatibility;
+use raftmq_plugin_api::{
+    AccessRules, Action, Extensions, IgnoredSettings, Permission, Plugin, Prepared, Rule,
+    RuleIndex, Subject, TopicPattern, Unmatched, file,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+pub(crate) struct AccessControl {
+    pub compatibility: Compatibility,
+}
+
+const IGNORED: [IgnoredSettings; 1] = [IgnoredSettings {
+    names: &["priority"],
+    instead: "these rules are asked when no plugin that knows clients has decided",
+}];
+
+/// RMQTT's default rules. They allow everything, except that remote clients may not subscribe to `#` or `$SYS/#`.
+const BUILT_IN: &str = r##"rules = [
+    ["allow", { user = "dashboard" }, "subscribe", ["$SYS/#"]],
+    ["allow", { ipaddr = "127.0.0.1" }, "pubsub", ["#", "$SYS/#"]],
+    ["deny", "all", "subscribe", [{ eq = "#" }, "$SYS/#"]],
+    ["allow", "all"],
+]"##;
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct File {
+    disconnect_if_pub_rejected: Option<bool>,
+    drop_denied_wills: bool,
+    rules: Option<Rules>,
+}
+
+type Rules = Vec<Vec<toml::Spanned<toml::Value>>>;
+
+/// The rules of a file.
+#[derive(Default)]
+struct Reading {
+    rules: Vec<Rule>,
+    shown: Vec<Value>,
+    /// The line of the last rule.
+    last_line: usize,
+}
+
+impl Reading {
+    fn new(text: &str, lists: &Rules) -> Result<Reading, String> {
+        let mut reading = Reading::default();
+        // Lines are counted from rule to rule, because a file can have tens of thousands.
+        let (mut line, mut counted) = (1, 0);
+        for parts in lists {
+            let start = parts.first().map_or(counted, |part| part.span().start);
+            line += text
+                .get(counted..start)
+                .unwrap_or_default()
+                .matches('\n')
+                .count();
+            counted = start;
+            let values: Vec<_> = parts.iter().map(toml::Spanned::get_ref).collect();
+            let rule = rule::read(&values).map_err(|problem| format!("line {line}: {problem}"))?;
+            reading.rules.push(rule);
+            reading.shown.push(rule::without_password(&values));
+            reading.last_line = line;
+        }
+        Ok(reading)
+    }
+
+    /// Lists the settings that RMQTT interprets differently.
+    fn differences(&self, settings: &File) -> Vec<String> {
+        let mut differences = Vec::new();
+        let decides_all = |action: Action| {
+            self.rules.iter().any(|rule| {
+                [Action::All, action].contains(&rule.action)
+                    && rule.subject == Subject::default()
+                    && rule.topics.is_empty()
+            })
+        };
+        if settings.rules.is_none() {
+            differences.push(
+                "there are no rules, so everything is allowed; RMQTT then has rules of its own, which let only clients \
+                 from 127.0.0.1 subscribe to # and $SYS/#. rules = [[\"allow\", \"all\"]] means the same to both"
+                    .to_owned(),
+            );
+        } else if !decides_all(Action::Both) {
+            let line = self.last_line.max(1);
+            differences.push(format!(
+                "line {line}: what no rule matches is allowed; RMQTT denies it. End the rules with \
+                 [\"deny\", \"all\", \"pubsub\"] or [\"allow\", \"all\", \"pubsub\"] to mean the same to both"
+            ));
+        } else if !decides_all(Action::Connect) {
+            differences.push(
+                "no rule covers CONNECT for all clients: a client with a user name is accepted; RMQTT refuses it. Add \
+                 [\"allow\", \"all\", \"connect\"] or [\"deny\", \"all\", \"connect\"] to mean the same to both"
+                    .to_owned(),
+            );
+        }
+        if settings.disconnect_if_pub_rejected.is_none() && !self.rules.is_empty() {
+            differences.push(
+                "disconnect_if_pub_rejected is left out: a client whose PUBLISH is denied stays connected; RMQTT \
+                 disconnects it. Set it to mean the same to both"
+                    .to_owned(),
+            );
+        }
+        differences
+    }
+}
+
+struct PreparedRules {
+    rules: AccessRules,
+    config: Value,
+    differences: Vec<String>,
+}
+
+impl Plugin for AccessControl {
+    fn name(&self) -> &'static str {
+        "rmqtt-acl"
+    }
+
+    fn description(&self) -> &'static str {
+        "Access rules for CONNECT, PUBLISH and SUBSCRIBE, by user, client, address and topic"
+    }
+
+    fn ignored_settings(&self) -> &'static [IgnoredSettings] {
+        &IGNORED
+    }
+
+    fn needed_because(&self) -> Option<&'static str> {
+        let why = "with node.compatibility = \"rmqtt\" it is always active";
+        (self.compatibility == Compatibility::Rmqtt).then_some(why)
+    }
+
+    fn prepare(&self, text: &str) -> Result<Box<dyn Prepared>, String> {
+        let settings: File = file::parse_without(&IGNORED, text)?;
+        let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
+        let reading = match &settings.rules {
+            Some(rules) => Reading::new(text, rules)?,
+            None if as_in_rmqtt => {
+                let built_in: File = file::parse(BUILT_IN)?;
+                Reading::new(BUILT_IN, &built_in.rules.unwrap_or_default())?
+            }
+            None => Reading::default(),
+        };
+        let differences = match as_in_rmqtt {
+            true => Vec::new(),
+            false => reading.differences(&settings),
+        };
+        let disconnects_publishers = settings.disconnect_if_pub_rejected.unwrap_or(as_in_rmqtt);
+        let (rules, shown) = (reading.rules, reading.shown);
+        Ok(Box::new(PreparedRules {
+            rules: AccessRules {
+                index: Some(RuleIndex::new(&rules)),
+                drops_denied_wills: settings.drop_denied_wills,
+                rules,
+                disconnects_publishers,
+                unmatched: match as_in_rmqtt {
+                    true => Unmatched::Denied,
+                    false => Unmatched::Allowed,
+                },
+            },
+            config: json!({
+                "disconnect_if_pub_rejected": disconnects_publishers,
+                "drop_denied_wills": settings.drop_denied_wills,
+                "rules": shown,
+            }),
+            differences,
+        }))
+    }
+}
+
+impl Prepared for PreparedRules {
+    fn config(&self) -> Value {
+        self.config.clone()
+    }
+
+    fn attributes(&self) -> Value {
+        json!({"rules": self.rules.rules.len()})
+    }
+
+    fn differences(&self) -> Vec<String> {
+        self.differences.clone()
+    }
+
+    fn begin(&self) {
+        let has_name = |pattern: &TopicPattern| {
+            let text = pattern.text();
+            text.contains("%c") || text.contains("%u")
+        };
+        let mut denying = self
+            .rules
+            .rules
+            .iter()
+            .filter(|r| r.permission == Permission::Deny);
+        if denying.any(|rule| rule.topics.iter().any(has_name)) {
+            tracing::info!(
+                "rmqtt-acl: denying rules with %c or %u also hold for clients without such a name, and for names with /, + or #"
+            );
+        }
+    }
+
+    fn extend(&self, extensions: &mut Extensions) {
+        extensions.access = Some(self.rules.clone());
+    }
+}

@@ -1,0 +1,291 @@
+//! Interprets the response of the login server.
+//!
+//! As plain text: `allow`, `deny` or `ignore`, with the header `X-Superuser: true` for superusers. As JSON:
+//!
+//! ```json
+//! {"result": "allow", "superuser": false, "expire_at": 1827143027, "acl": []}
+//! ```
+//!
+//! | answer | `node.compatibility = "off"` | `"rmqtt"` |
+//! | --- | --- | --- |
+//! | 2xx with any other text, or an empty body | error | `allow` |
+//! | 403; 401, 404 and the like | "not authorized"; "bad user name or password" | `ignore` |
+//! | 408, 429, 5xx | error | `ignore` |
+//!
+//! After an error, `deny_if_error` decides whether the client is refused.
+
+use crate::authentication::granted_rules;
+use raftmq_config::Compatibility;
+use raftmq_plugin_api::{Denial, Rule};
+use reqwest::{
+    StatusCode,
+    header::{HeaderMap, HeaderValue},
+};
+use serde::Deserialize;
+use serde_json::Value;
+use std::time::{Duration, SystemTime};
+
+/// The server's decision on a client.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// The server does not know the client.
+    Ignore,
+    /// Treated like `Ignore`, but caused by this server error.
+    Broken(String),
+    Allow(Allowed),
+    Deny(Denial),
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Allowed {
+    pub superuser: bool,
+    pub expire_at: Option<SystemTime>,
+    pub rules: Option<Vec<Rule>>,
+}
+
+#[derive(Deserialize)]
+struct ParsedAnswer {
+    result: String,
+    /// `None`: the `X-Superuser` header decides.
+    #[serde(default)]
+    superuser: Option<bool>,
+    /// Seconds since 1970.
+    #[serde(default)]
+    expire_at: Option<f64>,
+    #[serde(default)]
+    acl: Option<Value>,
+}
+
+/// Parses responses.
+pub(super) struct Reader {
+    pub compatibility: Compatibility,
+}
+
+impl Reader {
+    /// Parses the response for one client.
+    ///
+    /// # Errors
+    /// The response is unusable. The message does not quote its headers or body.
+    pub fn read(
+        &self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+        client_id: &str,
+    ) -> Result<Answer, String> {
+        let as_in_rmqtt = self.compatibility == Compatibility::Rmqtt;
+        match status {
+            _ if status.is_success() => self.meant(spoken(headers, body)?, client_id),
+            _ if status.is_redirection() => Err(format!(
+                "it answers {status}; only 307 and 308 to the same scheme, host and port are followed, because \
+                 passwords go to no other server"
+            )),
+            _ if as_in_rmqtt && status.is_client_error() => Ok(Answer::Ignore),
+            _ if as_in_rmqtt => Ok(Answer::Broken(format!("it answers {status}"))),
+            StatusCode::FORBIDDEN => Ok(Answer::Deny(Denial::NotAuthorized)),
+            // These statuses concern the request, not the client's credentials.
+            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
+                Err(format!("it answers {status}"))
+            }
+            _ if status.is_client_error() => Ok(Answer::Deny(Denial::BadCredentials)),
+            _ => Err(format!("it answers {status}")),
+        }
+    }
+
+    fn meant(&self, spoken: ParsedAnswer, client_id: &str) -> Result<Answer, String> {
+        let word = spoken.result.trim().to_ascii_lowercase();
+        match &*word {
+            "deny" => return Ok(Answer::Deny(Denial::BadCredentials)),
+            "ignore" => return Ok(Answer::Ignore),
+            "allow" => {}
+            _ if self.compatibility == Compatibility::Rmqtt => {}
+            "" => {
+                return Err(
+                    "its answer is empty, where it has to say allow, deny or ignore".into(),
+                );
+            }
+            _ => return Err("it says neither allow nor deny nor ignore".into()),
+        }
+        let acl = spoken.acl.filter(|acl| !acl.is_null());
+        let rules = acl.map(|acl| granted_rules::read(&acl, self.compatibility, client_id));
+        Ok(Answer::Allow(Allowed {
+            superuser: spoken.superuser.unwrap_or_default(),
+            expire_at: spoken.expire_at.map(time).transpose()?,
+            rules: rules
+                .transpose()
+                .map_err(|problem| format!("its acl cannot be kept: {problem}"))?,
+        }))
+    }
+}
+
+/// Parses the body, a JSON object or a keyword. Its `superuser` field overrides the header.
+fn spoken(headers: &HeaderMap, body: &[u8]) -> Result<ParsedAnswer, String> {
+    let body = body.trim_ascii();
+    let is_true = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"true");
+    let in_header = headers.get("x-superuser").is_some_and(is_true);
+    let unclear = |_| "its JSON is not understood".to_owned();
+    let spoken = match body.first() {
+        Some(b'{') => serde_json::from_slice(body).map_err(unclear)?,
+        first => ParsedAnswer {
+            result: match first {
+                // Many frameworks return text as a JSON string.
+                Some(b'"') => serde_json::from_slice(body).map_err(unclear)?,
+                _ => String::from_utf8_lossy(body).into_owned(),
+            },
+            superuser: None,
+            expire_at: None,
+            acl: None,
+        },
+    };
+    Ok(ParsedAnswer {
+        superuser: Some(spoken.superuser.unwrap_or(in_header)),
+        ..spoken
+    })
+}
+
+fn time(seconds: f64) -> Result<SystemTime, String> {
+    let since = Duration::try_from_secs_f64(seconds).ok();
+    let time = since.and_then(|since| SystemTime::UNIX_EPOCH.checked_add(since));
+    time.ok_or_else(|| "its expire_at is not a time".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: Reader = Reader {
+        compatibility: Compatibility::Off,
+    };
+    const RMQTT: Reader = Reader {
+        compatibility: Compatibility::Rmqtt,
+    };
+
+    fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Answer, String> {
+        OWN.read(status, headers, body, "c")
+    }
+
+    fn read_ok(body: &str) -> Result<Answer, String> {
+        read(StatusCode::OK, &HeaderMap::new(), body.as_bytes())
+    }
+
+    fn superuser() -> Allowed {
+        Allowed {
+            superuser: true,
+            ..Allowed::default()
+        }
+    }
+
+    #[test]
+    fn allow_deny_and_ignore_are_parsed() {
+        assert_eq!(read_ok("allow"), Ok(Answer::Allow(Allowed::default())));
+        assert_eq!(read_ok(" deny\n"), Ok(Answer::Deny(Denial::BadCredentials)));
+        assert_eq!(read_ok("ignore"), Ok(Answer::Ignore));
+        for allow in ["Allow", "ALLOW\r\n", "\"allow\"", "{\"result\": \"Allow\"}"] {
+            assert_eq!(
+                read_ok(allow),
+                Ok(Answer::Allow(Allowed::default())),
+                "{allow}"
+            );
+        }
+        for wrong in [
+            "\"",
+            "\"yes\"",
+            "null",
+            "",
+            "yes",
+            "allow everything",
+            "[]",
+            "{",
+            "{}",
+        ] {
+            assert!(read_ok(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_json_response_can_carry_superuser_expiry_and_rules() {
+        let answer = read_ok(
+            r#"{"result": "allow", "superuser": true, "expire_at": 5,
+                "acl": [{"permission": "allow", "topic": "a"}], "more": 1}"#,
+        );
+        let Ok(Answer::Allow(allowed)) = answer else {
+            panic!("{answer:?}");
+        };
+        assert!(allowed.superuser);
+        let expected = SystemTime::UNIX_EPOCH + Duration::from_secs(5);
+        assert_eq!(allowed.expire_at, Some(expected));
+        assert_eq!(allowed.rules.map(|rules| rules.len()), Some(1));
+        let denied = Ok(Answer::Deny(Denial::BadCredentials));
+        assert_eq!(read_ok(r#"{"result": "deny"}"#), denied);
+        assert_eq!(read_ok(r#"{"result": "ignore"}"#), Ok(Answer::Ignore));
+        for wrong in [
+            r#"{"result": "allow", "superuser": "yes"}"#,
+            r#"{"result": "allow", "acl": "all"}"#,
+            r#"{"result": "allow", "expire_at": -1}"#,
+        ] {
+            assert!(read_ok(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_header_may_say_that_the_client_is_a_superuser() {
+        let mut headers = HeaderMap::new();
+        headers.insert("X-Superuser", "true".parse().expect("a value"));
+        let answer = read(StatusCode::OK, &headers, b"allow");
+        assert_eq!(answer, Ok(Answer::Allow(superuser())));
+        headers.insert("X-Superuser", "false".parse().expect("a value"));
+        let answer = read(StatusCode::OK, &headers, b"allow");
+        assert_eq!(answer, Ok(Answer::Allow(Allowed::default())));
+    }
+
+    #[test]
+    fn the_status_takes_precedence_over_the_body() {
+        let read = |status| {
+            let status = StatusCode::from_u16(status).expect("a status");
+            read(status, &HeaderMap::new(), b"allow")
+        };
+        assert_eq!(read(401), Ok(Answer::Deny(Denial::BadCredentials)));
+        assert_eq!(read(404), Ok(Answer::Deny(Denial::BadCredentials)));
+        assert_eq!(read(403), Ok(Answer::Deny(Denial::NotAuthorized)));
+        for status in [302, 408, 429, 500, 503] {
+            assert!(read(status).is_err(), "{status}");
+        }
+    }
+
+    #[test]
+    fn the_body_wins_over_the_header() {
+        let mut headers = HeaderMap::new();
+        headers.insert("X-Superuser", "true".parse().expect("a value"));
+        for (body, expected) in [
+            (r#"{"result": "allow", "superuser": false}"#, false),
+            (r#"{"result": "allow", "superuser": true}"#, true),
+            (r#"{"result": "allow", "superuser": null}"#, true),
+            (r#"{"result": "allow"}"#, true),
+        ] {
+            let answer = read(StatusCode::OK, &headers, body.as_bytes());
+            let Ok(Answer::Allow(allowed)) = answer else {
+                panic!("{answer:?}");
+            };
+            assert_eq!(allowed.superuser, expected, "{body}");
+        }
+    }
+
+    #[test]
+    fn in_rmqtt_mode_only_deny_refuses_a_client() {
+        let read = |status, body: &str| {
+            let status = StatusCode::from_u16(status).expect("a status");
+            RMQTT.read(status, &HeaderMap::new(), body.as_bytes(), "c")
+        };
+        let allow = || Ok(Answer::Allow(Allowed::default()));
+        for (status, body) in [(200, ""), (200, "ok"), (200, "allow"), (204, "")] {
+            assert_eq!(read(status, body), allow(), "{status} {body}");
+        }
+        assert_eq!(read(200, "deny"), Ok(Answer::Deny(Denial::BadCredentials)));
+        for status in [401, 403, 404, 429] {
+            assert_eq!(read(status, ""), Ok(Answer::Ignore), "{status}");
+        }
+        assert!(matches!(read(500, ""), Ok(Answer::Broken(_))));
+        assert!(read(302, "").is_err());
+        assert!(read(200, "{}").is_err());
+    }
+}

@@ -1,0 +1,69 @@
+//! The loader of plugins, and the plugins for logins, limits and events. The documentation of [`raftmq_plugin_api`]
+//! says how to write a plugin, and [`all`] is the list to which to add it.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `loader` | loads, unloads and reloads plugins: [`PluginRegistry`] |
+//! | `authentication` | logins and access rules |
+//! | `limits` | plugins that only configure the engine |
+//! | `observers` | web hooks and `$SYS` topics |
+//! | [`passwords`], [`scram`] | password files and SCRAM, for the login plugins and the command line |
+
+mod authentication;
+mod limits;
+mod loader;
+mod observers;
+pub mod passwords;
+pub mod scram;
+
+pub use loader::{
+    commands::FILE as COMMANDS_FILE,
+    registry::{Command, CommandError, PluginRegistry},
+    startup::Deployment,
+};
+
+use raftmq_config::Compatibility;
+use raftmq_plugin_api::{AnonymousClients, Host, Plugin};
+use std::sync::Arc;
+
+/// The values that a node offers to the constructors of its plugins.
+pub struct Setup {
+    /// The services of the node.
+    pub host: Arc<dyn Host>,
+    /// See `node.compatibility`.
+    pub compatibility: Compatibility,
+    /// See `mqtt.allow_anonymous`.
+    pub anonymous: AnonymousClients,
+    /// The configured members of the cluster, as `id@address`.
+    pub members: Vec<String>,
+}
+
+/// Creates the plugins of this crate. A new plugin is registered by one more line in the list; the order has no effect.
+pub fn all(setup: &Setup) -> Vec<Box<dyn Plugin>> {
+    let (compatibility, anonymous) = (setup.compatibility, setup.anonymous);
+    vec![
+        Box::new(authentication::acl::AccessControl { compatibility }),
+        Box::new(authentication::password_file::AuthFile),
+        Box::new(authentication::http::AuthHttp {
+            compatibility,
+            anonymous,
+        }),
+        Box::new(authentication::jwt::AuthJwt { compatibility }),
+        Box::new(authentication::scram::AuthScram),
+        Box::new(loader::built_in::BuiltIn::cluster(&setup.members)),
+        Box::new(loader::built_in::BuiltIn::counter()),
+        Box::new(limits::auto_subscription::AutoSubscriptionPlugin),
+        Box::new(limits::flapping_detect::FlappingDetect),
+        Box::new(limits::retainer::Retainer),
+        Box::new(limits::shared_subscription::SharedSubscription { compatibility }),
+        Box::new(limits::topic_rewrite::TopicRewrite),
+        Box::new(observers::sys_topic::SysTopic::new(
+            setup.host.clone(),
+            compatibility,
+        )),
+        Box::new(observers::web_hook::WebHook::new(
+            setup.host.clone(),
+            compatibility,
+        )),
+    ]
+}

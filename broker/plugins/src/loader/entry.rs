@@ -1,0 +1,170 @@
+//! One plugin of a node: its settings as they were read last, and whether it is active.
+
+use super::{
+    overlay::{self, Override},
+    registry::CommandError,
+    startup::Deployment,
+};
+use raftmq_plugin_api::{Extensions, Plugin, Prepared, file, ignored_settings};
+use raftmq_proto::v1::{PluginNotice, PluginNoticeKind, PluginRow};
+
+/// A plugin and the state of its file.
+pub(crate) struct Entry {
+    pub plugin: Box<dyn Plugin>,
+    /// Settings from environment variables.
+    pub overrides: Vec<Override>,
+    /// The most recently read settings, if any.
+    pub prepared: Option<Box<dyn Prepared>>,
+    /// Warnings about settings that have no effect, or a different one than in RMQTT.
+    remarks: Vec<String>,
+    /// Only the warnings about differences from RMQTT.
+    differences: Vec<String>,
+    /// Whether the file existed when the settings were read.
+    had_file: bool,
+    pub active: bool,
+}
+
+/// A parsed and validated file.
+pub(crate) struct Reading {
+    pub prepared: Box<dyn Prepared>,
+    pub remarks: Vec<String>,
+    differences: Vec<String>,
+    had_file: bool,
+}
+
+impl Entry {
+    pub fn new(plugin: Box<dyn Plugin>, overrides: Vec<Override>) -> Entry {
+        Entry {
+            plugin,
+            overrides,
+            prepared: None,
+            remarks: Vec::new(),
+            differences: Vec::new(),
+            had_file: false,
+            active: false,
+        }
+    }
+
+    /// Reads the plugin's file and applies the overrides from the environment.
+    ///
+    /// # Errors
+    /// A setting is invalid. The message gives its line or variable.
+    pub fn read(&self, deployment: &Deployment) -> Result<Reading, String> {
+        let path = deployment.file_of(self.plugin.name());
+        let text = file::text(&path)?;
+        let prepare = |text: &str| self.plugin.prepare(text);
+        let read = overlay::read(&path, &text, &self.overrides, prepare)?;
+        let mut remarks = ignored_settings::remarks(&read.text, self.plugin.ignored_settings());
+        remarks.extend(read.prepared.remarks());
+        let render = |remark: String| read.lines.render(&remark);
+        let mut remarks: Vec<_> = remarks.into_iter().map(render).collect();
+        let differences = match deployment.is_compatibility_given {
+            true => Vec::new(),
+            false => read.prepared.differences(),
+        };
+        let differences: Vec<_> = differences.into_iter().map(render).collect();
+        remarks.extend(differences.iter().cloned());
+        Ok(Reading {
+            prepared: read.prepared,
+            remarks,
+            differences,
+            had_file: deployment.has_file(self.plugin.name()),
+        })
+    }
+
+    pub fn keep(&mut self, reading: Reading) {
+        self.prepared = Some(reading.prepared);
+        self.remarks = reading.remarks;
+        self.differences = reading.differences;
+        self.had_file = reading.had_file;
+    }
+
+    /// Checks before a reload that the file still exists. Otherwise the plugin would lose its settings, which may be
+    /// access rules.
+    ///
+    /// # Errors
+    /// The file has disappeared.
+    pub fn check_file(&self, deployment: &Deployment) -> Result<(), String> {
+        let name = self.plugin.name();
+        if !self.active || !self.had_file || deployment.has_file(name) {
+            return Ok(());
+        }
+        let file = deployment.file_of(name);
+        Err(format!(
+            "{}: the file is gone; put it back, or restart the node without it",
+            file.display()
+        ))
+    }
+
+    /// Stores settings that were read while the node runs, and logs the same warnings as at startup.
+    pub fn apply(&mut self, reading: Reading) {
+        for remark in &reading.remarks {
+            tracing::warn!(plugin = self.plugin.name(), remark, "a plugin's file");
+        }
+        self.keep(reading);
+    }
+
+    /// Adds the plugin's extensions if it is active.
+    pub fn extend(&self, extensions: &mut Extensions) {
+        if let (true, Some(prepared)) = (self.active, &self.prepared) {
+            prepared.extend(extensions);
+        }
+    }
+
+    /// # Errors
+    /// The node needs the plugin.
+    pub fn check_unload(&self) -> Result<(), CommandError> {
+        match self.plugin.needed_because() {
+            None => Ok(()),
+            Some(why) => Err(CommandError::Refused(format!(
+                "{} cannot be unloaded: {why}",
+                self.plugin.name()
+            ))),
+        }
+    }
+
+    pub fn notices(&self, deployment: &Deployment) -> Vec<PluginNotice> {
+        let notice = |kind, message| PluginNotice {
+            kind: kind as i32,
+            plugin: self.plugin.name().to_owned(),
+            message,
+        };
+        if !self.active {
+            let name = self.plugin.name();
+            let message = || {
+                let file = deployment.file_of(name);
+                format!("inactive, so its file {} has no effect", file.display())
+            };
+            let has_file = deployment.has_file(name);
+            let unused = has_file.then(|| notice(PluginNoticeKind::InactiveWithFile, message()));
+            return unused.into_iter().collect();
+        }
+        let differences = self.differences.iter().cloned();
+        let trouble = self.prepared.as_ref().and_then(|p| p.trouble());
+        differences
+            .map(|difference| notice(PluginNoticeKind::DiffersFromRmqtt, difference))
+            .chain(trouble.map(|trouble| notice(PluginNoticeKind::Trouble, trouble)))
+            .collect()
+    }
+
+    pub fn row(&self) -> PluginRow {
+        let attributes = self.prepared.as_ref().map(|prepared| prepared.attributes());
+        let mut attributes = attributes.unwrap_or_else(|| serde_json::json!({}));
+        if !self.remarks.is_empty() {
+            attributes["remarks"] = self.remarks.clone().into();
+        }
+        if !self.overrides.is_empty() {
+            let variables = self.overrides.iter().map(Override::variable);
+            attributes["environment"] = variables.collect::<Vec<_>>().into();
+        }
+        PluginRow {
+            name: self.plugin.name().to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            description: self.plugin.description().to_owned(),
+            active: self.active,
+            inited: self.prepared.is_some(),
+            immutable: self.plugin.is_immutable(),
+            attributes_json: attributes.to_string(),
+        }
+    }
+}

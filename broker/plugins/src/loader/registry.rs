@@ -1,0 +1,339 @@
+//! The plugins of a node, and the commands that load, unload and reload them.
+//!
+//! Commands run one at a time. A command reads the file and prepares everything before it replaces the extensions, so
+//! an invalid file leaves the old settings in effect. A command is on disk before it takes effect and is answered, so
+//! it survives a restart.
+
+use super::{
+    commands::{Activity, Commands, Kept},
+    entry::Entry,
+    overlay::Override,
+    startup::{self, Deployment},
+    unused_files,
+};
+use raftmq_plugin_api::{Extensions, ExtensionsCell, Note, Plugin};
+use raftmq_proto::v1::{PluginNotice, PluginRow};
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::{sync::Mutex, time::Instant};
+
+type Entries = BTreeMap<&'static str, Entry>;
+
+/// An operator's command for one plugin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Reads the plugin's file and activates the plugin.
+    Load,
+    /// Deactivates the plugin.
+    Unload,
+    /// Reads the plugin's file again. An invalid file changes nothing.
+    Reload,
+}
+
+/// The reason why a request about a plugin had no effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommandError {
+    /// No plugin has the name.
+    #[error("there is no plugin with this name")]
+    UnknownPlugin,
+    /// The plugin's file is invalid, or the plugin does not allow the command.
+    #[error("{0}")]
+    Refused(String),
+    /// The command could not be stored.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// All plugins of a node.
+pub struct PluginRegistry {
+    deployment: Deployment,
+    plugins: Mutex<Plugins>,
+    cell: Arc<ExtensionsCell>,
+}
+
+struct Plugins {
+    entries: Entries,
+    commands: Commands,
+}
+
+impl PluginRegistry {
+    /// Reads the files of the plugins that are active at startup. Changes nothing and starts no plugin.
+    ///
+    /// # Errors
+    /// All errors in these files, in the list of names and in the stored commands.
+    pub fn prepare(
+        deployment: Deployment,
+        plugins: Vec<Box<dyn Plugin>>,
+    ) -> Result<(PluginRegistry, Vec<Note>), Vec<String>> {
+        let names: Vec<_> = plugins.iter().map(|plugin| plugin.name()).collect();
+        let (mut problems, mut notes) = deployment.judge_names(&names);
+        let commands = match Commands::read(&deployment.data_dir) {
+            Ok(commands) => commands,
+            Err(problem) => {
+                problems.push(problem);
+                return Err(problems);
+            }
+        };
+        problems.extend(commands_without_a_plugin(&commands, &names));
+        let mut entries = Entries::new();
+        for plugin in plugins {
+            match prepared(plugin, &deployment, &commands, &mut notes) {
+                Ok(entry) => drop(entries.insert(entry.plugin.name(), entry)),
+                Err(found) => problems.extend(found),
+            }
+        }
+        notes.extend(unused_variables(&deployment, &names));
+        notes.extend(unused_files::notes(&deployment.dir, &names));
+        if !problems.is_empty() {
+            return Err(problems);
+        }
+        let registry = PluginRegistry {
+            deployment,
+            cell: Arc::new(ExtensionsCell::new(extensions_of(&entries))),
+            plugins: Mutex::new(Plugins { entries, commands }),
+        };
+        Ok((registry, notes))
+    }
+
+    /// The extensions of all loaded plugins.
+    pub fn extensions(&self) -> Arc<ExtensionsCell> {
+        self.cell.clone()
+    }
+
+    /// Starts the active plugins.
+    pub fn begin(&mut self) {
+        let entries = self.plugins.get_mut().entries.values();
+        entries
+            .filter(|entry| entry.active)
+            .filter_map(|entry| entry.prepared.as_ref())
+            .for_each(|prepared| prepared.begin());
+    }
+
+    /// Deletes the commands that the configuration has overruled. The process must already own the data directory.
+    ///
+    /// # Errors
+    /// The write failed. The commands would apply again if the configuration changed back.
+    pub fn forget_overruled(&mut self) -> Result<(), String> {
+        let Plugins { entries, commands } = self.plugins.get_mut();
+        let overruled = entries.keys().copied().filter(|name| {
+            let kept = commands.about(name);
+            kept.is_some_and(|kept| kept.is_overruled(self.deployment.configured(name)))
+        });
+        let overruled: Vec<_> = overruled.collect();
+        let forgotten = commands.forget(&overruled);
+        forgotten.map_err(|error| format!("{}: {error}", commands.path().display()))
+    }
+
+    /// All plugins, in ascending order of name.
+    pub async fn rows(&self) -> Vec<PluginRow> {
+        let plugins = self.plugins.lock().await;
+        plugins.entries.values().map(Entry::row).collect()
+    }
+
+    /// The current settings of a plugin or, if it is inactive, the settings that it would start with.
+    ///
+    /// # Errors
+    /// There is no such plugin, or its file cannot be read.
+    pub async fn config(&self, name: &str) -> Result<String, CommandError> {
+        let plugins = self.plugins.lock().await;
+        let entry = plugins
+            .entries
+            .get(name)
+            .ok_or(CommandError::UnknownPlugin)?;
+        let config = match &entry.prepared {
+            Some(prepared) => prepared.config(),
+            None => {
+                let reading = entry
+                    .read(&self.deployment)
+                    .map_err(CommandError::Refused)?;
+                reading.prepared.config()
+            }
+        };
+        Ok(config.to_string())
+    }
+
+    /// Warnings about the plugins' files and about failing plugins.
+    pub async fn notices(&self) -> Vec<PluginNotice> {
+        let plugins = self.plugins.lock().await;
+        let entries = plugins.entries.values();
+        let notices = entries.flat_map(|entry| entry.notices(&self.deployment));
+        notices.collect()
+    }
+
+    /// At node shutdown, lets the active plugins finish until the deadline.
+    pub async fn stop(&self, deadline: Instant) {
+        let stopping: Vec<_> = {
+            let plugins = self.plugins.lock().await;
+            let working = plugins.entries.values().filter(|entry| entry.active);
+            let prepared = working.filter_map(|entry| entry.prepared.as_ref());
+            prepared.map(|prepared| prepared.stop(deadline)).collect()
+        };
+        futures::future::join_all(stopping).await;
+    }
+
+    /// Runs a command, and returns whether it changed anything.
+    ///
+    /// # Errors
+    /// The plugin is unknown or cannot be changed, its file is invalid, or the command cannot be stored.
+    pub async fn command(&self, name: &str, command: Command) -> Result<bool, CommandError> {
+        let mut plugins = self.plugins.lock().await;
+        let Plugins { entries, commands } = &mut *plugins;
+        let entry = entries.get_mut(name).ok_or(CommandError::UnknownPlugin)?;
+        if entry.plugin.is_immutable() {
+            return Err(CommandError::Refused(format!(
+                "{name} is immutable: it is part of every node"
+            )));
+        }
+        let changed = match command {
+            Command::Load => {
+                let reading = match entry.active {
+                    true => None,
+                    false => Some(
+                        entry
+                            .read(&self.deployment)
+                            .map_err(CommandError::Refused)?,
+                    ),
+                };
+                self.keep(commands, entry, Activity::Active)?;
+                entry.active = true;
+                reading.map(|reading| entry.apply(reading)).is_some()
+            }
+            Command::Unload => {
+                entry.check_unload()?;
+                self.keep(commands, entry, Activity::Inactive)?;
+                std::mem::replace(&mut entry.active, false)
+            }
+            Command::Reload => {
+                entry
+                    .check_file(&self.deployment)
+                    .map_err(CommandError::Refused)?;
+                let reading = entry
+                    .read(&self.deployment)
+                    .map_err(CommandError::Refused)?;
+                entry.apply(reading);
+                true
+            }
+        };
+        if changed {
+            self.cell.replace(extensions_of(entries));
+            tracing::info!(plugin = name, ?command, "plugin changed");
+            let entry = entries.get(name);
+            if let Some((entry, prepared)) = entry.and_then(|e| Some((e, e.prepared.as_ref()?))) {
+                match entry.active {
+                    true => prepared.begin(),
+                    false if matches!(command, Command::Unload) => prepared.end(),
+                    false => {}
+                }
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Stores the requested state, so that it survives a restart.
+    fn keep(
+        &self,
+        commands: &mut Commands,
+        entry: &Entry,
+        wanted: Activity,
+    ) -> Result<(), CommandError> {
+        if entry.plugin.is_always_active() {
+            return Ok(());
+        }
+        let name = entry.plugin.name();
+        let kept = Kept {
+            wanted,
+            configured: self.deployment.configured(name),
+        };
+        commands.keep(name, kept).map_err(|error| {
+            let path = commands.path().display();
+            CommandError::Failed(format!(
+                "{name} stays as it is, because the command cannot be kept for the next start: {path}: {error}"
+            ))
+        })
+    }
+}
+
+/// Builds the startup state of one plugin.
+fn prepared(
+    plugin: Box<dyn Plugin>,
+    deployment: &Deployment,
+    commands: &Commands,
+    notes: &mut Vec<Note>,
+) -> Result<Entry, Vec<String>> {
+    let name = plugin.name();
+    let verdict = startup::judge(deployment, commands, &*plugin);
+    let own = deployment.variables.iter();
+    let overrides = own.filter_map(|variable| Override::new(variable, name));
+    let (overrides, problems): (Vec<_>, Vec<_>) = overrides.partition(Result::is_ok);
+    let problems: Vec<_> = problems.into_iter().filter_map(Result::err).collect();
+    if verdict.active && !problems.is_empty() {
+        return Err(problems);
+    }
+    notes.extend(problems.into_iter().map(Note::warning));
+    let overrides: Vec<_> = overrides.into_iter().filter_map(Result::ok).collect();
+    for variable in overrides.iter().map(Override::variable) {
+        notes.push(match verdict.active {
+            true => Note::info(format!("{variable} is a setting of {name}")),
+            false => Note::warning(format!("{variable} has no effect while {name} is inactive")),
+        });
+    }
+    notes.extend(verdict.notes);
+    let mut entry = Entry::new(plugin, overrides);
+    entry.active = verdict.active;
+    if entry.active {
+        let reading = entry.read(deployment).map_err(|problem| {
+            let way_out = match verdict.by_command {
+                true => format!(
+                    " ({name} was loaded over the HTTP API: to start without it, delete its entry in {})",
+                    commands.path().display()
+                ),
+                false => String::new(),
+            };
+            vec![problem + &way_out]
+        })?;
+        let remarks = reading.remarks.iter();
+        notes.extend(remarks.map(|remark| Note::warning(format!("{name}: {remark}"))));
+        entry.keep(reading);
+    }
+    Ok(entry)
+}
+
+/// Reports load commands for unknown plugins, which another version may have stored. They must not be skipped silently.
+fn commands_without_a_plugin(commands: &Commands, plugins: &[&'static str]) -> Vec<String> {
+    let unknown = commands.names().filter(|name| {
+        let loaded = |kept: Kept| kept.wanted.is_active();
+        !plugins.contains(name) && commands.about(name).is_some_and(loaded)
+    });
+    let path = commands.path().display();
+    let problem = |name| {
+        format!(
+            "{path}: {name:?} was loaded, but this version has no such plugin: delete its entry"
+        )
+    };
+    unknown.map(problem).collect()
+}
+
+fn unused_variables(deployment: &Deployment, plugins: &[&'static str]) -> Vec<Note> {
+    let variables = deployment.variables.iter();
+    let unused = variables.filter(|variable| {
+        let is_setting = |plugin: &&str| variable.setting_of(plugin).is_some();
+        !plugins.iter().any(is_setting)
+    });
+    let note = |name: &str| {
+        Note::warning(format!(
+            "{name} has no effect: of RMQTT's variables RaftMQ reads those of its plugins, \
+             RMQTT_PLUGIN_<PLUGIN>_<SETTING>; its own begin with RAFTMQ_"
+        ))
+    };
+    unused.map(|variable| note(&variable.name)).collect()
+}
+
+fn extensions_of(entries: &Entries) -> Extensions {
+    let mut extensions = Extensions::default();
+    entries
+        .values()
+        .for_each(|entry| entry.extend(&mut extensions));
+    extensions
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,182 @@
+//! Which plugins are active when a node starts, and why.
+//!
+//! `plugins.default_startups` lists the active plugins. As in RMQTT, `rmqtt-acl` is also active if its file exists,
+//! because its rules protect topics. No other plugin starts by its file alone, because example files would refuse
+//! clients or send data to other brokers. An operator's command overrides the configured state until that state
+//! changes; see [`super::commands`].
+
+use super::commands::{Commands, Configured, Kept};
+use raftmq_config::RmqttVariable;
+use raftmq_plugin_api::{Note, Plugin};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// The prefix of most plugin names.
+const PREFIX: &str = "rmqtt-";
+
+/// The plugin that is active whenever its file exists.
+const ACTIVE_BY_FILE: &str = "rmqtt-acl";
+
+/// RMQTT plugins whose feature is built in, each with a hint to the equivalent setting.
+const WORK_OF_EVERY_NODE: [(&str, &str); 2] = [
+    (
+        "rmqtt-cluster-broadcast",
+        "cluster.peers sets up the cluster",
+    ),
+    (
+        "rmqtt-session-storage",
+        "mqtt.sessions says where sessions are kept",
+    ),
+];
+
+/// The node's plugin configuration.
+#[derive(Clone, Debug, Default)]
+pub struct Deployment {
+    /// See `plugins.dir`.
+    pub dir: PathBuf,
+    /// See `plugins.default_startups`.
+    pub startups: Vec<String>,
+    /// See `plugins.disabled_default_startups`.
+    pub disabled: Vec<String>,
+    /// The directory of the stored commands.
+    pub data_dir: PathBuf,
+    /// Environment variables that override plugin settings.
+    pub variables: Vec<RmqttVariable>,
+    /// Whether `node.compatibility` is set explicitly, which silences the warnings about differences from RMQTT.
+    pub is_compatibility_given: bool,
+}
+
+impl Deployment {
+    /// The path of the plugin's file, which may not exist.
+    pub(super) fn file_of(&self, plugin: &str) -> PathBuf {
+        self.dir.join(format!("{plugin}.toml"))
+    }
+
+    /// Also true if the check fails, so that reading the file reports the error.
+    pub(super) fn has_file(&self, plugin: &str) -> bool {
+        is_there(&self.file_of(plugin))
+    }
+
+    /// The plugin's configured state.
+    pub(super) fn configured(&self, plugin: &str) -> Configured {
+        let names = |list: &[String]| list.iter().any(|name| name == plugin);
+        if names(&self.startups) {
+            return Configured::ByName;
+        }
+        // A variable counts as part of the file.
+        let has_variable = || {
+            self.variables
+                .iter()
+                .any(|own| own.setting_of(plugin).is_some())
+        };
+        let by_file = plugin == ACTIVE_BY_FILE
+            && !names(&self.disabled)
+            && (self.has_file(plugin) || has_variable());
+        match by_file {
+            true => Configured::ByFile,
+            false => Configured::Inactive,
+        }
+    }
+
+    /// Checks the configured plugin names. Returns errors, and notes about names without effect.
+    pub(super) fn judge_names(&self, plugins: &[&'static str]) -> (Vec<String>, Vec<Note>) {
+        let (mut problems, mut notes) = (Vec::new(), Vec::new());
+        let is_unknown = |name: &&String| !plugins.contains(&name.as_str());
+        for name in self.startups.iter().filter(is_unknown) {
+            let built_in = WORK_OF_EVERY_NODE.iter().find(|(known, _)| known == name);
+            match built_in {
+                Some((_, instead)) => notes.push(Note::info(format!(
+                    "plugins.default_startups names {name}, whose work every node does: {instead}"
+                ))),
+                None => problems.push(format!(
+                    "plugins.default_startups names {name:?}, but there is no such plugin: remove the name from the list{}",
+                    likely_plugin(name, plugins)
+                )),
+            }
+        }
+        for name in self.disabled.iter().filter(|name| *name != ACTIVE_BY_FILE) {
+            notes.push(Note::warning(format!(
+                "plugins.disabled_default_startups names {name:?}, which has no effect: only {ACTIVE_BY_FILE} starts \
+                 without being named in plugins.default_startups and can be left out"
+            )));
+        }
+        (problems, notes)
+    }
+}
+
+/// Suggests the closest plugin name. The common prefix is not compared.
+fn likely_plugin(name: &str, plugins: &[&'static str]) -> String {
+    let rest = name.strip_prefix(PREFIX).unwrap_or(name);
+    let known = plugins.iter().filter_map(|name| name.strip_prefix(PREFIX));
+    let hint = raftmq_config::hint(rest, known);
+    hint.replace("mean \"", &format!("mean \"{PREFIX}"))
+}
+
+fn is_there(path: &Path) -> bool {
+    // A dangling symlink counts as present, so that reading it reports the error.
+    !matches!(fs::symlink_metadata(path), Err(error) if error.kind() == io::ErrorKind::NotFound)
+}
+
+/// Whether a plugin is active at startup.
+pub(crate) struct Verdict {
+    pub active: bool,
+    /// Whether an operator's command decided this.
+    pub by_command: bool,
+    pub notes: Vec<Note>,
+}
+
+/// Decides whether a plugin is active at startup.
+pub(super) fn judge(deployment: &Deployment, commands: &Commands, plugin: &dyn Plugin) -> Verdict {
+    let name = plugin.name();
+    let mut verdict = Verdict {
+        active: true,
+        by_command: false,
+        notes: Vec::new(),
+    };
+    if plugin.is_always_active() {
+        return verdict;
+    }
+    let configured = deployment.configured(name);
+    let file = deployment.file_of(name);
+    let file = file.display();
+    let kept = commands.about(name);
+    let (kept, forgotten) = match kept {
+        Some(kept) if kept.is_overruled(configured) => (None, Some(kept)),
+        kept => (kept, None),
+    };
+    if let Some(Kept { wanted, .. }) = forgotten {
+        let verb = if wanted.is_active() { "load" } else { "unload" };
+        verdict.notes.push(Note::info(format!(
+            "{name} is {} by the configuration now, so the command to {verb} it over the HTTP API is forgotten",
+            configured.activity().word(),
+        )));
+    }
+    verdict.by_command = kept.is_some();
+    let activity = kept.map_or(configured.activity(), |kept| kept.wanted);
+    verdict.active = activity.is_active();
+    let remedy = format!("PUT /api/v1/plugins/NODE/{name}/load activates it");
+    let note = match (verdict.active, verdict.by_command, configured) {
+        (true, true, _) => Note::info(format!(
+            "{name} is active because it was loaded over the HTTP API"
+        )),
+        (true, false, Configured::ByFile) => Note::info(format!(
+            "{name} is active because it has settings in {file} or in the environment"
+        )),
+        (true, false, _) => return verdict,
+        (false, true, _) => Note::warning(format!(
+            "{name} is inactive because it was unloaded over the HTTP API; {remedy}"
+        )),
+        (false, false, _) if !deployment.has_file(name) => return verdict,
+        (false, false, _) if name == ACTIVE_BY_FILE => Note::warning(format!(
+            "{name} is inactive although its file {file} is there: plugins.disabled_default_startups names it"
+        )),
+        (false, false, _) => Note::warning(format!(
+            "{name} is inactive, so its file {file} has no effect; {remedy}, plugins.default_startups does so at \
+             every start"
+        )),
+    };
+    verdict.notes.push(note);
+    verdict
+}

@@ -1,0 +1,312 @@
+//! The event queue of one URL, independent of the queues of other URLs.
+//!
+//! Events of one client are sent in order, and events of different clients concurrently. For this, the queue has lanes:
+//! the client identifier selects a lane, and each lane has one request in flight. An event stays in its lane until it
+//! is sent or its retries run out.
+
+use super::rules::Target;
+use crate::loader::http_client;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use raftmq_plugin_api::InboxLimits;
+use serde_json::{Value, json};
+use std::{
+    collections::VecDeque,
+    hash::{Hash, Hasher},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+/// Lanes of one URL.
+const LANES: usize = 64;
+/// Minimum interval between log lines about dropped events.
+const LOSSES_LOGGED_EVERY: Duration = Duration::from_secs(10);
+
+/// One URL's queue.
+pub(super) struct Outbox {
+    pub target: Target,
+    lanes: Mutex<Lanes>,
+    sent: AtomicU64,
+    retries: AtomicU64,
+    given_up: AtomicU64,
+    dropped: AtomicU64,
+    problem: Mutex<Problems>,
+}
+
+struct Lanes {
+    limits: InboxLimits,
+    all: Vec<Lane>,
+    /// The number of events that have left each lane.
+    done: [u64; LANES],
+    events: usize,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Lane {
+    waiting: VecDeque<Bytes>,
+    /// Whether a task is sending this lane's events.
+    has_task: bool,
+}
+
+#[derive(Default)]
+struct Problems {
+    /// The error of the last request; `None` if it succeeded.
+    now: Option<String>,
+    losses_logged_at: Option<Instant>,
+}
+
+/// The result of queueing an event.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Put {
+    /// The caller must start a task for the lane.
+    Task,
+    Nothing,
+    /// The queue is full.
+    Dropped,
+}
+
+/// The result of sending the events at the front of a lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Sent,
+    /// The time for retries is over.
+    GivenUp,
+}
+
+/// The lane of a client.
+pub(super) fn lane_of(client_id: &str) -> usize {
+    let mut hasher = rustc_hash::FxHasher::default();
+    client_id.hash(&mut hasher);
+    (hasher.finish() >> 32) as usize % LANES
+}
+
+impl Outbox {
+    pub fn new(target: Target, limits: InboxLimits) -> Outbox {
+        Outbox {
+            target,
+            lanes: Mutex::new(Lanes {
+                limits,
+                all: (0..LANES).map(|_| Lane::default()).collect(),
+                done: [0; LANES],
+                events: 0,
+                bytes: 0,
+            }),
+            sent: AtomicU64::new(0),
+            retries: AtomicU64::new(0),
+            given_up: AtomicU64::new(0),
+            dropped: AtomicU64::new(0),
+            problem: Mutex::default(),
+        }
+    }
+
+    /// Changes the limits. Queued events are kept.
+    pub fn limit(&self, limits: InboxLimits) {
+        self.lanes.lock().limits = limits;
+    }
+
+    /// Queues an event in a lane, or drops it if the queue is full.
+    pub fn put(&self, lane: usize, body: Bytes) -> Put {
+        let mut lanes = self.lanes.lock();
+        let is_full = lanes.events >= lanes.limits.entries_max
+            || lanes.bytes + body.len() > lanes.limits.bytes_max;
+        if is_full {
+            drop(lanes);
+            self.count_dropped(1);
+            return Put::Dropped;
+        }
+        lanes.events += 1;
+        lanes.bytes += body.len();
+        let lane = &mut lanes.all[lane];
+        lane.waiting.push_back(body);
+        match std::mem::replace(&mut lane.has_task, true) {
+            true => Put::Nothing,
+            false => Put::Task,
+        }
+    }
+
+    /// Returns the oldest events of a lane without removing them. If there are none, the lane's task must end.
+    pub fn front(&self, lane: usize, events_max: usize) -> Vec<Bytes> {
+        let mut lanes = self.lanes.lock();
+        let lane = &mut lanes.all[lane];
+        let front: Vec<_> = lane.waiting.iter().take(events_max).cloned().collect();
+        if front.is_empty() {
+            *lane = Lane::default();
+        }
+        front
+    }
+
+    /// The present end of each lane.
+    pub fn mark(&self) -> Vec<u64> {
+        let lanes = self.lanes.lock();
+        let ends = lanes.all.iter().zip(lanes.done);
+        ends.map(|(lane, done)| done + lane.waiting.len() as u64)
+            .collect()
+    }
+
+    /// Whether all events before a [mark](Outbox::mark) are done.
+    pub fn has_passed(&self, mark: &[u64]) -> bool {
+        let lanes = self.lanes.lock();
+        lanes.done.iter().zip(mark).all(|(done, end)| done >= end)
+    }
+
+    /// Removes the `count` oldest events of a lane, and counts their outcome.
+    pub fn done(&self, lane: usize, count: usize, outcome: Outcome) {
+        let mut lanes = self.lanes.lock();
+        let done: usize = lanes.all[lane]
+            .waiting
+            .drain(..count)
+            .map(|body| body.len())
+            .sum();
+        lanes.done[lane] += count as u64;
+        lanes.events -= count;
+        lanes.bytes -= done;
+        drop(lanes);
+        let counter = match outcome {
+            Outcome::Sent => &self.sent,
+            Outcome::GivenUp => &self.given_up,
+        };
+        counter.fetch_add(count as u64, Relaxed);
+    }
+
+    /// The number of events that are queued or in flight.
+    pub fn waiting(&self) -> usize {
+        self.lanes.lock().events
+    }
+
+    /// Records a successful request.
+    pub fn works(&self) {
+        if self.problem.lock().now.take().is_some() {
+            tracing::info!(
+                url = self.shown_url(),
+                "rmqtt-web-hook: the server accepts events again"
+            );
+        }
+    }
+
+    /// Records a failed request.
+    pub fn fails(&self, problem: String) {
+        self.retries.fetch_add(1, Relaxed);
+        let url = self.shown_url();
+        let mut known = self.problem.lock();
+        if known.now.is_none() {
+            tracing::warn!(
+                url,
+                problem,
+                "rmqtt-web-hook: the server does not accept events; they are queued and sent again"
+            );
+        }
+        known.now = Some(problem);
+    }
+
+    /// The current delivery error, if any.
+    pub fn trouble(&self) -> Option<String> {
+        let problem = self.problem.lock().now.clone()?;
+        Some(format!(
+            "cannot deliver events to {}: {problem}",
+            self.shown_url()
+        ))
+    }
+
+    fn count_dropped(&self, count: u64) {
+        if count == 0 {
+            return;
+        }
+        let dropped = self.dropped.fetch_add(count, Relaxed) + count;
+        let mut problem = self.problem.lock();
+        let is_due = problem
+            .losses_logged_at
+            .is_none_or(|at| at.elapsed() >= LOSSES_LOGGED_EVERY);
+        if is_due {
+            problem.losses_logged_at = Some(Instant::now());
+            let url = self.shown_url();
+            tracing::warn!(
+                url,
+                dropped,
+                "rmqtt-web-hook: events are lost, because the queue is full (queue_capacity)"
+            );
+        }
+    }
+
+    fn shown_url(&self) -> String {
+        http_client::shown_url(&self.target.url).unwrap_or_default()
+    }
+
+    /// For the plugin's attributes.
+    pub fn shown(&self) -> Value {
+        let (waiting, waiting_bytes) = {
+            let lanes = self.lanes.lock();
+            (lanes.events, lanes.bytes)
+        };
+        json!({
+            "url": self.shown_url(),
+            "waiting": waiting,
+            "waiting_bytes": waiting_bytes,
+            "sent": self.sent.load(Relaxed),
+            "failed_requests": self.retries.load(Relaxed),
+            "given_up": self.given_up.load(Relaxed),
+            "dropped": self.dropped.load(Relaxed),
+            "problem": self.problem.lock().now,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observers::web_hook::rule_settings::Method;
+
+    fn outbox(entries_max: usize, bytes_max: usize) -> Outbox {
+        let target = Target {
+            url: "http://127.0.0.1:1/".into(),
+            method: Method::Post,
+        };
+        let limits = InboxLimits {
+            entries_max,
+            bytes_max,
+        };
+        Outbox::new(target, limits)
+    }
+
+    #[test]
+    fn a_lane_has_one_task_and_keeps_its_order_until_events_are_done() {
+        let outbox = outbox(10, 1_000);
+        assert_eq!(outbox.put(1, "a".into()), Put::Task);
+        assert_eq!(outbox.put(1, "b".into()), Put::Nothing);
+        assert_eq!(outbox.put(2, "c".into()), Put::Task);
+        assert_eq!(outbox.front(1, 1), ["a"]);
+        assert_eq!(outbox.front(1, 5), ["a", "b"], "nothing is done yet");
+        outbox.done(1, 1, Outcome::Sent);
+        assert_eq!(outbox.front(1, 5), ["b"]);
+        outbox.done(1, 1, Outcome::GivenUp);
+        assert!(outbox.front(1, 5).is_empty());
+        assert_eq!(outbox.put(1, "d".into()), Put::Task, "the task has ended");
+        let shown = outbox.shown();
+        assert_eq!(shown["waiting"], 2);
+        assert_eq!((&shown["sent"], &shown["given_up"]), (&json!(1), &json!(1)));
+    }
+
+    #[test]
+    fn a_mark_is_passed_although_later_events_wait() {
+        let outbox = outbox(10, 1_000);
+        outbox.put(1, "early".into());
+        let mark = outbox.mark();
+        outbox.put(1, "late".into());
+        outbox.put(2, "late".into());
+        outbox.done(2, 1, Outcome::Sent);
+        assert!(!outbox.has_passed(&mark));
+        outbox.done(1, 1, Outcome::Sent);
+        assert!(outbox.has_passed(&mark) && outbox.waiting() == 1);
+    }
+
+    #[test]
+    fn an_event_is_dropped_and_counted_when_the_queue_is_full() {
+        let outbox = outbox(2, 10);
+        assert_eq!(outbox.put(1, "12345678".into()), Put::Task);
+        assert_eq!(outbox.put(2, "123".into()), Put::Dropped);
+        assert_eq!(outbox.put(2, "12".into()), Put::Task);
+        assert_eq!(outbox.put(3, "".into()), Put::Dropped);
+        assert_eq!(outbox.shown()["dropped"], 2);
+        assert_eq!(outbox.waiting(), 2);
+    }
+}

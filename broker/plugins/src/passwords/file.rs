@@ -1,0 +1,337 @@
+//! Parses a whole password file.
+
+use super::hash::PasswordHash;
+use rustc_hash::{FxHashMap, FxHashSet, FxHasher};
+use std::{
+    hash::{Hash, Hasher},
+    io,
+    path::Path,
+};
+
+/// Maximum size of a password file.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of warnings about lines. A file of another format would cause many.
+const REMARKS_MAX: usize = 20;
+/// Maximum length of a user name in CONNECT (MQTT 5 §1.5.4).
+pub(super) const NAME_BYTES_MAX: usize = 65_535;
+
+/// Users with their passwords.
+#[derive(Debug, Default)]
+pub struct Passwords {
+    /// In the order of the file.
+    hashes: Vec<PasswordHash>,
+    users: FxHashMap<Box<str>, usize>,
+    /// Users that appear in an invalid line.
+    unreadable: FxHashSet<Box<str>>,
+    /// Users with a hash of mosquitto 1.x.
+    quick_hashes: usize,
+    remarks: Vec<String>,
+}
+
+/// The hash against which a password is verified.
+#[derive(Debug)]
+pub(crate) enum Candidate<'p> {
+    /// The user's own hash.
+    Own(&'p PasswordHash),
+    /// The user does not exist. This is another user's hash, which takes as long to verify.
+    Decoy(&'p PasswordHash),
+    /// There are no users at all.
+    Nobody,
+}
+
+/// One line of a file.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Line<'t> {
+    /// Empty, or a comment.
+    Blank,
+    /// User name and hash.
+    User(&'t str, &'t str),
+}
+
+/// The parts of a line.
+///
+/// # Errors
+/// A description of the syntax error.
+pub(super) fn line(text: &str) -> Result<Line<'_>, &'static str> {
+    let text = text.trim_end_matches('\r');
+    if text.trim().is_empty() || text.starts_with('#') {
+        return Ok(Line::Blank);
+    }
+    match text.split_once(':') {
+        Some((name, hash)) if !name.is_empty() => Ok(Line::User(name, hash.trim())),
+        _ => Err("it is not user:hash"),
+    }
+}
+
+/// The bytes of a file, without a byte order mark.
+fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+    let found = std::fs::metadata(path)?.len();
+    if found > FILE_BYTES_MAX {
+        let why = format!("it has {found} bytes, at most {FILE_BYTES_MAX} are read");
+        return Err(io::Error::other(why));
+    }
+    let mut bytes = std::fs::read(path)?;
+    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+        return Err(io::Error::other("it is UTF-16; save it as UTF-8"));
+    }
+    if bytes.starts_with(b"\xef\xbb\xbf") {
+        bytes.drain(..3);
+    }
+    Ok(bytes)
+}
+
+/// Reads the text of a file for editing.
+///
+/// # Errors
+/// The file is missing or unreadable.
+pub(super) fn text(path: &Path) -> io::Result<String> {
+    String::from_utf8(bytes(path)?).map_err(|error| {
+        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
+        io::Error::other(format!("line {line} is not UTF-8"))
+    })
+}
+
+impl Passwords {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// The file is unreadable, or has invalid lines and no valid user.
+    pub fn read(path: &Path) -> Result<Passwords, String> {
+        let shown = path.display();
+        let bytes = bytes(path).map_err(|error| format!("{shown}: cannot be read: {error}"))?;
+        let mut passwords = Passwords::parse(&bytes).map_err(|why| format!("{shown}: {why}"))?;
+        for remark in &mut passwords.remarks {
+            *remark = format!("{shown}: {remark}");
+        }
+        Ok(passwords)
+    }
+
+    /// Parses the lines of a file. An invalid line becomes a warning and does not lock out other users.
+    ///
+    /// # Errors
+    /// The file has invalid lines and no valid user.
+    pub fn parse(bytes: &[u8]) -> Result<Passwords, String> {
+        let mut passwords = Passwords::default();
+        let mut wrong = Vec::new();
+        for (at, bytes) in bytes.split(|byte| *byte == b'\n').enumerate() {
+            let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8".to_owned());
+            let added = text.and_then(|text| match line(text)? {
+                Line::Blank => Ok(()),
+                Line::User(name, hash) => passwords.add(name, hash, at + 1),
+            });
+            if let Err(problem) = added {
+                wrong.push(format!("line {}: {problem}", at + 1));
+            }
+        }
+        if passwords.users.is_empty() && !wrong.is_empty() {
+            return Err(wrong.swap_remove(0));
+        }
+        passwords.forgive_blanks();
+        passwords.remark_on(wrong);
+        Ok(passwords)
+    }
+
+    /// A later line for the same user replaces the earlier one, as in mosquitto.
+    fn add(&mut self, name: &str, hash: &str, line: usize) -> Result<(), String> {
+        let hash = PasswordHash::parse(hash).inspect_err(|_| {
+            self.unreadable.insert(name.trim().into());
+        })?;
+        if matches!(hash, PasswordHash::SaltedSha512 { .. }) {
+            self.quick_hashes += 1;
+        }
+        let before = self.users.insert(name.into(), self.hashes.len());
+        self.hashes.push(hash);
+        if let Some(before) = before {
+            if matches!(self.hashes[before], PasswordHash::SaltedSha512 { .. }) {
+                self.quick_hashes -= 1;
+            }
+            let remark = format!("line {line}: the user stands there twice; this line counts");
+            self.remarks.push(remark);
+        }
+        Ok(())
+    }
+
+    /// mosquitto ignores whitespace around a name.
+    fn forgive_blanks(&mut self) {
+        let users = self.users.iter();
+        let trimmed = users.map(|(name, at)| (Box::<str>::from(name.trim()), *at));
+        for (name, at) in trimmed.collect::<Vec<_>>() {
+            self.users.entry(name).or_insert(at);
+        }
+    }
+
+    fn remark_on(&mut self, wrong: Vec<String>) {
+        let ignored = wrong.into_iter().map(|problem| {
+            format!("{problem}; the line is ignored, and the other users can log in")
+        });
+        self.remarks.extend(ignored);
+        let more = self.remarks.len().saturating_sub(REMARKS_MAX);
+        if more > 0 {
+            self.remarks.truncate(REMARKS_MAX);
+            self.remarks.push(format!("{more} more lines like these"));
+        }
+        if self.quick_hashes > 0 {
+            self.remarks.push(format!(
+                "{} passwords have hashes of mosquitto 1.x ($6$), which can be guessed fast: set them anew with raftmq passwd \
+                 when you can",
+                self.quick_hashes
+            ));
+        }
+    }
+
+    /// Number of users.
+    pub fn len(&self) -> usize {
+        let names = self.users.keys();
+        names.filter(|name| name.trim() == &***name).count()
+    }
+
+    /// Whether the file has no user.
+    pub fn is_empty(&self) -> bool {
+        self.users.is_empty()
+    }
+
+    /// Whether the user appears only in an invalid line. Such a user cannot log in.
+    pub fn is_unreadable(&self, user_name: &str) -> bool {
+        !self.users.contains_key(user_name) && self.unreadable.contains(user_name)
+    }
+
+    /// Number of users whose hashes are those of mosquitto 1.x.
+    pub fn quick_hashes(&self) -> usize {
+        self.quick_hashes
+    }
+
+    /// Warnings about the file, with line numbers and without hashes.
+    pub fn remarks(&self) -> &[String] {
+        &self.remarks
+    }
+
+    /// The hash against which to verify a user's password. An unknown user always gets the same hash of an existing
+    /// user, so the response time does not reveal which users exist.
+    pub(crate) fn candidate(&self, user_name: &str) -> Candidate<'_> {
+        if let Some(at) = self.users.get(user_name) {
+            return Candidate::Own(&self.hashes[*at]);
+        }
+        if self.hashes.is_empty() {
+            return Candidate::Nobody;
+        }
+        let mut hasher = FxHasher::default();
+        user_name.hash(&mut hasher);
+        let at = (hasher.finish() >> 32) as usize % self.hashes.len();
+        Candidate::Decoy(&self.hashes[at])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::hash::tests::{SALTED, cheap};
+    use super::*;
+
+    fn parse(text: &str) -> Result<Passwords, String> {
+        Passwords::parse(text.as_bytes())
+    }
+
+    fn is_of(passwords: &Passwords, name: &str, password: &str) -> bool {
+        match passwords.candidate(name) {
+            Candidate::Own(hash) => hash.is_of(password.as_bytes()),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn users_are_found_between_comments_and_empty_lines() {
+        let text = format!("# ours\r\n\nann:{}\r\nbob:{} \n \n", cheap("a"), cheap("b"));
+        let passwords = parse(&text).expect("a good file");
+        assert_eq!(passwords.len(), 2);
+        let own = |name, password| is_of(&passwords, name, password);
+        assert!(own("ann", "a") && own("bob", "b") && !own("ann", "b"));
+        assert_eq!(passwords.remarks(), [""; 0]);
+    }
+
+    #[test]
+    fn an_unknown_user_is_verified_against_a_decoy_hash() {
+        let passwords = parse(&format!("ann:{}", cheap("a"))).expect("a good file");
+        for name in ["eve", "", "Ann"] {
+            assert!(
+                matches!(passwords.candidate(name), Candidate::Decoy(_)),
+                "{name}"
+            );
+        }
+        let nobody = parse("# nobody yet\n").expect("a good file");
+        assert!(matches!(nobody.candidate("ann"), Candidate::Nobody));
+    }
+
+    #[test]
+    fn an_invalid_line_is_reported_without_its_hash_and_locks_out_no_other_user() {
+        let good = format!("ann:{}\n", cheap("a"));
+        for (wrong, word) in [
+            (&b"bob"[..], "user:hash"),
+            (b":hash", "user:hash"),
+            (b"bob:s3cret", "neither"),
+            (b"b\xf6b:s3cret", "UTF-8"),
+        ] {
+            let text = [good.as_bytes(), wrong, b"\neve:", cheap("e").as_bytes()].concat();
+            let passwords = Passwords::parse(&text).expect("a file with good lines");
+            assert_eq!(passwords.len(), 2);
+            assert!(is_of(&passwords, "eve", "e"));
+            assert_eq!(passwords.is_unreadable("bob"), wrong == b"bob:s3cret");
+            let [remark] = passwords.remarks() else {
+                panic!("{:?}", passwords.remarks());
+            };
+            assert!(remark.starts_with("line 2: "), "{remark}");
+            assert!(remark.contains(word), "{remark}");
+            assert!(!remark.contains("s3cret"), "{remark}");
+        }
+        let no_user = parse("\nbob:s3cret\nann").expect_err("no user at all");
+        assert!(no_user.starts_with("line 2: "), "{no_user}");
+    }
+
+    #[test]
+    fn lines_are_read_as_mosquitto_reads_them() {
+        let (one, two) = (cheap("1"), cheap("2"));
+        let text = format!("  ann : {one}\nbob:{one}\nbob:{two}\n");
+        let passwords = parse(&text).expect("a good file");
+        assert_eq!(passwords.len(), 2);
+        assert!(is_of(&passwords, "ann", "1") && is_of(&passwords, "bob", "2"));
+        assert!(!is_of(&passwords, "bob", "1"));
+        let remarks = passwords.remarks();
+        assert!(
+            remarks.len() == 1 && remarks[0].starts_with("line 3: "),
+            "{remarks:?}"
+        );
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_not_part_of_the_first_name() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("passwords");
+        std::fs::write(&path, format!("\u{feff}ann:{}\r\n", cheap("a"))).expect("a file");
+        assert!(is_of(
+            &Passwords::read(&path).expect("a good file"),
+            "ann",
+            "a"
+        ));
+        assert!(text(&path).expect("a text").starts_with("ann:"));
+        std::fs::write(&path, b"\xff\xfea\0:\0").expect("a file");
+        let problem = Passwords::read(&path).expect_err("UTF-16");
+        assert!(problem.contains("save it as UTF-8"), "{problem}");
+    }
+
+    #[test]
+    fn hashes_of_mosquitto_1_are_counted() {
+        let text = format!(
+            "ann:{}\nold:{SALTED}\nbob:{SALTED}\nbob:{}",
+            cheap("a"),
+            cheap("b")
+        );
+        let passwords = parse(&text).expect("a good file");
+        assert_eq!((passwords.len(), passwords.quick_hashes()), (3, 1));
+        assert!(is_of(&passwords, "old", "secret") && !is_of(&passwords, "old", "Secret"));
+        assert!(
+            passwords
+                .remarks()
+                .iter()
+                .any(|remark| remark.contains("$6$"))
+        );
+    }
+}

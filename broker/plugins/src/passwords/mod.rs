@@ -1,0 +1,23 @@
+//! Files of user names and hashed passwords, one `user:hash` a line, as `raftmq passwd` and mosquitto_passwd
+//! write them.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `hash` | one password and its hash: Argon2id (RFC 9106), or PBKDF2 as mosquitto has it |
+//! | `file` | reading a whole file, and finding a user in it |
+//! | `edit` | changing one line of a file |
+//! | `command` | `raftmq passwd` |
+//! | `prompt` | asking for a password, also for `raftmq scram` |
+//!
+//! This module knows nothing of clients. `file::Passwords::candidate` makes the check of an unknown user take as long
+//! as that of a known one; the plugin `rmqtt-auth-file` uses it.
+
+mod command;
+mod edit;
+pub(crate) mod file;
+pub(crate) mod hash;
+pub mod prompt;
+
+pub use command::{Change, PasswdError, PasswdRequest, change};
+pub(crate) use edit::replace as replace_file;
+pub use file::Passwords;
