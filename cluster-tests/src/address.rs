@@ -12,7 +12,7 @@ const GUARD_PORT: u16 = 20_999;
 /// A loopback address that no other test uses.
 pub struct Loopback {
     ip: Ipv4Addr,
-    _guard: TcpListener,
+    _guard: Option<TcpListener>,
 }
 
 impl Loopback {
@@ -25,10 +25,18 @@ impl Loopback {
         for _ in 0..1_000 {
             let ip = candidate(rand::random());
             if let Ok(guard) = TcpListener::bind((ip, GUARD_PORT)) {
-                return Self { ip, _guard: guard };
+                return Self {
+                    ip,
+                    _guard: Some(guard),
+                };
             }
         }
         panic!("no free address in 127.0.0.0/8");
+    }
+
+    /// An address that another process has reserved.
+    pub(crate) fn borrowed(ip: Ipv4Addr) -> Self {
+        Self { ip, _guard: None }
     }
 
     /// The address with the port.

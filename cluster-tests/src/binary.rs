@@ -48,7 +48,7 @@ fn is_test() -> bool {
     own_folder().ends_with("deps")
 }
 
-fn profile_folder() -> PathBuf {
+pub(crate) fn profile_folder() -> PathBuf {
     let folder = own_folder();
     match is_test() {
         true => folder.parent().expect("the profile's folder").into(),

@@ -69,8 +69,14 @@ impl Setup {
     /// Builds the cluster without starting a node.
     #[must_use]
     pub fn build(self) -> Cluster {
-        let address = Loopback::reserve();
         let folder = tempfile::tempdir().expect("a temporary folder");
+        let mut cluster = self.build_at(Loopback::reserve(), folder.path());
+        cluster.folder = Some(folder);
+        cluster
+    }
+
+    /// Builds a cluster that does not own its folder.
+    pub(crate) fn build_at(self, address: Loopback, folder: &Path) -> Cluster {
         let ids: Vec<u64> = (1..=self.nodes).collect();
         let links = if self.linked {
             links(&address, &ids)
@@ -83,12 +89,7 @@ impl Setup {
                 http: address.port(port(HTTP_PORT, id)),
                 rpc: address.port(port(RPC_PORT, id)),
             };
-            let mut node = Node::new(
-                id,
-                at,
-                peers(&address, &ids, id, self.linked),
-                folder.path(),
-            );
+            let mut node = Node::new(id, at, peers(&address, &ids, id, self.linked), folder);
             self.settings
                 .iter()
                 .for_each(|(name, value)| node.set(name, value));
@@ -98,7 +99,7 @@ impl Setup {
         Cluster {
             nodes,
             links,
-            folder: Some(folder),
+            folder: None,
             address,
         }
     }

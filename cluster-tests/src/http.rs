@@ -210,10 +210,13 @@ impl Http {
     /// # Panics
     /// When no answer came.
     pub async fn delete(&self, path: &str) -> Answer {
-        let request = self.client.delete(format!("{}{path}", self.base));
-        answer(request)
+        self.try_delete(path)
             .await
             .unwrap_or_else(|error| panic!("DELETE {path}: {error}"))
+    }
+
+    pub(crate) async fn try_delete(&self, path: &str) -> Result<Answer, String> {
+        answer(self.client.delete(format!("{}{path}", self.base))).await
     }
 }
 

@@ -5,6 +5,7 @@
 //!
 //! - [`Cluster`] starts the members, each a [`Node`] with its own data directory, log file and addresses. The processes
 //!   end with the test, also when it fails.
+//! - A [`SharedCluster`] serves several tests in turn, which saves each the start of its nodes.
 //! - A [`Link`] is a proxy between two nodes that can delay, cut and black-hole their traffic.
 //! - [`Client`] drives rumqttc (MQTT 3.1.1 and 5.0). [`RawClient`] sends raw bytes, for invalid packets and for exact
 //!   timing.
@@ -21,6 +22,7 @@ mod cluster;
 mod hooks;
 mod http;
 mod latency;
+mod lender;
 mod members;
 mod memory_cap;
 mod mosquitto;
@@ -36,6 +38,7 @@ mod rows;
 mod scram;
 mod seed;
 mod sender;
+mod shared;
 mod small_disk;
 mod stream;
 mod tail;
@@ -54,6 +57,7 @@ pub use cluster::{Cluster, Setup};
 pub use hooks::HookServer;
 pub use http::{Answer, Http};
 pub use latency::{Way, percentiles};
+pub use lender::lend_clusters;
 pub use members::{Roles, roles};
 pub use mosquitto::Mosquitto;
 pub use node::{Exit, Node};
@@ -67,6 +71,7 @@ pub use released::{Released, ReleasedSession};
 pub use scram::{ScramExchange, scram_line};
 pub use seed::Seed;
 pub use sender::Sender;
+pub use shared::SharedCluster;
 pub use small_disk::SmallDisk;
 pub use stream::{NumberedStream, number_of, numbered};
 pub use tail::Tail;

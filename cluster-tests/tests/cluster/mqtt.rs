@@ -10,6 +10,7 @@ mod protocol_rules;
 mod publish;
 mod retained;
 mod share_groups;
+mod shared_cluster;
 mod subscriptions;
 mod version_5;
 mod wills;

@@ -161,7 +161,7 @@ mod timed {
         let publisher = cluster.connect(one, "publisher").open().await;
         let fresh = cluster.connect(one, "fresh").open().await;
 
-        let stop = Instant::now() + Duration::from_secs(8);
+        let stop = Instant::now() + FAILOVER + Duration::from_secs(1);
         let killing = async {
             on_leader.publish("before", 1, "x").await.unwrap();
             cluster.node_mut(roles.leader).kill9();

@@ -2,22 +2,21 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Seed, Setup, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Seed, Setup, SharedCluster, packet};
 
 /// Checks that the node still serves.
-async fn unharmed(cluster: &mut Cluster) {
+async fn unharmed(cluster: &Cluster) {
     let mut client = cluster.connect(1, "honest").open().await;
     client.subscribed("honest", 1).await;
     client.publish("honest", 1, "x").await.unwrap();
     assert_eq!(client.next_message(SOON).await.topic, "honest");
-    assert!(cluster.node_mut(1).is_running());
     let log = cluster.node(1).log_text();
     assert!(!log.contains("panicked"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_closes_the_connection() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut seed = Seed::new();
     for _ in 0..200 {
         let length = seed.below(300) + 2;
@@ -29,12 +28,12 @@ async fn garbage_closes_the_connection() {
         client.send(&bytes).await;
         client.frames_until_closed(SOON).await;
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_packets_after_connect_end_the_connection_only() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = Cluster::start(1).await;
     let mut seed = Seed::new();
     for round in 0..300 {
         let level = if round % 2 == 0 { 4 } else { 5 };
@@ -60,12 +59,12 @@ async fn damaged_packets_after_connect_end_the_connection_only() {
         client.send(&packet::DISCONNECT).await;
         client.frame_within(Duration::from_millis(5)).await;
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_truncated_packet_waits_and_its_connection_ends_with_the_timeout() {
-    let mut cluster = Setup::nodes(1)
+    let cluster = Setup::nodes(1)
         .set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "1s")
         .start()
         .await;
@@ -81,12 +80,12 @@ async fn a_truncated_packet_waits_and_its_connection_ends_with_the_timeout() {
             );
         }
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_packet_above_the_maximum_is_refused_before_it_is_read() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = Cluster::start(1).await;
     let (mut client, _) = RawClient::connect(cluster.node(1).mqtt(), 5, "oversized", true).await;
     let declared = [&[0x30][..], &packet::remaining_length(200 << 20)].concat();
     client.send(&declared).await;
@@ -107,12 +106,12 @@ async fn a_packet_above_the_maximum_is_refused_before_it_is_read() {
         cluster.node(1).resident_bytes() < 300 << 20,
         "nothing was kept for it"
     );
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_protocol_name_or_level_is_refused() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let (mut client, connack) =
         RawClient::connect(cluster.node(1).mqtt(), 9, "level-9", true).await;
     assert_eq!(connack.connack_code(), 0x84, "[MQTT-3.1.2-2]");
@@ -124,12 +123,12 @@ async fn a_wrong_protocol_name_or_level_is_refused() {
     client.send(&named).await;
     let frames = client.frames_until_closed(SOON).await;
     assert_eq!(frames, [], "[MQTT-3.1.2-1]");
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_packet_must_be_connect() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let first = [
         packet::PINGREQ.to_vec(),
         packet::publish(4, "a", 0, 0, b"x"),
@@ -145,12 +144,12 @@ async fn the_first_packet_must_be_connect() {
             "[MQTT-3.1.0-1] {bytes:?}"
         );
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_connect_ends_the_connection() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in [4, 5] {
         let (mut client, connack) =
             RawClient::connect(cluster.node(1).mqtt(), level, "twice", true).await;
@@ -169,12 +168,12 @@ async fn a_second_connect_ends_the_connection() {
             "[MQTT-3.1.0-2]"
         );
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packets_that_only_a_server_sends_end_the_connection() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let served = [
         vec![0x20, 2, 0, 0],
         vec![0x90, 3, 0, 1, 0],
@@ -186,12 +185,12 @@ async fn packets_that_only_a_server_sends_end_the_connection() {
         client.send(&bytes).await;
         client.frames_until_closed(SOON).await;
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_topics_and_filters_get_the_reason_of_the_standard() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let address = cluster.node(1).mqtt();
     for filter in ["a/#/b", "a#", "+a", ""] {
         let (mut client, _) = RawClient::connect(address, 5, "filter", true).await;
@@ -221,22 +220,22 @@ async fn wrong_topics_and_filters_get_the_reason_of_the_standard() {
             "{topic}: {frames:?}"
         );
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_mqtt_3_1_1_client_without_identifier_needs_clean_session() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let (_, refused) = RawClient::connect(cluster.node(1).mqtt(), 4, "", false).await;
     assert_eq!(refused.connack_code(), 2, "3.1.1 [MQTT-3.1.3-8]");
     let (_client, accepted) = RawClient::connect(cluster.node(1).mqtt(), 4, "", true).await;
     assert_eq!(accepted.connack_code(), 0, "3.1.1 [MQTT-3.1.3-6]");
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_on_the_rpc_port_does_no_harm() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let mut seed = Seed::new();
     for _ in 0..50 {
         let bytes: Vec<u8> = (0..500).map(|_| seed.below(256) as u8).collect();
@@ -244,7 +243,7 @@ async fn garbage_on_the_rpc_port_does_no_harm() {
         stranger.send(&bytes).await;
         stranger.frame_within(Duration::from_millis(5)).await;
     }
-    unharmed(&mut cluster).await;
+    unharmed(&cluster).await;
 }
 
 mod timed {
@@ -252,7 +251,7 @@ mod timed {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_silent_connection_is_closed_after_the_connect_timeout() {
-        let mut cluster = Setup::nodes(1)
+        let cluster = Setup::nodes(1)
             .set("RAFTMQ_MQTT_CONNECT_TIMEOUT", "1s")
             .start()
             .await;
@@ -264,6 +263,6 @@ mod timed {
             (Duration::from_millis(900)..Duration::from_secs(4)).contains(&after),
             "{after:?}"
         );
-        unharmed(&mut cluster).await;
+        unharmed(&cluster).await;
     }
 }

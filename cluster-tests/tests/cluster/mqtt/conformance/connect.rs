@@ -4,7 +4,7 @@ use super::{
     client::{LEVELS, Talk},
     packets::{Connect, Publish, WillRetain},
 };
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, packet};
 
 /// Sends bytes on a fresh connection and returns the codes of the CONNACKs that came before its end.
 async fn refused(cluster: &Cluster, bytes: &[u8]) -> Vec<u8> {
@@ -17,7 +17,7 @@ async fn refused(cluster: &Cluster, bytes: &[u8]) -> Vec<u8> {
 /// [MQTT-3.1.4-5], [MQTT-3.2.0-2], [MQTT-3.2.2-1], [MQTT-4.12.0-6], 3.1.1 [MQTT-3.1.4-4]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_accepted_connect_is_answered_once_with_connack_0() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let connect = Connect::new(level, "accepted");
         let (mut client, connack) = Talk::try_open(&cluster, 1, level, connect).await;
@@ -43,7 +43,7 @@ async fn an_accepted_connect_is_answered_once_with_connack_0() {
 /// [MQTT-4.2-1], 3.1.1 [MQTT-4.2.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packets_come_over_tcp_in_pieces_of_any_size() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let mut client = RawClient::open(cluster.node(1).mqtt()).await;
         let bytes = [
@@ -62,7 +62,7 @@ async fn packets_come_over_tcp_in_pieces_of_any_size() {
 /// [MQTT-3.1.3-5], 3.1.1 [MQTT-3.1.3-5]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn identifiers_of_1_to_23_letters_and_digits_are_accepted() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let ids = [
         "0",
         "0123456789abcdefghijklm",
@@ -79,7 +79,7 @@ async fn identifiers_of_1_to_23_letters_and_digits_are_accepted() {
 /// [MQTT-3.1.3-6], [MQTT-3.1.3-7], [MQTT-3.2.2-16]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_identifier_gets_an_assigned_one_that_names_the_session() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut assigned = Vec::new();
     let mut clients = Vec::new();
     for _ in 0..2 {
@@ -99,7 +99,7 @@ async fn an_empty_identifier_gets_an_assigned_one_that_names_the_session() {
 /// 3.1.1 [MQTT-3.1.3-6]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_clients_of_mqtt_3_1_1_without_identifier_have_separate_sessions() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut first = Talk::clean(&cluster, 1, 4, "").await;
     let mut second = Talk::clean(&cluster, 1, 4, "").await;
     first.silent().await;
@@ -109,7 +109,7 @@ async fn two_clients_of_mqtt_3_1_1_without_identifier_have_separate_sessions() {
 /// 3.1.1 [MQTT-3.1.3-8], 3.1.1 [MQTT-3.1.3-9], 3.1.1 [MQTT-3.2.2-4], 3.1.1 [MQTT-3.2.2-5]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_clean_session_mqtt_3_1_1_needs_an_identifier() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let connect = Connect::new(4, "").not_clean();
     let (mut client, connack) = Talk::try_open(&cluster, 1, 4, connect).await;
     assert_eq!(connack.body[..], [0, 2]);
@@ -120,7 +120,7 @@ async fn without_clean_session_mqtt_3_1_1_needs_an_identifier() {
 /// 3.1.1 [MQTT-3.1.4-5]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packets_after_a_refused_connect_are_not_processed() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut subscriber = Talk::clean(&cluster, 1, 5, "subscriber").await;
     subscriber.subscribed("#", 1).await;
     let mut publisher = Talk::clean(&cluster, 1, 5, "publisher").await;
@@ -174,7 +174,7 @@ async fn a_connect_that_is_not_well_formed_ends_the_connection() {
 /// [MQTT-3.1.2-2], 3.1.1 [MQTT-3.1.2-2], 3.1.1 [MQTT-3.1.2-1], [MQTT-3.1.2-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_protocols_and_levels_are_refused() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for (level, code) in [(2, 0x01), (6, 0x84), (99, 0x84), (0x85, 0x01)] {
         let codes = refused(&cluster, &Connect::new(level, "level").bytes()).await;
         assert_eq!(codes, [code], "level {level}");
@@ -200,7 +200,7 @@ async fn an_unauthorized_client_is_refused_and_its_connection_closed() {
 /// [MQTT-3.1.0-1], 3.1.1 [MQTT-3.1.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_but_connect_begins_a_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let publish = Publish::new(level, "t", 0, 0, "x").bytes();
         for bytes in [
@@ -216,7 +216,7 @@ async fn nothing_but_connect_begins_a_connection() {
 /// [MQTT-3.1.0-2], [MQTT-3.14.4-1], [MQTT-3.14.4-2], 3.1.1 [MQTT-3.1.0-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_connect_is_a_protocol_error() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let mut client = Talk::clean(&cluster, 1, level, "twice").await;
         let second = Connect::new(level, "twice").bytes();
@@ -230,7 +230,7 @@ async fn a_second_connect_is_a_protocol_error() {
 /// [MQTT-3.1.4-3], 3.1.1 [MQTT-3.1.4-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_connection_of_a_client_disconnects_its_old_one() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let mut first = Talk::clean(&cluster, 1, level, "same").await;
         let mut second = Talk::clean(&cluster, 1, level, "same").await;
@@ -242,7 +242,7 @@ async fn a_new_connection_of_a_client_disconnects_its_old_one() {
 /// [MQTT-3.12.4-1], 3.1.1 [MQTT-3.12.4-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pingreq_is_answered_with_pingresp() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let mut client = Talk::clean(&cluster, 1, level, "ping").await;
         client.send(&packet::PINGREQ).await;
@@ -266,7 +266,7 @@ fn is_malformed_packet(disconnect: &[u8]) -> bool {
 /// 3.1.1 [MQTT-3.14.1-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flags_that_are_reserved_end_the_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         for bytes in [
             &[0xE1, 0][..],

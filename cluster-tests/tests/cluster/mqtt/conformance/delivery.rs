@@ -4,12 +4,12 @@ use super::{
     client::{LEVELS, Talk},
     packets::Publish,
 };
-use raftmq_cluster_tests::{Cluster, packet};
+use raftmq_cluster_tests::{SharedCluster, packet};
 
 /// [MQTT-3.3.2-4], [MQTT-3.3.2-15], [MQTT-3.3.2-16], [MQTT-3.3.2-17], [MQTT-3.3.2-18], [MQTT-3.3.2-20]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn properties_of_a_message_are_passed_on_as_they_are() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut subscriber = Talk::clean(&cluster, 1, 5, "subscriber").await;
     subscriber.subscribed("properties", 1).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
@@ -42,7 +42,7 @@ async fn properties_of_a_message_are_passed_on_as_they_are() {
 /// [MQTT-1.5.4-3], 3.1.1 [MQTT-1.5.3-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_byte_order_mark_in_a_topic_is_a_character_like_others() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut subscriber = Talk::clean(&cluster, 1, level, "subscriber").await;
         subscriber.subscribed("\u{feff}mark", 0).await;
@@ -59,7 +59,7 @@ async fn a_byte_order_mark_in_a_topic_is_a_character_like_others() {
 /// 3.1.1 [MQTT-4.7.3-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_name_with_wildcards_or_without_characters_ends_the_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         for topic in ["a/#", "+/a", "#", "a+", ""] {
             let mut client = Talk::clean(&cluster, 1, level, "client").await;
@@ -76,7 +76,7 @@ async fn a_topic_name_with_wildcards_or_without_characters_ends_the_connection()
 /// 3.1.1 [MQTT-3.3.1-4], 3.1.1 [MQTT-3.3.2-1], 3.1.1 [MQTT-4.7.3-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_that_is_malformed_ends_the_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let with_topic = |topic: &[u8]| {
             let length = (topic.len() as u16).to_be_bytes();
@@ -103,7 +103,7 @@ async fn a_publish_that_is_malformed_ends_the_connection() {
 /// [MQTT-3.3.2-8], [MQTT-3.3.2-14], [MQTT-3.3.4-6]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_with_properties_that_a_client_may_not_send_ends_the_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let wrong = [
         (&[0x0B, 1][..], 0x82),
         (&[0x23, 0, 0], 0x94),

@@ -4,13 +4,13 @@ use super::{
     client::{LEVELS, Talk},
     packets::{Connect, Publish, WillRetain, subscribe},
 };
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, packet};
 use std::time::Duration;
 
 /// [MQTT-3.3.4-9], [MQTT-3.3.4-10], [MQTT-4.9.0-1], [MQTT-4.9.0-2], [MQTT-4.9.0-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_receive_maximum_holds_back_publishes_of_qos_1_and_2_and_nothing_else() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let connect = Connect::new(5, "narrow").property(&[0x21, 0, 2]);
     let mut subscriber = Talk::open(&cluster, 1, 5, connect).await;
     subscriber.subscribed("narrow/+", 2).await;
@@ -50,7 +50,7 @@ async fn a_connect_that_is_too_large_is_refused_with_its_reason() {
 /// [MQTT-3.3.4-9], [MQTT-4.4.0-1], [MQTT-4.9.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retransmissions_respect_the_receive_maximum_of_the_new_connection() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let connect = |receive_maximum| {
         Connect::new(5, "narrower")
             .kept()
@@ -100,7 +100,7 @@ async fn resending_a_full_window_does_not_exceed_the_receive_maximum() {
 /// [MQTT-3.1.2-24], [MQTT-3.1.2-25]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_above_the_clients_maximum_packet_size_is_discarded() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let connect = Connect::new(5, "small").property(&[0x27, 0, 0, 0, 40]);
     let mut subscriber = Talk::open(&cluster, 1, 5, connect).await;
     subscriber.subscribed("size", 1).await;

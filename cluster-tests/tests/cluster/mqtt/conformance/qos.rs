@@ -4,13 +4,13 @@ use super::{
     client::{LEVELS, Talk},
     packets::Publish,
 };
-use raftmq_cluster_tests::{Cluster, packet};
+use raftmq_cluster_tests::{SharedCluster, packet};
 
 /// [MQTT-2.2.1-5], [MQTT-3.3.4-1], [MQTT-4.3.2-4], [MQTT-4.3.3-8], [MQTT-4.3.3-11], 3.1.1 [MQTT-2.3.1-6],
 /// 3.1.1 [MQTT-3.3.4-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_is_answered_as_its_qos_asks() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut subscriber = Talk::clean(&cluster, 1, level, "subscriber").await;
         subscriber.subscribed("answered", 0).await;
@@ -38,7 +38,7 @@ async fn a_publish_is_answered_as_its_qos_asks() {
 /// [MQTT-4.3.2-5], [MQTT-3.3.1-3], 3.1.1 [MQTT-4.3.2-2], 3.1.1 [MQTT-3.3.1-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_puback_the_same_identifier_is_a_new_message_with_dup_or_without() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut subscriber = Talk::clean(&cluster, 1, level, "subscriber").await;
         subscriber.subscribed("again", 1).await;
@@ -56,7 +56,7 @@ async fn after_puback_the_same_identifier_is_a_new_message_with_dup_or_without()
 /// [MQTT-4.3.3-10], [MQTT-4.3.3-12], 3.1.1 [MQTT-4.3.3-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_qos_2_publish_is_a_duplicate_until_the_exchange_completes() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut subscriber = Talk::clean(&cluster, 1, level, "subscriber").await;
         subscriber.subscribed("once", 0).await;
@@ -86,7 +86,7 @@ async fn a_repeated_qos_2_publish_is_a_duplicate_until_the_exchange_completes() 
 /// 3.1.1 [MQTT-4.3.2-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_message_is_sent_with_its_qos_without_dup_and_with_an_identifier_of_its_own() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut subscriber = Talk::clean(&cluster, 1, level, "subscriber").await;
         subscriber.subscribed("new/+", 2).await;
@@ -117,7 +117,7 @@ async fn a_new_message_is_sent_with_its_qos_without_dup_and_with_an_identifier_o
 /// [MQTT-4.3.3-4], [MQTT-4.3.3-6], 3.1.1 [MQTT-4.3.3-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pubrec_is_answered_with_pubrel_until_pubcomp_ends_the_exchange() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut subscriber = Talk::clean(&cluster, 1, level, "subscriber").await;
         subscriber.subscribed("exchange", 2).await;
@@ -144,7 +144,7 @@ async fn pubrec_is_answered_with_pubrel_until_pubcomp_ends_the_exchange() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unknown_packet_identifier_is_answered_with_not_found() {
     const NOT_FOUND: u8 = 0x92;
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut client = Talk::clean(&cluster, 1, 5, "client").await;
     // PUBREL is answered by PUBCOMP, and PUBREC by PUBREL.
     for (said, answer) in [(0x62, 0x70), (0x50, 0x62)] {

@@ -4,7 +4,7 @@ use super::{
     client::{LEVELS, Talk},
     packets::{Connect, Publish},
 };
-use raftmq_cluster_tests::{Cluster, Setup};
+use raftmq_cluster_tests::{Setup, SharedCluster};
 
 async fn retained(publisher: &mut Talk, topic: &str, qos: u8, payload: &str) {
     let publish = Publish::new(publisher.level, topic, qos, 800, payload).retain();
@@ -23,7 +23,7 @@ async fn retained(publisher: &mut Talk, topic: &str, qos: u8, payload: &str) {
 /// [MQTT-3.3.1-5], 3.1.1 [MQTT-3.3.1-5], 3.1.1 [MQTT-3.3.1-6], 3.1.1 [MQTT-3.3.1-8]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retained_message_is_stored_with_its_qos_in_the_place_of_the_older_one() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let topic = format!("stored/{level}");
         let mut publisher = Talk::clean(&cluster, 3, level, "publisher").await;
@@ -43,7 +43,7 @@ async fn a_retained_message_is_stored_with_its_qos_in_the_place_of_the_older_one
 /// 3.1.1 [MQTT-3.3.1-7]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retained_message_of_qos_0_replaces_the_older_one() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut publisher = Talk::clean(&cluster, 1, 4, "publisher").await;
     retained(&mut publisher, "zero", 1, "old").await;
     retained(&mut publisher, "zero", 0, "new").await;
@@ -77,7 +77,7 @@ async fn a_message_that_is_too_large_to_be_retained_deletes_the_older_one() {
 /// [MQTT-3.3.1-6], [MQTT-3.3.1-7], 3.1.1 [MQTT-3.3.1-10], 3.1.1 [MQTT-3.3.1-11]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_retained_message_is_delivered_and_removes_the_stored_one() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut publisher = Talk::clean(&cluster, 3, level, "publisher").await;
         retained(&mut publisher, "emptied", 1, "full").await;
@@ -98,7 +98,7 @@ async fn an_empty_retained_message_is_delivered_and_removes_the_stored_one() {
 /// [MQTT-3.3.1-8], [MQTT-3.3.1-12], 3.1.1 [MQTT-3.3.1-9], 3.1.1 [MQTT-3.3.1-12]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plain_publish_leaves_the_retained_message_and_live_deliveries_clear_retain() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let topic = format!("plain/{level}");
         let mut publisher = Talk::clean(&cluster, 3, level, "publisher").await;
@@ -118,7 +118,7 @@ async fn a_plain_publish_leaves_the_retained_message_and_live_deliveries_clear_r
 /// 3.1.1 [MQTT-3.1.2-7]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retained_message_outlives_the_session_of_its_publisher() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut publisher = Talk::clean(&cluster, 1, 4, "publisher").await;
     retained(&mut publisher, "outlives", 1, "x").await;
     publisher.disconnect().await;
@@ -130,7 +130,7 @@ async fn a_retained_message_outlives_the_session_of_its_publisher() {
 /// [MQTT-3.3.1-9], [MQTT-3.3.1-10], [MQTT-3.3.1-11]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retain_handling_decides_whether_retained_messages_are_sent() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut publisher = Talk::clean(&cluster, 1, 5, "publisher").await;
     retained(&mut publisher, "handling", 1, "x").await;
     let (always, if_new, never) = (0x00, 0x10, 0x20);
@@ -151,7 +151,7 @@ async fn retain_handling_decides_whether_retained_messages_are_sent() {
 /// [MQTT-3.3.1-12], [MQTT-3.3.1-13]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retain_as_published_keeps_the_flag() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
     for (id, options, expected) in [("cleared", 0, false), ("kept", 0b1000, true)] {
         let mut subscriber = Talk::open(&cluster, 1, 5, Connect::new(5, id)).await;

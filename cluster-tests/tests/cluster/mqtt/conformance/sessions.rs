@@ -4,12 +4,12 @@ use super::{
     client::{LEVELS, Talk},
     packets::{Connect, Publish},
 };
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, eventually, packet};
+use raftmq_cluster_tests::{RawClient, SOON, SharedCluster, eventually, packet};
 
 /// [MQTT-3.1.2-6], [MQTT-3.2.2-3], 3.1.1 [MQTT-3.2.2-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_stored_session_a_new_one_starts_with_session_present_0() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let connect = Connect::new(level, "new").kept();
         let (mut client, connack) = Talk::try_open(&cluster, 1, level, connect).await;
@@ -25,7 +25,7 @@ async fn without_a_stored_session_a_new_one_starts_with_session_present_0() {
 /// 3.1.1 [MQTT-3.2.2-2], 3.1.1 [MQTT-4.1.0-1], 3.1.1 [MQTT-4.5.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_persistent_session_resumes_with_its_subscriptions_and_messages() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let (topic, id) = (format!("kept/{level}"), format!("kept-{level}"));
         let connect = || Connect::new(level, &id).kept();
@@ -56,7 +56,7 @@ async fn a_persistent_session_resumes_with_its_subscriptions_and_messages() {
 /// 3.1.1 [MQTT-3.2.2-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clean_start_discards_the_session_that_was_there() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let kept = || Connect::new(level, "discarded").kept();
         let mut subscriber = Talk::open(&cluster, 1, level, kept()).await;
@@ -88,7 +88,7 @@ async fn a_clean_start_discards_the_session_that_was_there() {
 /// [MQTT-4.1.0-1], 3.1.1 [MQTT-4.1.0-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_without_expiry_lasts_as_long_as_its_connection() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut publisher = Talk::clean(&cluster, 3, level, "publisher").await;
         let mut subscriber = Talk::clean(&cluster, 1, level, "short").await;
@@ -111,7 +111,7 @@ async fn a_session_without_expiry_lasts_as_long_as_its_connection() {
 /// [MQTT-4.1.0-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_is_discarded_when_its_expiry_has_passed() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let connect = || {
         Connect::new(5, "expires")
             .not_clean()
@@ -140,7 +140,7 @@ async fn a_session_is_discarded_when_its_expiry_has_passed() {
 /// 3.1.1 [MQTT-3.3.1-1], 3.1.1 [MQTT-4.4.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unacknowledged_packets_are_resent_with_their_identifiers_and_only_after_a_reconnect() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let connect = || Connect::new(level, "repeats").kept();
         let mut subscriber = Talk::open(&cluster, 1, level, connect()).await;
@@ -189,7 +189,7 @@ async fn unacknowledged_packets_are_resent_with_their_identifiers_and_only_after
 /// CONNACK.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_simultaneous_connects_are_both_answered() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for round in 0..40 {
         for level in LEVELS {
             let connect = || Connect::new(level, &format!("both-{round}")).kept();

@@ -4,7 +4,7 @@ use super::{
     client::Talk,
     packets::{Connect, Publish},
 };
-use raftmq_cluster_tests::{Cluster, packet};
+use raftmq_cluster_tests::{Cluster, SharedCluster, packet};
 use std::collections::BTreeSet;
 
 async fn member(cluster: &Cluster, node: u64, id: &str, qos: u8) -> Talk {
@@ -17,7 +17,7 @@ async fn member(cluster: &Cluster, node: u64, id: &str, qos: u8) -> Talk {
 /// [MQTT-4.8.2-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_member_gets_messages_with_the_qos_that_was_granted_to_it() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut members = [
         member(&cluster, 1, "qos-0", 0).await,
         member(&cluster, 2, "qos-1", 1).await,
@@ -61,7 +61,7 @@ async fn begun(cluster: &Cluster, publisher: &mut Talk) -> (Talk, u16, Talk) {
 /// [MQTT-4.8.2-4]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_delivery_is_completed_when_its_client_comes_back() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
     let (first, id, mut other) = begun(&cluster, &mut publisher).await;
     drop(first);
@@ -76,7 +76,7 @@ async fn a_shared_delivery_is_completed_when_its_client_comes_back() {
 /// [MQTT-4.8.2-5]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_delivery_ends_with_the_session_it_began_in() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
     let (first, _, mut other) = begun(&cluster, &mut publisher).await;
     drop(first);
@@ -88,7 +88,7 @@ async fn a_shared_delivery_ends_with_the_session_it_began_in() {
 /// [MQTT-4.8.2-6], [MQTT-4.4.0-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_message_that_was_refused_goes_to_nobody_else() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
     let (mut first, id, mut other) = begun(&cluster, &mut publisher).await;
     let [high, low] = id.to_be_bytes();
@@ -105,7 +105,7 @@ async fn a_shared_message_that_was_refused_goes_to_nobody_else() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_messages_are_lost_to_members_that_have_left() {
     const ROUNDS: u64 = 30;
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut stays = Talk::clean(&cluster, 2, 5, "stays").await;
     stays.subscribed("$share/group/left", 1).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
@@ -128,7 +128,7 @@ async fn no_messages_are_lost_to_members_that_have_left() {
 /// §4.8.2: a QoS 1 message that was not acknowledged when its session ended is for another member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unacknowledged_messages_of_a_leaving_member_go_to_another_member() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
     let narrow = Connect::new(5, "leaves").property(&[0x21, 0, 1]);
     let mut leaves = Talk::open(&cluster, 1, 5, narrow).await;
@@ -148,7 +148,7 @@ async fn unacknowledged_messages_of_a_leaving_member_go_to_another_member() {
 /// Here the member's session is persistent, and a clean start on the same or another node ends it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_messages_of_a_member_go_to_another_member_after_its_clean_start() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut publisher = Talk::clean(&cluster, 3, 5, "publisher").await;
     for node in [1, 2] {
         let (left, group) = (format!("left/{node}"), format!("$share/group/left/{node}"));

@@ -4,14 +4,14 @@ use super::{
     client::{LEVELS, Talk},
     packets::{Connect, Publish, subscribe, unsubscribe},
 };
-use raftmq_cluster_tests::{Cluster, packet};
+use raftmq_cluster_tests::{SharedCluster, packet};
 
 /// [MQTT-2.2.1-6], [MQTT-2.2.2-1], [MQTT-3.8.4-1], [MQTT-3.8.4-2], [MQTT-3.8.4-5], [MQTT-3.8.4-6], [MQTT-3.8.4-7],
 /// [MQTT-3.9.3-1], [MQTT-3.9.3-2], 3.1.1 [MQTT-2.3.1-7], 3.1.1 [MQTT-3.8.4-1], 3.1.1 [MQTT-3.8.4-2],
 /// 3.1.1 [MQTT-3.8.4-4], 3.1.1 [MQTT-3.8.4-5], 3.1.1 [MQTT-3.9.3-1], 3.1.1 [MQTT-3.9.3-2]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribe_is_answered_with_one_suback_with_a_code_for_each_filter_in_their_order() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for (level, failed) in [(4, 0x80), (5, 0x8F)] {
         let mut client = Talk::clean(&cluster, 1, level, "client").await;
         let filters = [
@@ -43,7 +43,7 @@ async fn subscribe_is_answered_with_one_suback_with_a_code_for_each_filter_in_th
 /// 3.1.1 [MQTT-4.7.1-2], 3.1.1 [MQTT-4.7.1-3], 3.1.1 [MQTT-4.7.3-1], 3.1.1 [MQTT-4.8.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_topic_filter_ends_the_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for filter in ["b/#/c", "d#", "d+", "+d/e", "", "$share/g+/a"] {
         for level in LEVELS {
             let mut client = Talk::clean(&cluster, 1, level, "client").await;
@@ -60,7 +60,7 @@ async fn an_invalid_topic_filter_ends_the_connection() {
 /// [MQTT-4.8.2-1], [MQTT-4.13.1-1], 3.1.1 [MQTT-3.8.4-1]: before MQTT 5 nothing forbids such a filter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_shared_filter_is_a_malformed_packet_in_mqtt_5_and_refused_in_3_1_1() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for filter in ["$share//a", "$share/g", "$share/g/"] {
         let filters = [("a", 0), (filter, 0)];
         let mut client = Talk::clean(&cluster, 1, 5, "client").await;
@@ -81,7 +81,7 @@ async fn an_invalid_shared_filter_is_a_malformed_packet_in_mqtt_5_and_refused_in
 /// Packets take effect in order, even if the client does not wait for SUBACK and UNSUBACK.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_after_subscribe_is_received_and_one_after_unsubscribe_is_not() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         for node in cluster.ids() {
             let mut client = Talk::clean(&cluster, node, level, "client").await;
@@ -103,7 +103,7 @@ async fn a_publish_after_subscribe_is_received_and_one_after_unsubscribe_is_not(
 /// [MQTT-3.8.4-3], [MQTT-3.8.4-4], [MQTT-3.8.4-8], 3.1.1 [MQTT-3.8.4-3], 3.1.1 [MQTT-3.8.4-6]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_filter_again_replaces_the_subscription_and_sends_retained_messages_again() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut publisher = Talk::clean(&cluster, 3, level, "publisher").await;
         let publish = Publish::new(level, "replaced", 1, 3, "retained").retain();
@@ -129,7 +129,7 @@ async fn the_same_filter_again_replaces_the_subscription_and_sends_retained_mess
 /// 3.1.1 [MQTT-3.10.4-5], 3.1.1 [MQTT-3.10.4-6], 3.1.1 [MQTT-4.7.3-4]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unsubscribe_deletes_exactly_the_filters_it_names_and_is_always_answered() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut publisher = Talk::clean(&cluster, 3, level, "publisher").await;
         let mut client = Talk::clean(&cluster, 1, level, "client").await;
@@ -158,7 +158,7 @@ async fn unsubscribe_deletes_exactly_the_filters_it_names_and_is_always_answered
 /// [MQTT-3.10.4-3], 3.1.1 [MQTT-3.10.4-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deliveries_that_have_begun_are_completed_after_unsubscribe() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let connect = || Connect::new(level, "client").kept();
         let mut client = Talk::open(&cluster, 1, level, connect()).await;
@@ -189,7 +189,7 @@ async fn deliveries_that_have_begun_are_completed_after_unsubscribe() {
 /// [MQTT-3.3.4-2], [MQTT-3.3.2-3], 3.1.1 [MQTT-3.3.5-1], 3.1.1 [MQTT-3.3.2-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overlapping_subscriptions_get_the_topic_name_and_the_highest_of_their_qos() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut client = Talk::clean(&cluster, 1, level, "client").await;
         for (filter, qos) in [("over/+/x", 0), ("over/#", 2), ("over/a/x", 1)] {
@@ -208,7 +208,7 @@ async fn overlapping_subscriptions_get_the_topic_name_and_the_highest_of_their_q
 /// [MQTT-3.3.4-3], [MQTT-3.3.4-4]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_copy_carries_all_subscription_identifiers_that_match() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut client = Talk::clean(&cluster, 1, 5, "client").await;
     for (number, filter) in [(7, "ids/#"), (9, "ids/+"), (11, "other")] {
         let filter = packet::string(filter);
@@ -231,7 +231,7 @@ async fn one_copy_carries_all_subscription_identifiers_that_match() {
 /// [MQTT-4.7.2-1], 3.1.1 [MQTT-4.7.2-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wildcard_at_the_beginning_matches_no_topic_that_begins_with_a_dollar() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for level in LEVELS {
         let mut client = Talk::clean(&cluster, 1, level, "client").await;
         for filter in ["#", "+/own", "$own/#"] {
@@ -249,7 +249,7 @@ async fn a_wildcard_at_the_beginning_matches_no_topic_that_begins_with_a_dollar(
 /// 3.1.1 [MQTT-3.8.3-4], 3.1.1 [MQTT-3.10.3-2], 3.1.1 [MQTT-4.8.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_are_malformed_end_the_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for level in LEVELS {
         let mut wrong = vec![
             subscribe(level, 1, &[]),
@@ -273,7 +273,7 @@ async fn requests_that_are_malformed_end_the_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_no_local_subscription_does_not_affect_delivery_of_the_clients_own_messages() {
     const SPARED: u8 = 0b1110;
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut client = Talk::clean(&cluster, 1, 5, "client").await;
     let mut other = Talk::clean(&cluster, 1, 5, "other").await;
     client.subscribed("own/+", SPARED).await;

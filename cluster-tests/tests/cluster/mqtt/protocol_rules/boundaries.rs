@@ -1,6 +1,6 @@
 //! Boundary cases: the longest and shortest values.
 
-use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, packet};
+use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, SharedCluster, packet};
 
 const LONGEST: usize = 65_535;
 
@@ -30,7 +30,7 @@ async fn asked(client: &mut RawClient, request: &[u8]) -> Frame {
 /// §1.5.4: 65,535 bytes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_longest_names_work_alone_and_together() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let longest = "x".repeat(LONGEST);
     for level in [4, 5] {
         let (mut client, connack) = answered(&cluster, 1, &connect(level, 2, &[&longest])).await;
@@ -56,7 +56,7 @@ async fn the_longest_names_work_alone_and_together() {
 /// [MQTT-4.7.3-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_longest_topic_goes_from_node_to_node_and_is_retained() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let longest = "x".repeat(LONGEST);
     let (mut subscriber, _) = answered(&cluster, 2, &connect(5, 2, &["subscriber"])).await;
     let suback = asked(&mut subscriber, &packet::subscribe(5, 1, &longest, 1)).await;
@@ -77,7 +77,7 @@ async fn the_longest_topic_goes_from_node_to_node_and_is_retained() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn empty_values_are_not_treated_as_absent() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let flags = 0b1100_0010;
     let (mut client, connack) = answered(&cluster, 1, &connect(5, flags, &["c", "", ""])).await;
     assert_eq!(connack.connack_code(), 0, "empty user name and password");
@@ -103,7 +103,7 @@ async fn empty_values_are_not_treated_as_absent() {
 /// [MQTT-1.5.4-3]; Unicode noncharacters are passed on, as §1.5.4 allows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unusual_characters_pass_unaltered() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let (mut subscriber, _) = answered(&cluster, 2, &connect(5, 2, &["subscriber"])).await;
     asked(&mut subscriber, &packet::subscribe(5, 1, "u/+", 0)).await;
     let (mut publisher, _) = answered(&cluster, 1, &connect(5, 2, &["publisher"])).await;
@@ -131,7 +131,7 @@ async fn unusual_characters_pass_unaltered() {
 /// [MQTT-4.7.2-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leading_wildcard_does_not_match_a_dollar() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let (mut wild, _) = answered(&cluster, 2, &connect(5, 2, &["wild"])).await;
     for (packet_id, filter) in (1..).zip(["#", "+/x", "+/#"]) {
         asked(&mut wild, &packet::subscribe(5, packet_id, filter, 0)).await;

@@ -1,7 +1,7 @@
 //! Packets that violate the protocol. In MQTT 5 the DISCONNECT or CONNACK carries the reason code. In 3.1.1 the
 //! connection is closed without a response.
 
-use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, packet};
+use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, SharedCluster, packet};
 
 /// A packet of MQTT 5, the code that ends its connection, and the rule.
 type Row = (&'static [u8], u8, &'static str);
@@ -431,7 +431,7 @@ const FOUR_CONNECT: &[(&[u8], &str)] = &[
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_violation_of_mqtt_5_ends_the_connection_with_its_reason_code() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let address = cluster.node(1).mqtt();
     let mut wrong = Vec::new();
     for (bytes, code, rule) in FIVE {
@@ -449,7 +449,7 @@ async fn each_violation_of_mqtt_5_ends_the_connection_with_its_reason_code() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_violation_in_connect_is_reported_in_connack() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let mut wrong = Vec::new();
     for (bytes, code, rule) in FIVE_CONNECT {
         let mut client = RawClient::open(cluster.node(1).mqtt()).await;
@@ -465,7 +465,7 @@ async fn each_violation_in_connect_is_reported_in_connack() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_violation_of_3_1_1_closes_the_connection_without_a_response() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let address = cluster.node(1).mqtt();
     let mut wrong = Vec::new();
     for (bytes, rule) in FOUR {

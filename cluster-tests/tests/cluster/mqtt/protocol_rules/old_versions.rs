@@ -1,6 +1,6 @@
 //! MQTT 3.1 (`MQIsdp`, level 3), and the protocol levels of old bridges.
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, packet};
 
 fn connect(name: &str, level: u8, flags: u8, id: &str) -> Vec<u8> {
     let header = [&packet::string(name)[..], &[level, flags, 0, 60]].concat();
@@ -16,7 +16,7 @@ async fn answer(cluster: &Cluster, node: u64, request: &[u8]) -> (RawClient, u8)
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_3_1_talks_to_one_of_5_on_another_node() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let (mut old, code) = answer(&cluster, 1, &connect("MQIsdp", 3, 2, "old")).await;
     assert_eq!(code, 0);
     // DUP on SUBSCRIBE, which 3.1 allows.
@@ -87,7 +87,7 @@ async fn suback_for_a_refused_filter_reports_failure_in_3_1_1_and_qos_0_in_3_1()
 /// mosquitto's bridges set bit 7 of the level, in 3.1 and 3.1.1 only.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unsupported_level_is_refused_with_a_return_code_that_all_versions_read() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     for (name, level) in [
         ("MQIsdp", 0x84),
         ("MQTT", 0x83),
@@ -106,7 +106,7 @@ async fn an_unsupported_level_is_refused_with_a_return_code_that_all_versions_re
 /// MQTT 3.1 and 3.1.1 clients join a share group through the topic filter alone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_all_versions_are_members_of_one_share_group() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut members = Vec::new();
     let versions = [("MQIsdp", 3), ("MQTT", 4)];
     for (node, (name, level)) in (1..).zip(versions) {

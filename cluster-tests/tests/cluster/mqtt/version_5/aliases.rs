@@ -1,6 +1,6 @@
 //! Topic aliases, from clients and to them.
 
-use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, Setup, packet};
+use raftmq_cluster_tests::{Frame, RawClient, SOON, Setup, SharedCluster, packet};
 
 use super::wire::{
     Property, Published, asked, disconnected, find, id, of_connack, open, publish, subscribed,
@@ -21,7 +21,7 @@ async fn next(client: &mut RawClient) -> Published {
 /// [MQTT-3.3.2-12], [MQTT-3.3.2-7]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribers_on_other_nodes_get_the_full_topic_of_an_aliased_publish() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let (mut subscriber, _) = open(&cluster, 2, "subscriber", &[]).await;
     subscribed(&mut subscriber, "of/#", 1).await;
     let (mut publisher, connack) = open(&cluster, 1, "publisher", &[]).await;
@@ -142,7 +142,7 @@ impl Reader {
 /// [MQTT-3.1.2-26], [MQTT-3.3.2-11]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_that_accepts_aliases_gets_every_message_with_its_topic() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let mut readers = Vec::new();
     for (node, maximum_of) in [(2, 2), (3, 65_535)] {
         let (mut client, _) = open(
@@ -187,7 +187,7 @@ async fn a_subscriber_that_accepts_aliases_gets_every_message_with_its_topic() {
 /// [MQTT-3.3.2-7], [MQTT-4.4.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_resent_on_a_new_connection_has_its_topic_name() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let expiry: Property = (0x11, 3_600_u32.to_be_bytes().to_vec());
     let (mut client, _) = open(&cluster, 2, "client", &[maximum(5), expiry.clone()]).await;
     subscribed(&mut client, "some/long/topic", 1).await;

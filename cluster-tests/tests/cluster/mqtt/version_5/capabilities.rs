@@ -1,6 +1,6 @@
 //! The capabilities that CONNACK announces, and the response to clients that use unavailable ones.
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, packet};
+use raftmq_cluster_tests::{RawClient, SOON, Setup, SharedCluster, packet};
 
 use super::wire::{
     Property, Published, asked, connect, disconnected, find, id, of_connack, of_reason, of_suback,
@@ -160,7 +160,7 @@ async fn reason_strings_are_sent_if_requested_and_within_the_maximum_packet_size
 /// [MQTT-3.1.2-24], [MQTT-3.2.0-1]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connack_above_the_clients_maximum_packet_size_is_not_sent() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let tiny: Property = (0x27, 8_u32.to_be_bytes().to_vec());
     let mut client = RawClient::open(cluster.node(1).mqtt()).await;
     client.send(&connect("tiny", &[tiny])).await;
@@ -170,7 +170,7 @@ async fn a_connack_above_the_clients_maximum_packet_size_is_not_sent() {
 /// [MQTT-3.9.2-1]: the reason codes of a SUBACK cannot be omitted to make it fit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_suback_that_is_too_large_ends_the_connection() {
-    let cluster = Cluster::start(1).await;
+    let cluster = SharedCluster::borrow(1).await;
     let small: Property = (0x27, 40_u32.to_be_bytes().to_vec());
     let (mut client, _) = open(&cluster, 1, "small", &[small]).await;
     let filter = [&packet::string("a")[..], &[0]].concat();

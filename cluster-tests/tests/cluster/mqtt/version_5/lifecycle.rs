@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, eventually, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, eventually, packet};
 
 use super::wire::{
     Property, asked, connect_with, find, of_connack, open, subscribed, text, time_passes,
@@ -72,7 +72,7 @@ async fn released(cluster: &Cluster, node: u64, client_id: &str) {
 /// §3.14.2.2.2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disconnect_may_shorten_a_session_and_extend_a_persistent_one() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     for (asked_seconds, told_seconds, present) in [(3_600, 0, 0), (3_600, 100, 1), (1, 3_600, 1)] {
         let (mut client, _) = open(&cluster, 1, "client", &[expiry(asked_seconds)]).await;
         subscribed(&mut client, "s", 1).await;
@@ -124,7 +124,7 @@ async fn the_server_decides_keep_alive_session_expiry_and_a_missing_identifier()
 /// [MQTT-3.3.1-9], [MQTT-3.3.1-10], [MQTT-3.3.1-11]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retain_handling_says_when_retained_messages_are_sent() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let publisher = cluster.connect(1, "publisher").open().await;
     publisher.publish_retained("r", 1, "x").await.unwrap();
     // Retain Handling, whether the subscription exists already, whether the message comes.

@@ -1,6 +1,8 @@
 //! Queues of offline and slow clients, and the reasons for dropping messages.
 
-use raftmq_cluster_tests::{Cluster, Message, RawClient, SOON, Setup, eventually, packet};
+use raftmq_cluster_tests::{
+    Cluster, Message, RawClient, SOON, Setup, SharedCluster, eventually, packet,
+};
 
 use super::wire::{Property, asked, connect_with, id, open, publish, subscribed, time_passes};
 
@@ -78,7 +80,7 @@ async fn a_full_queue_drops_the_oldest_message_if_configured() {
 /// [MQTT-3.3.2-5], [MQTT-3.3.2-6]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_expires_while_it_waits_is_dropped_and_counted() {
-    let cluster = Cluster::start(3).await;
+    let cluster = SharedCluster::borrow(3).await;
     let expiry: Property = (0x11, 3_600_u32.to_be_bytes().to_vec());
     let properties = std::slice::from_ref(&expiry);
     let (mut away, _) = open(&cluster, 2, "away", properties).await;
