@@ -18,8 +18,8 @@ RUN find . -name '*.rs' \
  && find . -type d -empty -delete
 
 FROM rust AS build
-# `release` is what a user wants; a test that is short of time may take `unoptimized`.
-ARG CARGO_PROFILE=release
+# `dist` gives the fastest program. `release` builds sooner, and `unoptimized` is for tests.
+ARG CARGO_PROFILE=dist
 COPY --from=manifests /src .
 RUN cargo build --locked --profile "$CARGO_PROFILE" -p raftmq
 COPY . .

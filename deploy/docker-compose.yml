@@ -14,7 +14,7 @@ x-node: &node
     context: ..
     dockerfile: deploy/Dockerfile
     args:
-      CARGO_PROFILE: ${CARGO_PROFILE:-release}
+      CARGO_PROFILE: ${CARGO_PROFILE:-dist}
   environment:
     RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
     # HAProxy says who the client is; it is believed because its address is a private one.

@@ -68,7 +68,7 @@ jobs:
           password: ${{ github.token }}
       - name: Build the image, and push it without a tag
         run: |
-          mkdir -p target/{digests,dist}
+          mkdir -p target/{digests,packages}
           scripts/release/contents.py --licences LICENSE-THIRD-PARTY
           docker buildx create --name release
           docker buildx build --builder release --file deploy/Dockerfile --platform "linux/$ARCH" --sbom=true --provenance=true \
@@ -80,7 +80,7 @@ jobs:
         run: |
           container=$(docker create "$(cat "target/digests/$ARCH")")
           docker cp "$container:/usr/local/bin/raftmq" target/raftmq
-          scripts/release/packages.sh target/raftmq target/dist
+          scripts/release/packages.sh target/raftmq target/packages
       - name: Install, upgrade and remove packages of this program
         run: |
           export RAFTMQ_BIN=target/raftmq
@@ -92,7 +92,7 @@ jobs:
           if-no-files-found: error
           path: |
             target/digests
-            target/dist
+            target/packages
 
   publish:
     needs: [check, build]
@@ -124,17 +124,17 @@ jobs:
           docker buildx imagetools create --tag "$IMAGE:$VERSION" "$(cat digests/amd64)" "$(cat digests/arm64)"
           digest=$(docker buildx imagetools inspect "$IMAGE:$VERSION" --format '{{json .Manifest}}' | jq -r .digest)
           cosign sign --yes --recursive "$IMAGE@$digest"
-          for sbom in dist/*.cdx.json; do cosign attest --yes --type cyclonedx --predicate "$sbom" "$IMAGE@$digest"; done
+          for sbom in packages/*.cdx.json; do cosign attest --yes --type cyclonedx --predicate "$sbom" "$IMAGE@$digest"; done
       - name: Publish and sign the chart
         run: |
           sed -i "s|^  repository: raftmq\$|  repository: $IMAGE|" deploy/helm/raftmq/values.yaml
-          scripts/release/manifests.sh dist
-          grep -F "$IMAGE:$VERSION" dist/raftmq.yaml
-          helm package deploy/helm/raftmq --destination dist
-          helm push "dist/raftmq-$VERSION.tgz" "oci://$IMAGE/charts" 2>&1 | tee pushed
+          scripts/release/manifests.sh packages
+          grep -F "$IMAGE:$VERSION" packages/raftmq.yaml
+          helm package deploy/helm/raftmq --destination packages
+          helm push "packages/raftmq-$VERSION.tgz" "oci://$IMAGE/charts" 2>&1 | tee pushed
           cosign sign --yes "$IMAGE/charts/raftmq@$(awk '$1 == "Digest:" {print $2}' pushed)"
       - name: Sign the files
-        working-directory: dist
+        working-directory: packages
         run: |
           sha256sum raftmq* >SHA256SUMS
           cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS
@@ -144,4 +144,4 @@ jobs:
           PRERELEASE: ${{ contains(github.ref_name, '-') }}
         run: |
           awk '/^## / {inside = ($2 == ENVIRON["VERSION"]); next} inside' CHANGELOG.md >notes.md
-          gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$PRERELEASE" --title "RaftMQ $VERSION" --notes-file notes.md dist/*
+          gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$PRERELEASE" --title "RaftMQ $VERSION" --notes-file notes.md packages/*

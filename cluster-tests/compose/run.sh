@@ -3,7 +3,7 @@
 # Every check prints the expected and the actual value; the last line is "N passed, N failed".
 # The status is 0 only when nothing failed. Containers, volumes and network are always removed.
 #
-# Environment: CARGO_PROFILE (release, or unoptimized for a shorter build), START_SECONDS_MAX (120: how long
+# Environment: CARGO_PROFILE (dist, or unoptimized for a shorter build), START_SECONDS_MAX (120: how long
 # containers may take to become healthy), KEEP=1 (leave everything running for inspection).
 set -euo pipefail
 
@@ -249,7 +249,7 @@ main() {
     choose_ports
     say "base images"
     "$here/base-images.sh"
-    say "build (profile ${CARGO_PROFILE:-release})"
+    say "build (profile ${CARGO_PROFILE:-dist})"
     compose build >"$scratch/build.log" 2>&1 || { tail -n 40 "$scratch/build.log"; exit 1; }
     start_one_by_one
     messages_cross_nodes

@@ -1,7 +1,7 @@
 //! Measures the latency that a web hook for every message adds. Rounds alternate between the plugin unloaded and
 //! loaded, while another publisher keeps the hook busy. Prints JSON.
 //!
-//! `cargo build --release --workspace --bins && target/release/hook_latency [rounds]`
+//! `cargo build --profile dist --workspace --bins && target/dist/hook_latency [rounds]`
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

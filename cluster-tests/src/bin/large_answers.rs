@@ -2,7 +2,7 @@
 //! Phases without and with queries alternate. Prints JSON, and exits with status 1 if latency or memory exceeds its
 //! limit.
 //!
-//! `cargo build --release --workspace --bins && target/release/large_answers [clients] [filters of each]`
+//! `cargo build --profile dist --workspace --bins && target/dist/large_answers [clients] [filters of each]`
 
 use std::net::SocketAddr;
 use std::process::ExitCode;

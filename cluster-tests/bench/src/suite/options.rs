@@ -54,7 +54,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "raftmq",
         "PROGRAM",
-        "The program to measure [default: RAFTMQ_BIN, or one built with the release profile]",
+        "The program to measure [default: RAFTMQ_BIN, or one built with the profile dist]",
     ),
     flag(
         "mosquitto",

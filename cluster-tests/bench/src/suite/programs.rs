@@ -86,13 +86,13 @@ fn version(program: &Path, argument: &str, before: &str) -> Result<String, Failu
 
 async fn build(repository: &Path) -> Result<PathBuf, Failure> {
     eprintln!(
-        "Building RaftMQ with the release profile. The first time, this takes about 11 minutes on two cores."
+        "Building RaftMQ with the profile dist. The first time, this takes about 11 minutes on two cores."
     );
     let target = repository.join("target");
     let status = tokio::process::Command::new("cargo")
         .args([
             "build",
-            "--release",
+            "--profile=dist",
             "--locked",
             "-p",
             "raftmq",
@@ -105,7 +105,7 @@ async fn build(repository: &Path) -> Result<PathBuf, Failure> {
         .status()
         .await?;
     match status.success() {
-        true => Ok(target.join("release/raftmq")),
+        true => Ok(target.join("dist/raftmq")),
         false => Err("cargo could not build RaftMQ".into()),
     }
 }
