@@ -3,8 +3,9 @@
 # Every check prints the expected and the actual value; the last line is "N passed, N failed".
 # The status is 0 only when nothing failed. Containers, volumes and network are always removed.
 #
-# Environment: CARGO_PROFILE (dist, or unoptimized for a shorter build), START_SECONDS_MAX (120: how long
-# containers may take to become healthy), KEEP=1 (leave everything running for inspection).
+# Environment: RAFTMQ_BIN (a finished program for the image; without it, the Dockerfile builds one), CARGO_PROFILE (dist,
+# or unoptimized for a shorter build), START_SECONDS_MAX (120: how long containers may take to become healthy), KEEP=1
+# (leave everything running for inspection).
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -113,6 +114,18 @@ route_nodes() { # <filter> <port>
 }
 
 # --- stages ---------------------------------------------------------------------------------------
+
+build_image() {
+    local build=(compose build) bases=(debian rust haproxy)
+    if [ -n "${RAFTMQ_BIN:-}" ]; then
+        build=("$here/image.sh" "$RAFTMQ_BIN" "$RAFTMQ_IMAGE")
+        bases=(debian haproxy)
+    fi
+    say "base images"
+    "$here/base-images.sh" "${bases[@]}"
+    say "image of ${RAFTMQ_BIN:-the profile ${CARGO_PROFILE:-dist}}"
+    "${build[@]}" >"$scratch/build.log" 2>&1 || { tail -n 40 "$scratch/build.log"; exit 1; }
+}
 
 start_one_by_one() {
     say "start: the load balancer before the nodes, the nodes from last to first"
@@ -247,10 +260,7 @@ main() {
     trap finish EXIT
     trap 'exit 130' INT TERM
     choose_ports
-    say "base images"
-    "$here/base-images.sh"
-    say "build (profile ${CARGO_PROFILE:-dist})"
-    compose build >"$scratch/build.log" 2>&1 || { tail -n 40 "$scratch/build.log"; exit 1; }
+    build_image
     start_one_by_one
     messages_cross_nodes
     a_node_dies

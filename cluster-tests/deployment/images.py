@@ -1,9 +1,8 @@
 """Container images for the tests. All have the base of deploy/Dockerfile, and none compiles anything."""
 
-import shutil
 from pathlib import Path
 
-from commands import ROOT, run, small_program
+from commands import ROOT, program, run
 
 LAST_STAGE = "FROM " + (ROOT / "deploy/Dockerfile").read_text().rpartition("\nFROM ")[2]
 
@@ -13,14 +12,11 @@ def debian() -> str:
     return LAST_STAGE.split()[1]
 
 
-def node(folder: Path) -> str:
+def node() -> str:
     """The last stage of deploy/Dockerfile, with the finished program in the place of the build."""
-    debian()
-    small_program(folder)
-    for file in [*ROOT.glob("LICENSE-*"), Path("/etc/ssl/certs/ca-certificates.crt")]:
-        shutil.copy(file, folder)
-    build = "FROM scratch AS build\nCOPY ca-certificates.crt /etc/ssl/certs/\nCOPY raftmq /out/\n"
-    return _build("raftmq:pods-test", folder, build + LAST_STAGE)
+    tag = "raftmq:pods-test"
+    run(ROOT / "cluster-tests/compose/image.sh", program(), tag)
+    return tag
 
 
 def machine(folder: Path) -> str:
@@ -29,10 +25,7 @@ def machine(folder: Path) -> str:
 RUN apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \\
     -o Dpkg::Options::=--force-unsafe-io mosquitto-clients rpm systemd && rm -rf /usr/sbin/policy-rc.d /var/lib/apt/lists/*
 """
-    return _build("raftmq:systemd-test", folder, steps)
-
-
-def _build(tag: str, folder: Path, steps: str) -> str:
+    tag = "raftmq:systemd-test"
     (folder / "Dockerfile").write_text(steps)
     run("docker", "build", "--force-rm", "--tag", tag, folder)
     return tag

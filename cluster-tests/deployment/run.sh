@@ -2,6 +2,7 @@
 # Tests the ways to install RaftMQ. Further arguments go to pytest.
 #
 #   run.sh chart       the Helm chart and the manifests, against the schemas of Kubernetes
+#   run.sh dockerfile  the inputs of the builds in the Dockerfile; needs the program in the folder where cargo built it
 #   run.sh pods        the chart's pods as containers, with late names and changing addresses
 #   run.sh archives    the contents of the .deb, the .rpm, the .tar.gz and the SBOM
 #   run.sh systemd     the packages in Debian containers: install, start, reload, upgrade, remove
@@ -15,10 +16,11 @@ readonly here
 
 case "${1:-}" in
     chart) need helm python3-venv ;;
+    dockerfile) need docker python3-venv ;;
     pods) need docker helm mosquitto_sub python3-venv readelf ;;
     archives) need dpkg-deb mandoc python3-venv readelf rpmbuild ;;
     systemd) need docker dpkg-deb python3-venv readelf rpmbuild ;;
-    *) sed -n '2,9s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+    *) sed -n '2,10s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac
 environment=$(python_environment "$here")
 if [ "$1" != chart ]; then RAFTMQ_BIN=$(program); fi

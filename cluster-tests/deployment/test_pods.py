@@ -12,8 +12,8 @@ TOKEN = "the-token"
 
 
 @pytest.fixture(scope="module")
-def image(tmp_path_factory):
-    tag = images.node(tmp_path_factory.mktemp("image"))
+def image():
+    tag = images.node()
     yield tag
     run("docker", "rmi", tag)
 
