@@ -2,8 +2,10 @@
 
 use std::io;
 use std::os::unix::net::UnixListener;
+use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use reqwest::Url;
 use rustix::process::{Pid, test_kill_process};
@@ -42,7 +44,10 @@ pub async fn lend_clusters(listener: UnixListener, runner: Pid) -> io::Result<()
     let mut used_at = Instant::now();
     while test_kill_process(runner).is_ok() && used_at.elapsed() < IDLE_MAX {
         tokio::select! {
-            accepted = listener.accept() => loans.push(lend(accepted?.0, &free)),
+            // A cluster that does not start panics. The other loans go on.
+            accepted = listener.accept() => {
+                loans.push(AssertUnwindSafe(lend(accepted?.0, &free)).catch_unwind());
+            }
             Some(_ended) = loans.next() => {}
             () = tokio::time::sleep(POLL) => {}
         }

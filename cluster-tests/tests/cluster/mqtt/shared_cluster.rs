@@ -1,12 +1,13 @@
 //! The clusters that the protocol tests share carry nothing from one test to the next.
-//!
-//! Each test here asks for a size of cluster that no other test borrows.
 
 use raftmq_cluster_tests::{SOON, SharedCluster, eventually};
 
+/// No other test borrows a cluster of this size.
+const NODES: u8 = 5;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_test_gets_the_same_cluster_without_sessions_and_retained_messages() {
-    let first = SharedCluster::borrow(2).await;
+async fn a_cluster_is_emptied_for_the_next_test_and_ends_after_a_failed_one() {
+    let first = SharedCluster::borrow(NODES).await;
     let address = first.node(1).mqtt();
     let client = first.connect(2, "a&b/c").persistent().open().await;
     client.subscribed("a", 1).await;
@@ -19,21 +20,17 @@ async fn the_next_test_gets_the_same_cluster_without_sessions_and_retained_messa
     client.disconnect().await;
     drop(first);
 
-    let next = SharedCluster::borrow(2).await;
+    let next = SharedCluster::borrow(NODES).await;
     assert_eq!(next.node(1).mqtt(), address);
     let mut client = next.connect(1, "a&b/c").persistent().open().await;
     assert!(!client.session_present());
     client.subscribed("#", 1).await;
     let publisher = next.connect(2, "publisher").open().await;
     client.expect_no_more(&publisher, "fence").await;
-}
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_cluster_of_a_failed_test_ends() {
-    let cluster = SharedCluster::borrow(4).await;
-    let http = cluster.node(1).http().clone();
+    let http = next.node(1).http().clone();
     let test = std::thread::spawn(move || {
-        let _borrowed = cluster;
+        let _borrowed = next;
         panic!("the test fails");
     });
     assert!(test.join().is_err());
