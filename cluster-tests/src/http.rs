@@ -69,8 +69,10 @@ impl Http {
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
         // No pool: pooled connections would be stale after a node restarts.
+        // No authorities: it speaks plain HTTP, and would read hundreds of files for each node.
         let client = Client::builder()
             .no_proxy()
+            .tls_certs_only([])
             .pool_max_idle_per_host(0)
             .timeout(TIMEOUT);
         Self {
