@@ -9,7 +9,9 @@ use crate::harness::{Cluster, Condition, TestResult, note, noted, propose_until_
 async fn a_resolved_proposal_is_visible_on_every_node() -> TestResult {
     let cluster = Cluster::serving(3).await?;
     let mut took = Vec::new();
-    for round in 0..2000_u64 {
+    let is_long = std::env::var_os("RAFTMQ_LONG").is_some();
+    let rounds: u64 = if is_long { 2000 } else { 400 };
+    for round in 0..rounds {
         let (at, text) = (1 + round % 3, round.to_string());
         let start = Instant::now();
         propose_until_done(cluster.store(at), &note("t", &text)).await?;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use raftmq_cluster_tests::{
-    Client, Cluster, LinkState, NumberedStream, SOON, START, Setup, eventually, numbered, within,
+    Client, Cluster, LinkState, NumberedStream, SOON, START, Setup, eventually, numbered, rounds,
+    within,
 };
 
 async fn stream_over(cluster: &Cluster, from: u64, to: u64, qos: u8) {
@@ -66,7 +67,7 @@ async fn fence_holds(cluster: &Cluster, at: u64, from: u64) {
         .connect(from, &format!("fence-from-{from}"))
         .open()
         .await;
-    for round in 0..10 {
+    for round in 0..rounds(10) {
         let topic = format!("fence/{at}/{from}/{round}");
         subscriber.subscribed(&topic, 0).await;
         publisher.publish(&topic, 0, "x").await.unwrap();

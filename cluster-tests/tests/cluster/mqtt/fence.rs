@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_cluster_tests::{Client, Cluster, SOON, within};
+use raftmq_cluster_tests::{Client, Cluster, SOON, rounds, within};
 
-/// Rounds of one lane; three subscribes-and-publishes each.
+/// Rounds of one lane in a long run; three subscribes-and-publishes each.
 const ROUNDS: u64 = 400;
 
 /// Lanes for each node.
@@ -42,7 +42,7 @@ impl Lane {
     }
 
     async fn run(mut self) {
-        for round in 0..ROUNDS {
+        for round in 0..rounds(ROUNDS) {
             let topic = format!("{}/{round}", self.name);
             self.subscriber.subscribed(&topic, 0).await;
             self.publish_everywhere(&topic, "subscribed").await;
@@ -98,7 +98,7 @@ async fn one_suback_for_many_filters_covers_all_of_them() {
     let cluster = Cluster::start(3).await;
     let publisher = cluster.connect(3, "publisher").open().await;
     let mut subscriber = cluster.connect(1, "subscriber").open().await;
-    for round in 0..20 {
+    for round in 0..rounds(20) {
         let topics: Vec<_> = (0..50)
             .map(|number| format!("many/{round}/{number}"))
             .collect();
@@ -133,7 +133,7 @@ async fn the_connack_of_a_resumed_session_covers_its_subscriptions() {
     let first = cluster.connect(1, "moves").persistent().open().await;
     first.subscribed("moves/#", 0).await;
     first.disconnect().await;
-    for round in 0..100 {
+    for round in 0..rounds(100) {
         let mut moved = cluster
             .connect(round % 3 + 1, "moves")
             .persistent()

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_cluster_tests::{Cluster, Filter, RawClient, SOON, Setup, Version, eventually, packet};
+use raftmq_cluster_tests::{
+    Cluster, Filter, RawClient, SOON, Setup, Version, eventually, packet, rounds,
+};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,7 +59,7 @@ async fn a_client_that_subscribes_while_a_retained_message_is_replaced_ends_with
     const ROUNDS: u64 = 90;
     let cluster = Cluster::start(3).await;
     let publisher = cluster.connect(1, "publisher").open().await;
-    for round in 0..ROUNDS {
+    for round in 0..rounds(ROUNDS) {
         let topic = format!("replaced/{round}");
         let old = publisher.publish_retained(&topic, 1, "old").await;
         old.expect("PUBACK");

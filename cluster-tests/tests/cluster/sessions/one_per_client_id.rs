@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raftmq_cluster_tests::{
-    Client, Closed, Cluster, Connect, Refused, SOON, Seed, Version, eventually,
+    Client, Closed, Cluster, Connect, Refused, SOON, Seed, Version, eventually, rounds,
 };
 use serde_json::Value;
 
@@ -83,7 +83,7 @@ async fn is_served(client: &mut Client) {
 async fn many_races(version: Version, nodes_at_once: usize) {
     let cluster = Cluster::start(3).await;
     let mut seed = Seed::new();
-    for round in 0..ROUNDS {
+    for round in 0..rounds(ROUNDS) {
         let id = format!("twin-{round}-");
         let mut nodes = cluster.ids();
         seed.shuffle(&mut nodes);

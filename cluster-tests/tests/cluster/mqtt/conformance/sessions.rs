@@ -4,7 +4,7 @@ use super::{
     client::{LEVELS, Talk},
     packets::{Connect, Publish},
 };
-use raftmq_cluster_tests::{RawClient, SOON, SharedCluster, eventually, packet};
+use raftmq_cluster_tests::{RawClient, SOON, SharedCluster, eventually, packet, rounds};
 
 /// [MQTT-3.1.2-6], [MQTT-3.2.2-3], 3.1.1 [MQTT-3.2.2-3]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -190,7 +190,7 @@ async fn unacknowledged_packets_are_resent_with_their_identifiers_and_only_after
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_simultaneous_connects_are_both_answered() {
     let cluster = SharedCluster::borrow(3).await;
-    for round in 0..40 {
+    for round in 0..rounds(40) {
         for level in LEVELS {
             let connect = || Connect::new(level, &format!("both-{round}")).kept();
             let earlier = Talk::open(&cluster, 3, level, connect()).await;

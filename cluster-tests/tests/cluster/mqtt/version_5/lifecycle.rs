@@ -3,7 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, eventually, packet};
+use raftmq_cluster_tests::{
+    Cluster, RawClient, SOON, Setup, SharedCluster, eventually, packet, rounds,
+};
 
 use super::wire::{
     Property, asked, connect_with, find, of_connack, open, subscribed, text, time_passes,
@@ -159,7 +161,7 @@ async fn disconnect_on_one_node_takes_effect_before_connect_on_another() {
     let cluster = Cluster::start(3).await;
     let mut watcher = cluster.connect(2, "watcher").open().await;
     watcher.subscribed("will", 1).await;
-    for round in 0..ROUNDS {
+    for round in 0..rounds(ROUNDS) {
         let (from, to) = (1 + round % 3, 1 + (round + 1 + round / 3 % 2) % 3);
         let mut client = RawClient::open(cluster.node(from).mqtt()).await;
         let request = connect_with_will("hasty", 3_600, "will", 0);
