@@ -5,8 +5,8 @@
 //! matching events are queued. A listener's queue is bounded and shards never wait for it: events that do not fit are
 //! counted, and the listener receives the count.
 //!
-//! Plugins receive notices instead, which have all fields of RMQTT's hooks and also cover messages. Each shard collects its
-//! notices and hands them over once a turn.
+//! Plugins receive notices instead, which have all fields of RMQTT's hooks and also cover messages. Each shard
+//! collects its notices and hands them over once a turn.
 
 mod audit_log;
 mod client_log;

@@ -16,7 +16,8 @@ const CONNACK: [u8; 5] = [0x20, 3, 0, 0, 0];
 
 fn file(server: &str) -> String {
     format!(
-        "[[bridges]]\nname = 'b'\nserver = '{server}'\n[[bridges.entries]]\nlocal.topic_filter = 'a/#'\nremote.topic = 'b'"
+        "[[bridges]]\nname = 'b'\nserver = '{server}'\n\
+         [[bridges.entries]]\nlocal.topic_filter = 'a/#'\nremote.topic = 'b'"
     )
 }
 

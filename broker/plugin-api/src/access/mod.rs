@@ -268,11 +268,11 @@ impl Judgement {
     pub fn new<'a>(
         lists: &[(RulesOf, Option<&AccessRules>)],
         who: &Principal<'_>,
-        wish: impl Into<AccessRequest<'a>>,
+        request: impl Into<AccessRequest<'a>>,
     ) -> Judgement {
-        let wish = wish.into();
+        let request = request.into();
         let decided = lists.iter().find_map(|(of, rules)| {
-            let (at, rule) = (*rules)?.deciding(who, &wish)?;
+            let (at, rule) = (*rules)?.deciding(who, &request)?;
             Some(Judgement::Rule {
                 permission: rule.permission,
                 number: at + 1,
@@ -282,7 +282,7 @@ impl Judgement {
         let denies_the_rest = |(_, rules): &(_, Option<&AccessRules>)| {
             rules.is_some_and(|rules| rules.unmatched == Unmatched::Denied)
         };
-        decided.unwrap_or(match wish.access.is_to_system() {
+        decided.unwrap_or(match request.access.is_to_system() {
             true => Judgement::Reserved,
             false if lists.iter().any(denies_the_rest) => Judgement::NotAllowed,
             false => Judgement::Unmatched,
@@ -306,9 +306,13 @@ impl Judgement {
 
 impl AccessRules {
     /// The verdict of the first matching rule.
-    pub fn verdict<'a>(&self, who: &Principal<'_>, wish: impl Into<AccessRequest<'a>>) -> Verdict {
+    pub fn verdict<'a>(
+        &self,
+        who: &Principal<'_>,
+        request: impl Into<AccessRequest<'a>>,
+    ) -> Verdict {
         match self
-            .deciding(who, &wish.into())
+            .deciding(who, &request.into())
             .map(|(_, rule)| rule.permission)
         {
             Some(Permission::Allow) => Verdict::Allowed,
@@ -365,15 +369,15 @@ impl AccessRules {
     }
 
     /// The first matching rule and its index.
-    fn deciding(&self, who: &Principal<'_>, wish: &AccessRequest<'_>) -> Option<(usize, &Rule)> {
-        let at = self.first_position(who, wish.access, |rule| rule.applies(who, wish))?;
+    fn deciding(&self, who: &Principal<'_>, request: &AccessRequest<'_>) -> Option<(usize, &Rule)> {
+        let at = self.first_position(who, request.access, |rule| rule.applies(who, request))?;
         Some((at, &self.rules[at]))
     }
 }
 
 impl Rule {
-    fn applies(&self, who: &Principal<'_>, wish: &AccessRequest<'_>) -> bool {
-        let access = wish.access;
+    fn applies(&self, who: &Principal<'_>, request: &AccessRequest<'_>) -> bool {
+        let access = request.access;
         let of_this_action = matches!(
             (self.action, access),
             (Action::Both | Action::All, _)
@@ -384,8 +388,8 @@ impl Rule {
                 | (Action::Subscribe, Access::Subscribe(_))
         );
         let of_these_options = match self.permission {
-            Permission::Allow => self.options.allow(wish),
-            Permission::Deny => self.options.deny(wish),
+            Permission::Allow => self.options.allow(request),
+            Permission::Deny => self.options.deny(request),
         };
         // An allow rule must name a `$SYS` topic explicitly, just as `#` does not match one [MQTT-4.7.2-1].
         let speaks_of_all = self.topics.is_empty()

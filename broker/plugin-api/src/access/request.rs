@@ -82,17 +82,17 @@ pub struct Options {
 
 impl Options {
     /// Whether an allow rule with these options matches the request.
-    pub fn allow(&self, wish: &AccessRequest<'_>) -> bool {
+    pub fn allow(&self, request: &AccessRequest<'_>) -> bool {
         let qos = self.qos.as_ref();
-        let publishes = matches!(wish.access, Access::Publish(_));
-        qos.is_none_or(|all| wish.qos.is_some_and(|qos| all.contains(&qos)))
-            && !(publishes && self.retain == Some(false) && wish.retain != Some(false))
+        let publishes = matches!(request.access, Access::Publish(_));
+        qos.is_none_or(|all| request.qos.is_some_and(|qos| all.contains(&qos)))
+            && !(publishes && self.retain == Some(false) && request.retain != Some(false))
     }
 
     /// Whether a deny rule with these options matches the request. An unknown value counts as a match.
-    pub fn deny(&self, wish: &AccessRequest<'_>) -> bool {
-        let qos = self.qos.as_ref().zip(wish.qos);
-        let retain = self.retain.zip(wish.retain);
+    pub fn deny(&self, request: &AccessRequest<'_>) -> bool {
+        let qos = self.qos.as_ref().zip(request.qos);
+        let retain = self.retain.zip(request.retain);
         qos.is_none_or(|(all, qos)| all.contains(&qos))
             && retain.is_none_or(|(denied, retain)| denied == retain)
     }

@@ -360,8 +360,8 @@ mod index {
                 for filter in &asked {
                     let name = filter.replace(['+', '#'], "a");
                     for access in [Access::Subscribe(filter), Access::Publish(&name)] {
-                        let wish = AccessRequest::from(access);
-                        prop_assert_eq!(indexed.deciding(&c, &wish), plain.deciding(&c, &wish), "{:?} {:?}", c, access);
+                        let request = AccessRequest::from(access);
+                        prop_assert_eq!(indexed.deciding(&c, &request), plain.deciding(&c, &request), "{:?} {:?}", c, access);
                     }
                 }
             }

@@ -181,7 +181,7 @@ mod tests {
             Compatibility::Off,
         );
         let [zero, one, two] = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce];
-        for (wish, expected) in [
+        for (request, expected) in [
             (AccessRequest::publish("a", zero, false), Verdict::Allowed),
             (AccessRequest::publish("a", one, false), Verdict::Allowed),
             (AccessRequest::publish("a", two, false), Verdict::Denied),
@@ -193,7 +193,7 @@ mod tests {
             // QoS and RETAIN are unknown.
             (Access::Publish("a").into(), Verdict::Denied),
         ] {
-            assert_eq!(rules.verdict(&C, wish), expected, "{wish:?}");
+            assert_eq!(rules.verdict(&C, request), expected, "{request:?}");
         }
     }
 
