@@ -6,8 +6,6 @@ mod budget_watch;
 mod cleanup;
 mod client_row;
 mod clock_source;
-mod cluster_threads;
-mod cluster_watch;
 mod data_dir;
 mod drain;
 mod example_commands;
@@ -34,7 +32,7 @@ mod start_error;
 mod stop;
 mod vitals;
 
-use crate::{engine::Engine, shard::ShardThreads};
+use crate::{engine::Engine, runner::Runner};
 use raftmq_api::Phase;
 use raftmq_plugins::PluginRegistry;
 use raftmq_store::Readiness;
@@ -49,14 +47,13 @@ pub use start_error::StartError;
 pub struct Node {
     engine: Arc<Engine>,
     plugins: Arc<PluginRegistry>,
-    shards: ShardThreads,
+    runner: Runner,
     addresses: Addresses,
     http: HttpEndpoint,
-    switches: Switches,
+    phase: watch::Sender<Phase>,
     servers: Vec<JoinHandle<()>>,
     /// The threads that serve the HTTP API, including the queries that other nodes send for it.
     questions: query_threads::QuestionThreads,
-    _cluster: cluster_threads::ClusterThreads,
     stop_timeout: std::time::Duration,
 }
 
@@ -71,22 +68,10 @@ pub struct Addresses {
     pub rpc: SocketAddr,
 }
 
-/// Channels that announce the node's shutdown phases to its parts.
-struct Switches {
-    stopping: watch::Sender<bool>,
-    ended: watch::Sender<bool>,
-    phase: watch::Sender<Phase>,
-}
-
 impl Node {
     /// The node's listening addresses.
     pub fn addresses(&self) -> Addresses {
         self.addresses
-    }
-
-    #[cfg(test)]
-    pub(crate) fn engine(&self) -> &Arc<Engine> {
-        &self.engine
     }
 
     /// The network exposure of the HTTP API.

@@ -8,19 +8,16 @@ use super::{
     plugins::{HttpControl, NodeHost},
     start_error::StartError,
 };
+use crate::runner::store_config;
 use crate::{cluster_port::ClusterPort, link, upgrade};
 use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
 use raftmq_net::listener::{self, Listener};
 use raftmq_plugin_api::{Note, note_on_anonymous};
 use raftmq_plugins::{Deployment, PluginRegistry, Setup};
-use raftmq_proto::versions::Spoken;
-use raftmq_store::{Dialer, Identity, Limits, OpenError, Peer, Store, StoreConfig, Timing};
+use raftmq_store::{Dialer, Identity, OpenError, Store};
 use raftmq_tls::Tls;
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 use tokio::{net::TcpListener, sync::mpsc};
-
-/// Queue capacity for commands that do not come from clients: nodes going up or down, ticks, administrator commands.
-const PROPOSALS_OF_THE_NODE: usize = 1024;
 
 /// The parts of a node that are built but not started.
 pub(super) struct Preparation {
@@ -161,57 +158,5 @@ fn data_directory(config: &Config) -> Result<Vec<Note>, StartError> {
     match Identity::inspect(data_dir, config.node.id).map_err(OpenError::from)? {
         Some(identity) => Ok(upgrade::check(data_dir, &identity, config.members().len())?),
         None => Ok(Vec::new()),
-    }
-}
-
-/// The configuration of the replicated table. A node without peers is reached at `rpc_address`.
-pub(super) fn store_config(
-    config: &Config,
-    rpc_address: SocketAddr,
-    dialer: Dialer,
-) -> StoreConfig {
-    let cluster = &config.cluster;
-    let rpc_address = match cluster.peers.is_empty() {
-        true => rpc_address.to_string(),
-        false => config.own_address(),
-    };
-    StoreConfig {
-        node_id: config.node.id,
-        node_name: config.node_name(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        protocol: Spoken {
-            newest: cluster.max_protocol_version.min(Spoken::OWN.newest),
-            ..Spoken::OWN
-        },
-        rpc_address,
-        server_reference: config.mqtt.server_reference.clone().unwrap_or_default(),
-        data_dir: config.node.data_dir.clone(),
-        peers: cluster
-            .peers
-            .iter()
-            .map(|p| Peer {
-                id: p.id,
-                address: p.address.clone(),
-            })
-            .collect(),
-        joins: cluster.join,
-        dialer,
-        timing: Timing {
-            heartbeat: cluster.heartbeat,
-            election_min: cluster.election_min,
-            election_max: cluster.election_max,
-            lease: cluster.lease,
-            down_after: cluster.down_after,
-            // These scale with the cluster's timing, because a slow network also delays lease renewal and applying.
-            lease_renewal: cluster.heartbeat,
-            apply_lag: cluster.lease.max(cluster.down_after),
-            ..Timing::default()
-        },
-        limits: Limits {
-            // The store has a few proposals of its own, in addition to those of clients.
-            proposals_waiting: cluster.proposal_queue + PROPOSALS_OF_THE_NODE,
-            budget: config.budget(),
-            ..Limits::default()
-        },
     }
 }

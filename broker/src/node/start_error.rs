@@ -27,6 +27,8 @@ pub enum StartError {
     Store(#[from] OpenError),
     /// The journal of an earlier version cannot be read.
     #[error(transparent)]
+    Engine(#[from] crate::runner::OpenError),
+    #[error(transparent)]
     Journal(#[from] JournalError),
     /// A plugin's file or name is invalid.
     #[error("the plugins cannot start (plugins.dir, plugins.default_startups):\n  {0}")]

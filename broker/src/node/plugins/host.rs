@@ -1,20 +1,12 @@
 //! The [`Host`] of a real node: the only way from a plugin's tasks to the engine.
 
 use crate::{
-    admin,
-    engine::Engine,
-    events::count_loss,
-    node::local::LocalNode,
-    shard::{AcceptedSocket, PublishOutcome, event_loop::mailbox::Mail},
+    admin, engine::Engine, events::count_loss, node::local::LocalNode, shard::PublishOutcome,
 };
 use futures::future::BoxFuture;
 use raftmq_mqtt::{
     publication::{Expiry, Origin, Publication},
     topic,
-};
-use raftmq_net::{
-    listener::Listener,
-    transport::{Transport, tls::Named},
 };
 use raftmq_plugin_api::{
     Counters, Host, KnownClient, LocalClient, Message, NodeState, NodeStatus, PublishError, Receipt,
@@ -22,7 +14,6 @@ use raftmq_plugin_api::{
 use raftmq_telemetry::{clock::wall_clock_ms, counters::LossReason};
 use std::{
     io,
-    net::{Ipv4Addr, SocketAddr},
     sync::{Arc, OnceLock, Weak},
 };
 use tokio::net::UnixStream;
@@ -142,31 +133,10 @@ impl Host for NodeHost {
         }))
     }
 
-    /// One end of a socket pair goes to the shard that owns the client identifier, as with QUIC streams. A listener of
-    /// its own marks the client as internal.
     fn connect(&self, client: LocalClient<'_>) -> io::Result<UnixStream> {
         let engine = self.engine();
         let engine = engine.ok_or_else(|| io::Error::other("the node does not run"))?;
-        let (of_plugin, of_shard) = UnixStream::pair()?;
-        let of_shard = of_shard.into_std()?;
-        let settings = engine.settings.clone();
-        let settings = settings.for_bridge(client.queue_messages_max);
-        let listener = Arc::new(Listener::internal(client.listener, settings));
-        let tickets = engine.admission.enter();
-        let tickets = tickets.and_then(|ticket| listener.enter(ticket, &engine.connection_memory));
-        let tickets = tickets.ok_or_else(|| io::Error::other("mqtt.max_connections is reached"))?;
-        let arrive = move || {
-            Ok(AcceptedSocket {
-                transport: Transport::Unix(UnixStream::from_std(of_shard)?),
-                peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-                listener,
-                tickets,
-                named: Named::Nobody,
-            })
-        };
-        let mailbox = engine.mailbox_of(client.client_id);
-        mailbox.put(Mail::Arrived(Box::new(arrive)));
-        Ok(of_plugin)
+        crate::local_client::connect(&engine, &client)
     }
 
     fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64) {

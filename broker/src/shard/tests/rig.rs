@@ -1,11 +1,12 @@
-//! A node of its own cluster in this process, and clients whose shard a test can enter.
+//! The engine of a cluster of one node in this process, and clients whose shard a test can enter.
 //!
 //! The clocks of the shards stand still, and only [`Rig::pass`] moves them. Raft and its lease keep the real time.
 
 use crate::{
+    cluster_port::ClusterPort,
     engine::Engine,
     ids::shard_of,
-    node::Node,
+    runner::{Parts, Runner, store_config},
     scheduler,
     shard::{
         Shard, ShardRef, Turn,
@@ -17,8 +18,10 @@ use crate::{
         sessions::SessionKey,
     },
 };
-use raftmq_config::{self as config, MqttConfig, Sources};
+use raftmq_config::{self as config, Config, MqttConfig, Sources};
 use raftmq_mqtt::codec::Version;
+use raftmq_net::listener::{self, open};
+use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
 use raftmq_store::Readiness;
 use std::{
     io::{Read, Write},
@@ -30,6 +33,7 @@ use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 // The first bytes of packets.
 const CONNECT: u8 = 0x10;
@@ -137,9 +141,38 @@ pub(super) const ORDINARY: Connect = Connect {
     expiry_seconds: 0,
 };
 
+/// Starts an engine that retains messages, and has no other extension. Returns it with its MQTT address.
+async fn start_engine(config: &Config) -> (Runner, SocketAddr) {
+    let sockets = open::tcp(config.mqtt.addr, config.mqtt.shards).expect("a port");
+    let address = open::address_of(&sockets).expect("an address");
+    let cluster_port = ClusterPort::new(config).expect("plain TCP");
+    let extensions = Extensions {
+        retain: Some(RetainLimits {
+            messages_max: None,
+            payload_bytes_max: None,
+            age_max: None,
+        }),
+        ..Extensions::default()
+    };
+    let parts = Parts {
+        store: store_config(config, config.rpc.addr, cluster_port.dialer()),
+        cluster_port,
+        listeners: listener::all(config).expect("plain TCP"),
+        extensions: Arc::new(ExtensionsCell::new(extensions)),
+        shards: config.mqtt.shards,
+    };
+    let mut runner = Runner::open(config, parts).await.expect("a store");
+    let sockets = sockets.into_iter().map(|socket| vec![(0, socket)]);
+    runner
+        .start(config, sockets.collect(), Vec::new())
+        .expect("threads");
+    (runner, address)
+}
+
 /// Stops its node when it is dropped.
 pub(super) struct Rig {
-    node: Option<Node>,
+    runner: Option<Runner>,
+    address: SocketAddr,
     runtime: Runtime,
     _data_dir: TempDir,
 }
@@ -154,8 +187,8 @@ impl Rig {
         let data_dir = tempfile::tempdir().expect("a directory");
         let mut loaded = config::load(&Sources::default()).expect("valid defaults");
         let (config, local) = (&mut loaded.config, SocketAddr::from(([127, 0, 0, 1], 0)));
-        config.node.data_dir = data_dir.path().join("data");
-        (config.mqtt.addr, config.http.addr, config.rpc.addr) = (local, local, local);
+        config.node.data_dir = data_dir.path().to_owned();
+        config.mqtt.addr = local;
         config.mqtt.shards = 1;
         change(&mut config.mqtt);
         let runtime = Builder::new_multi_thread()
@@ -163,19 +196,21 @@ impl Rig {
             .enable_all()
             .build()
             .expect("a runtime");
-        let node = runtime.block_on(Node::start(&loaded)).expect("a node");
+        let (runner, address) = runtime.block_on(start_engine(config));
+        let engine = runner.engine();
         let started = Instant::now();
-        while !matches!(node.readiness(), Readiness::Ready)
-            || node.engine().store.queues().is_behind()
+        while !matches!(engine.store.readiness(), Readiness::Ready)
+            || engine.store.queues().is_behind()
         {
             assert!(started.elapsed() < DEADLINE, "the node is not ready");
             std::thread::sleep(Duration::from_millis(5));
         }
-        for mailbox in &node.engine().mailboxes {
+        for mailbox in &engine.mailboxes {
             run_on(mailbox, |shard| async move { shard.lock().clock.stop() });
         }
         Rig {
-            node: Some(node),
+            runner: Some(runner),
+            address,
             runtime,
             _data_dir: data_dir,
         }
@@ -193,7 +228,7 @@ impl Rig {
     }
 
     pub(super) fn engine(&self) -> &Arc<Engine> {
-        self.node.as_ref().expect("a running node").engine()
+        self.runner.as_ref().expect("a running node").engine()
     }
 
     /// Moves the clock of each shard by whole ticks, and runs its timers on the way. No socket is read meanwhile.
@@ -226,14 +261,12 @@ impl Rig {
     }
 
     pub(super) fn connect(&self, id: &str, connect: Connect) -> Client {
-        let node = self.node.as_ref().expect("a running node");
-        let socket =
-            TcpStream::connect(node.addresses().mqtt.expect("a listener")).expect("a socket");
+        let socket = TcpStream::connect(self.address).expect("a socket");
         socket.set_read_timeout(Some(DEADLINE)).expect("a timeout");
         let client = Client {
             id: id.to_owned(),
             socket,
-            engine: node.engine().clone(),
+            engine: self.engine().clone(),
         };
         let (level, flags, properties) = match connect.version {
             Version::V5 => (5, 0, vec![5, 0x11, 0, 0, 0, connect.expiry_seconds]),
@@ -251,8 +284,11 @@ impl Rig {
 
 impl Drop for Rig {
     fn drop(&mut self) {
-        if let Some(node) = self.node.take() {
-            self.runtime.block_on(node.stop());
+        if let Some(runner) = self.runner.take() {
+            self.runtime.block_on(async {
+                runner.close_connections(STOP_TIMEOUT).await;
+                runner.stop(Instant::now() + STOP_TIMEOUT, Vec::new()).await;
+            });
         }
     }
 }

@@ -1,7 +1,6 @@
-//! Tasks that follow the leader, the protocol version and the cluster id, which a node learns only at run time.
+//! Tasks that follow the leader and the protocol version, which a node learns only at run time.
 
 use crate::engine::Engine;
-use raftmq_api::Identity;
 use raftmq_proto::versions::{WITH_BUDGETS, WITH_PUBLISHER_EPOCHS};
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -54,17 +53,5 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
     tokio::select! {
         () = raising => {}
         _ = stopping.wait_for(|stops| *stops) => {}
-    }
-}
-
-/// The API may ask peers once the node belongs to a cluster.
-pub(super) async fn learn_cluster_id(engine: Arc<Engine>, identity: Arc<Identity>) {
-    loop {
-        let cluster_id = engine.cluster_id();
-        if !cluster_id.is_empty() {
-            identity.set_cluster_id(cluster_id);
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -1,0 +1,129 @@
+//! Starts and stops the threads and tasks of an engine.
+
+mod cluster_threads;
+mod cluster_watch;
+mod open;
+mod store_config;
+
+pub use open::{OpenError, Parts};
+pub use store_config::store_config;
+
+use crate::{
+    delayed, drain,
+    engine::Engine,
+    fatal::permanent,
+    link, queues, quic,
+    shard::{self, ListenSockets, ShardThreads, event_loop::mailbox::Mail},
+};
+use cluster_threads::ClusterThreads;
+use futures::FutureExt;
+use raftmq_config::Config;
+use raftmq_net::listener;
+use std::{
+    io,
+    net::UdpSocket,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
+
+/// Polling interval while waiting for connections and links to finish.
+const DRAIN_POLL: Duration = Duration::from_millis(10);
+
+/// Owns the threads and tasks of an engine. The caller uses [`open`](Self::open), [`start`](Self::start),
+/// [`close_connections`](Self::close_connections) and [`stop`](Self::stop), in this order.
+pub struct Runner {
+    engine: Arc<Engine>,
+    stopping: watch::Sender<bool>,
+    ended: watch::Sender<bool>,
+    cluster: ClusterThreads,
+    /// `None` before the start.
+    shards: Option<ShardThreads>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Runner {
+    /// The state that all threads share.
+    pub fn engine(&self) -> &Arc<Engine> {
+        &self.engine
+    }
+
+    /// Spawns tasks on the threads of Raft and the links.
+    pub fn cluster_threads(&self) -> &Handle {
+        self.cluster.handle()
+    }
+
+    /// Starts the shards on their sockets, and the periodic work on the current runtime. Each QUIC socket comes with
+    /// the index of its listener.
+    ///
+    /// # Errors
+    /// The operating system cannot create a thread.
+    pub fn start(
+        &mut self,
+        config: &Config,
+        sockets: Vec<ListenSockets>,
+        quic_sockets: Vec<(usize, UdpSocket)>,
+    ) -> io::Result<()> {
+        let engine = &self.engine;
+        queues::start(engine);
+        self.shards = Some(shard::start(engine, sockets)?);
+        quic::start(engine, quic_sockets)?;
+        engine.links.run(engine, self.cluster.handle());
+        let permanent_tasks = [
+            ("disk space", watch_disk(config, engine).boxed()),
+            ("drains", drain::run(engine.clone()).boxed()),
+            ("delayed messages", delayed::run(engine.clone()).boxed()),
+            (
+                "leader changes",
+                cluster_watch::tell_leader(engine.clone()).boxed(),
+            ),
+            ("links", link::follow_members(engine.clone()).boxed()),
+        ];
+        let spawn = |(name, task)| tokio::spawn(permanent(name, &engine.stopping, task));
+        self.tasks.extend(permanent_tasks.map(spawn));
+        let following =
+            listener::follow_certificates(engine.listeners.clone(), engine.ended.clone());
+        self.tasks.push(tokio::spawn(following));
+        self.tasks
+            .push(tokio::spawn(cluster_watch::raise_protocol(engine.clone())));
+        Ok(())
+    }
+
+    /// Accepts no more connections, and sends DISCONNECT 0x8B (Server shutting down) to the clients. Waits at most
+    /// `limit` until connections are closed and links have been acknowledged.
+    pub async fn close_connections(&self, limit: Duration) {
+        self.stopping.send_replace(true);
+        for mailbox in &self.engine.mailboxes {
+            mailbox.put(Mail::Stop);
+        }
+        let end = Instant::now() + limit;
+        while Instant::now() < end {
+            let links_are_empty = self.engine.links.list();
+            let links_are_empty = links_are_empty.iter().all(|link| link.held_bytes() == 0);
+            if links_are_empty && self.engine.admission.open() == 0 {
+                return;
+            }
+            tokio::time::sleep(DRAIN_POLL).await;
+        }
+        tracing::warn!("stopping with connections or links that were not finished in time");
+    }
+
+    /// Notifies the cluster and ends all threads. `others` are the caller's tasks that end with [`Engine::ended`].
+    pub async fn stop(self, deadline: Instant, others: Vec<JoinHandle<()>>) {
+        let left = || deadline.saturating_duration_since(Instant::now());
+        self.engine.store.shutdown(left()).await;
+        self.ended.send_replace(true);
+        for task in others.into_iter().chain(self.tasks) {
+            let _ = tokio::time::timeout(left().max(DRAIN_POLL), task).await;
+        }
+        if let Some(shards) = self.shards {
+            let joined = tokio::task::spawn_blocking(move || shards.join());
+            let _ = tokio::time::timeout(left().max(DRAIN_POLL), joined).await;
+        }
+    }
+}
+
+fn watch_disk(config: &Config, engine: &Arc<Engine>) -> impl Future<Output = ()> + use<> {
+    let (engine, dir) = (engine.clone(), config.node.data_dir.clone());
+    async move { engine.disk_watch.run(&dir, engine.ended.clone()).await }
+}
