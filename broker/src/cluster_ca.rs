@@ -2,7 +2,7 @@
 //!
 //! The files have the names of a Kubernetes TLS secret.
 
-use crate::cluster_port::{NODE_NAME, NodeVerifier};
+use raftmq_engine::{NODE_NAME, NodeVerifier};
 use raftmq_tls::TlsError;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,

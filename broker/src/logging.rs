@@ -48,7 +48,7 @@ pub fn start(config: &LogConfig) -> Result<(), StartError> {
         )
         .try_init()
         .map_err(|_| StartError::Started)?;
-    crate::fatal::end_at_panic();
+    raftmq_engine::end_at_panic();
     Ok(())
 }
 

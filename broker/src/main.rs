@@ -3,12 +3,13 @@
 
 use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
-    convert, ctl, dev, health, logging,
+    dev, logging,
     node::{self, Node},
-    startup, verify,
+    startup,
 };
 use raftmq_config as config;
 use raftmq_plugins::passwords;
+use raftmq_tools::{convert, ctl, health, verify};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 

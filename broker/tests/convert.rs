@@ -1,10 +1,8 @@
 //! Converts files in a temporary folder, and loads the result as a node does.
 
-use raftmq::{
-    convert::{self, Members, Request},
-    node,
-};
+use raftmq::node;
 use raftmq_config::{self as config, Config, QueueLength, Sources};
+use raftmq_tools::convert::{self, Members, Request};
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 /// A password hash in the form of mosquitto 1.

@@ -1,13 +1,13 @@
 //! Streams a backup from copy-on-write views of the table and the queues.
 
-use super::file;
-use crate::engine::Engine;
 use raftmq_api::{BackupStream, ReplicationError};
+use raftmq_engine::Engine;
 use raftmq_store::{
     Urgency,
     queues::{Queues, Records},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_tools::backup::file;
 use std::io;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;

@@ -3,9 +3,8 @@
 //! Between the two steps, the session collects new messages and its client must wait, as in the import of a journal. So
 //! a repeated import completes an interrupted one.
 
-use super::file;
-use crate::{engine::Engine, upgrade};
 use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
+use raftmq_engine::{Engine, upgrade};
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
     versions::WITH_RESTORE,
@@ -16,6 +15,7 @@ use raftmq_store::{
     table::{Outcome, Refusal, Restored},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_tools::backup::file;
 use std::io::{self, BufReader};
 
 /// A step of the import takes no further item once it has this size.

@@ -22,11 +22,12 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::{cluster_ca, dev, health, stopped};
+use crate::{cluster_ca, dev, stopped};
 pub use flags::ConfigArgs;
 pub use manual::Manual;
 use raftmq_config::{self as config, Loaded, Sources};
 use raftmq_plugins::passwords;
+use raftmq_tools::health;
 pub use refusal::Refusal;
 
 /// The action that the command line requests.
@@ -41,15 +42,15 @@ pub enum Job {
     /// Ask the node of this machine whether it is ready.
     Health(health::Question),
     /// Inspect or control a running cluster.
-    Control(Box<crate::ctl::Plan>),
+    Control(Box<raftmq_tools::ctl::Plan>),
     /// Check the guarantees against a running cluster.
-    Verify(Box<crate::verify::Plan>),
+    Verify(Box<raftmq_tools::verify::Plan>),
     /// Write a backup from the data directory of a stopped node.
     Export(stopped::Export),
     /// Make a stopped node a cluster of one.
     Recover(stopped::Recover),
     /// Convert another broker's configuration.
-    Convert(crate::convert::Request),
+    Convert(raftmq_tools::convert::Request),
     /// Change a file of passwords.
     Passwd(passwords::Change),
     /// Make certificates for TLS between nodes.
@@ -113,7 +114,7 @@ enum Command {
     /// Print the configuration in effect, and the origin of each value
     Config(PrintArgs),
     /// Convert the configuration of mosquitto or RMQTT
-    Convert(crate::convert::Request),
+    Convert(raftmq_tools::convert::Request),
     /// Ask the local node whether it is ready
     #[command(
         after_help = "The exit status is 0 if the node is ready, and 1 if not. Takes the same settings as 'run', and needs no token."

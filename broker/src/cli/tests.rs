@@ -131,7 +131,7 @@ fn health_does_not_need_the_node_id() {
         panic!("{job:?}");
     };
     let address = "127.0.0.1:7070".parse().expect("an address");
-    let expected = crate::health::Question::at(address, Some("cert.pem".into()));
+    let expected = raftmq_tools::health::Question::at(address, Some("cert.pem".into()));
     assert_eq!(question, expected);
     assert!(refused("health --http-addr nowhere").contains("expected an IP"));
 }

@@ -12,10 +12,10 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 
 use super::{Environment, Job};
-use crate::ctl::Format;
-use crate::verify::{Check, Endpoint, Plan};
 use raftmq_config::{CTL_VARIABLES, PASSWORD_VARIABLE, parse_duration};
 use raftmq_net::mqtt_client::Address;
+use raftmq_tools::ctl::Format;
+use raftmq_tools::verify::{Check, Endpoint, Plan};
 
 const CA_VARIABLE: &str = CTL_VARIABLES[2];
 const LOGIN: &str = "Login and TLS";

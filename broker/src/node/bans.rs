@@ -1,7 +1,7 @@
 //! Bans for the HTTP API. Each change is a log entry, and is answered when every serving node has applied it.
 
-use crate::engine::Engine;
 use raftmq_api::{BanRefusal, ReplicationError};
+use raftmq_engine::Engine;
 use raftmq_proto::v1;
 use raftmq_store::table::{Ban, BanOf, Outcome, Refusal};
 

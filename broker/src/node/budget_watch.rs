@@ -1,7 +1,7 @@
 //! Reports the memory budget: its figures for the HTTP API, and a log line when a part becomes nearly full.
 
-use crate::engine::Engine;
 use raftmq_api::node::{MemoryPart, MemoryState};
+use raftmq_engine::Engine;
 use raftmq_mqtt::budget::{Budget, Part, WARNING_PERCENT};
 use std::time::{Duration, Instant};
 

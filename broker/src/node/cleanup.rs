@@ -1,7 +1,7 @@
 //! Reads and empties queues, and deletes delayed messages, for the HTTP API.
 
-use crate::{engine::Engine, queues::PurgeError};
 use raftmq_api::{CleanupError, KnownQueued, QueuePiece, ReplicationError};
+use raftmq_engine::{Engine, PurgeError};
 use raftmq_mqtt::publication::Publication;
 use raftmq_proto::{v1, versions::WITH_BUDGETS};
 use raftmq_store::table::Outcome;
@@ -75,7 +75,7 @@ pub(super) fn queue_after(
 }
 
 pub(super) async fn purge_queue(engine: &Engine, client_id: &str) -> Result<u64, CleanupError> {
-    let purged = crate::queues::purge(engine, client_id).await;
+    let purged = raftmq_engine::purge(engine, client_id).await;
     purged.map_err(|error| match error {
         PurgeError::NoQueue => CleanupError::NoQueue,
         PurgeError::NotUpgraded => CleanupError::Refused(error.to_string()),

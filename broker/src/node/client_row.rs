@@ -6,8 +6,8 @@
 //! | the replicated queue | every node | `queue_view` |
 //! | the connection | the session's shard | [`add_live`] |
 
-use crate::{engine::Engine, shard::LiveSession};
 use raftmq_api::node::{ClientRow, WillRow};
+use raftmq_engine::{Engine, LiveSession};
 use raftmq_plugin_api::worded;
 use raftmq_proto::v1;
 use raftmq_store::table::Session;

@@ -1,7 +1,7 @@
 //! Creates the data directory and checks this process's access to it. The check changes nothing, so it is safe while
 //! another process uses the directory.
 
-use crate::upgrade;
+use raftmq_engine::upgrade;
 use raftmq_plugins::COMMANDS_FILE;
 use rustix::fs::{Access, access};
 use std::{

@@ -1,11 +1,11 @@
 //! Drains for the HTTP API: reports this node's progress, and proposes drain orders.
 
-use crate::{drain::Step, engine::Engine, shard::DrainLoad};
 use futures::future::join_all;
 use raftmq_api::{
     DrainOrder, DrainRefusal,
     node::{DrainProgress, DrainReply},
 };
+use raftmq_engine::{DrainLoad, DrainStep, Engine};
 use raftmq_proto::v1;
 use raftmq_store::table::{Outcome, Refusal};
 use raftmq_telemetry::clock::wall_clock_ms;
@@ -45,7 +45,7 @@ pub(super) fn progress(engine: &Engine, clients: u64) -> Option<DrainProgress> {
     engine.draining.order()?;
     let step = engine.draining.step();
     let reason = match step {
-        Step::Waiting(why) => why.to_owned(),
+        DrainStep::Waiting(why) => why.to_owned(),
         _ => String::new(),
     };
     Some(DrainProgress {
@@ -56,14 +56,14 @@ pub(super) fn progress(engine: &Engine, clients: u64) -> Option<DrainProgress> {
     })
 }
 
-fn name(step: Step) -> &'static str {
+fn name(step: DrainStep) -> &'static str {
     match step {
         // `Serving` here means that the drain task has not seen the order yet.
-        Step::Serving | Step::Disconnecting => "sending_away",
-        Step::HandingOver => "handing_over",
-        Step::Holding => "holding",
-        Step::Waiting(_) => "waiting",
-        Step::Drained => "drained",
+        DrainStep::Serving | DrainStep::Disconnecting => "sending_away",
+        DrainStep::HandingOver => "handing_over",
+        DrainStep::Holding => "holding",
+        DrainStep::Waiting(_) => "waiting",
+        DrainStep::Drained => "drained",
     }
 }
 

@@ -2,16 +2,12 @@
 //! message.
 
 use super::{explain_access, local::LocalNode, member_status::link_states, queue_view};
-use crate::{
-    ids::shard_of,
-    router::{self, DryRun, Explained, Explanation},
-    shard::ReceiverState,
-};
 use futures::future::join_all;
 use raftmq_api::{
     NodeError,
     node::{ExplainQuestion, ExplainReply, ExplainedGroup, ExplainedSubscriber, LiveSubscriber},
 };
+use raftmq_engine::{DryRun, Explained, Explanation, ReceiverState, shard_of};
 use raftmq_mqtt::{
     session::{OutboundLimits, QueueDrop, QueuedQos0},
     topic::DelayedName,
@@ -45,7 +41,7 @@ impl LocalNode {
                 strategy: extensions.share_strategy,
                 limit: usize::try_from(question.limit).unwrap_or(usize::MAX),
             };
-            router::explain(&table, &run)
+            raftmq_engine::explain(&table, &run)
         };
         let live = self
             .receiver_states(&explanation, &extensions, &question.topic)
@@ -204,7 +200,7 @@ fn reply(
     }
 }
 
-fn group(group: router::ExplainedGroup) -> ExplainedGroup {
+fn group(group: raftmq_engine::ExplainedGroup) -> ExplainedGroup {
     ExplainedGroup {
         share: group.share.to_string(),
         filter: group.filter.to_string(),

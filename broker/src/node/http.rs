@@ -6,9 +6,9 @@ use super::{
     replicated::TableView,
     start_error::StartError,
 };
-use crate::engine::Engine;
 use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
+use raftmq_engine::Engine;
 use raftmq_plugins::PluginRegistry;
 use raftmq_tls::{Tls, TlsFiles};
 use std::{net::SocketAddr, sync::Arc};

@@ -3,7 +3,6 @@
 mod clients;
 
 use super::{drain, member_status::Posture, plugins::HttpControl, sampling::Sampler, vitals};
-use crate::{admin, engine::Engine, events::Terms, shard::SubscribeRefusal};
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
 use raftmq_api::{
@@ -15,6 +14,7 @@ use raftmq_api::{
     },
 };
 use raftmq_config::Config;
+use raftmq_engine::{Engine, SubscribeRefusal, Terms, admin};
 use raftmq_mqtt::codec::QoS;
 use raftmq_plugins::{Command, CommandError, PluginRegistry};
 use raftmq_telemetry::{

@@ -1,9 +1,9 @@
 //! For the doctor: the members of share groups with the longest queues. The shards know the queues, and the table knows
 //! the groups. Routing does not use this.
 
-use crate::engine::Engine;
 use futures::future::join_all;
 use raftmq_api::node::ShareMemberState;
+use raftmq_engine::Engine;
 use std::{cmp::Reverse, collections::HashMap};
 
 /// Maximum number of reported members. The doctor names fewer groups.

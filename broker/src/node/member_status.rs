@@ -3,11 +3,11 @@
 use super::{
     budget_watch, drain, local::LocalNode, longest_queues, plugins::HttpControl, queue_view, vitals,
 };
-use crate::{engine::Engine, link::LinkStatus};
 use raftmq_api::node::{
     CertificateState, ClientLoss, FlushState, InspectReply, LinkState, MemberState, TakeoverCount,
 };
 use raftmq_config::Config;
+use raftmq_engine::{Engine, LinkStatus};
 use raftmq_plugins::PluginRegistry;
 use raftmq_store::{MemberStatus, Role};
 use raftmq_telemetry::machine;

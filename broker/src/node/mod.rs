@@ -32,8 +32,8 @@ mod start_error;
 mod stop;
 mod vitals;
 
-use crate::{engine::Engine, runner::Runner};
 use raftmq_api::Phase;
+use raftmq_engine::{Engine, Runner};
 use raftmq_plugins::PluginRegistry;
 use raftmq_store::Readiness;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};

@@ -2,8 +2,8 @@
 //! not be up. The settings and the node's rules apply as they did to the client's last connection.
 
 use super::cleanup::not_replicated;
-use crate::engine::Engine;
 use raftmq_api::{CleanupError, OfflineChange};
+use raftmq_engine::Engine;
 use raftmq_mqtt::{
     codec::QoS,
     topic::{self, SharedFilter},

@@ -8,9 +8,9 @@ use super::{
     plugins::{HttpControl, NodeHost},
     start_error::StartError,
 };
-use crate::runner::store_config;
-use crate::{cluster_port::ClusterPort, link, upgrade};
 use raftmq_config::{Config, ListenerConfig, Loaded, Origin, Peer as Member, SocketKind};
+use raftmq_engine::store_config;
+use raftmq_engine::{ClusterPort, upgrade};
 use raftmq_net::listener::{self, Listener};
 use raftmq_plugin_api::{Note, note_on_anonymous};
 use raftmq_plugins::{Deployment, PluginRegistry, Setup};
@@ -141,7 +141,7 @@ fn peers(config: &Config) -> Vec<StartError> {
     let peers = config.cluster.peers.iter();
     let others = peers.filter(|peer| peer.id != config.node.id);
     let problem = |peer: &Member| {
-        let error = link::endpoint(&peer.address).err()?;
+        let error = raftmq_engine::endpoint(&peer.address).err()?;
         Some(StartError::Peer(format!("{peer}: {error}")))
     };
     others.filter_map(problem).collect()

@@ -1,7 +1,7 @@
 //! This node's replica of the queues, as the HTTP API reads it.
 
-use crate::engine::Engine;
 use raftmq_api::node::{ClientRow, LiveSubscriber, QueuesState};
+use raftmq_engine::Engine;
 use raftmq_store::{
     queues::{DropPolicy, Queue, Queues},
     table::{Session, Table},

@@ -3,13 +3,13 @@
 use super::{
     bans, cleanup, client_row, drain, listing, offline_subscriptions, queue_view, retained, vitals,
 };
-use crate::engine::Engine;
 use futures::future::BoxFuture;
 use raftmq_api::{
     BanRefusal, CleanupError, DrainOrder, DrainRefusal, KnownDelayed, KnownDrain, KnownNode,
     KnownRetained, KnownSession, OfflineChange, QueuePiece, ReplicatedView, ReplicationError,
     RetainedPiece, SessionPiece, SubscriptionPiece, SubscriptionPlace, SubscriptionScope,
 };
+use raftmq_engine::Engine;
 use raftmq_proto::v1;
 use raftmq_store::{
     MembershipChange, MembershipError, Mode,

@@ -1,11 +1,11 @@
 //! Gauges that change too often to be updated at each change. They are sampled once a second and on request.
 
 use super::budget_watch::{self, BudgetWatch};
-use crate::queues::backlog::{BacklogScan, PIECES_PER_SECOND};
-use crate::{engine::Engine, events::count_loss};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use raftmq_api::node::Backlog;
+use raftmq_engine::{BacklogScan, PIECES_PER_SECOND};
+use raftmq_engine::{Engine, count_loss};
 use raftmq_telemetry::clock::wall_clock_ms;
 use raftmq_telemetry::counters::{LossReason, Metric, Stat, Stats};
 use std::{
@@ -107,7 +107,7 @@ impl Sampler {
         let mailboxes = engine.mailboxes.iter();
         join_all(mailboxes.map(|mailbox| mailbox.ask(|shard| shard.update_gauges()))).await;
         // Snapshots and the death of nodes change these counts without an entry in the queues' log.
-        crate::queues::count_offline(engine, &engine.store.queues().read());
+        raftmq_engine::count_offline(engine, &engine.store.queues().read());
         let gauges = &engine.gauges;
         gauges.set(Stat::JournalBytes, engine.store.queues().status().log_bytes);
         let links = engine.links.list();

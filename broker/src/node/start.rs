@@ -9,19 +9,13 @@ use super::{
     sampling::Sampler,
     start_error::StartError,
 };
-use crate::{
-    engine::Engine,
-    fatal::permanent,
-    link::{
-        CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, STREAM_WINDOW,
-    },
-    runner::{Parts, Runner, store_config},
-    shard::ListenSockets,
-    upgrade,
-};
 use futures::FutureExt;
 use raftmq_api::{Identity, Phase};
 use raftmq_config::{Config, Loaded};
+use raftmq_engine::{
+    CONNECTION_WINDOW, Engine, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, ListenSockets,
+    Parts, Runner, STREAM_WINDOW, permanent, store_config, upgrade,
+};
 use raftmq_net::listener::open::{self, Opened};
 use raftmq_plugin_api::Note;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};

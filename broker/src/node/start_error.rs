@@ -1,8 +1,8 @@
 //! Startup errors, worded for the operator.
 
 pub use super::data_dir::Unusable;
-use crate::upgrade::JournalError;
 use raftmq_config::ListenerConfig;
+use raftmq_engine::upgrade::JournalError;
 use raftmq_store::OpenError;
 use raftmq_tls::TlsError;
 use std::{io, net::SocketAddr};
@@ -25,9 +25,10 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Store(#[from] OpenError),
-    /// The journal of an earlier version cannot be read.
+    /// The engine cannot be built.
     #[error(transparent)]
-    Engine(#[from] crate::runner::OpenError),
+    Engine(#[from] raftmq_engine::OpenError),
+    /// The journal of an earlier version cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A plugin's file or name is invalid.

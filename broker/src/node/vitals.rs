@@ -1,12 +1,12 @@
 //! A node's readiness and features, for the HTTP API.
 
 use super::{budget_watch, queue_view};
-use crate::engine::Engine;
 use raftmq_api::{
     Phase,
     node::{Backlog, FeaturesReply, LinkVitals, VitalsReply},
 };
 use raftmq_config::Durability;
+use raftmq_engine::Engine;
 use raftmq_plugins::PluginRegistry;
 use raftmq_store::Readiness;
 use raftmq_telemetry::machine;

@@ -1,18 +1,17 @@
 //! `raftmq export`: a backup from the data directory of a stopped node.
 
 use super::{failed, report};
-use crate::{
+use clap::Args;
+use raftmq_engine::{carry_all, upgrade::JOURNAL_DIR};
+use raftmq_store::{StoppedDir, StoppedNode};
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_tools::{
     backup::{Contents, Partial, file, folder_of},
     ctl::{
         Failure,
         output::{Page, count, print},
     },
-    queues::carry_all,
-    upgrade::JOURNAL_DIR,
 };
-use clap::Args;
-use raftmq_store::{StoppedDir, StoppedNode};
-use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     io::{self, IsTerminal, Write},
     path::{Path, PathBuf},

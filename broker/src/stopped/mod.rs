@@ -7,7 +7,7 @@ mod report;
 pub use export::Export;
 pub use recover::Recover;
 
-use crate::ctl::{Failure, output::printable};
+use raftmq_tools::ctl::{Failure, output::printable};
 
 /// Escapes the message, because it names paths that users chose.
 fn failed(error: impl std::fmt::Display) -> Failure {

@@ -1,17 +1,17 @@
 //! `raftmq recover`: makes a stopped node a cluster of one.
 
 use super::{failed, report};
-use crate::{
+use clap::Args;
+use raftmq_engine::upgrade::JOURNAL_DIR;
+use raftmq_store::{RecoverableDir, Recovered, StoppedDir, StoppedNode};
+use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_tools::{
     backup::Contents,
     ctl::{
         Failure,
         output::{Page, nodes, print, printable, terminal},
     },
-    upgrade::JOURNAL_DIR,
 };
-use clap::Args;
-use raftmq_store::{RecoverableDir, Recovered, StoppedDir, StoppedNode};
-use raftmq_telemetry::clock::wall_clock_ms;
 use std::path::PathBuf;
 
 /// The directory to recover.

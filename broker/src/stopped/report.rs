@@ -1,8 +1,8 @@
 //! Tells the operator how recent the data of a stopped node is.
 
-use crate::ctl::output::{count, list, printable, shown_ms};
 use raftmq_store::{LogEnd, StoppedNode};
 use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_tools::ctl::output::{count, list, printable, shown_ms};
 
 /// The node, the end of each of its logs, and the known losses.
 pub(super) fn recency(node: &StoppedNode) -> String {

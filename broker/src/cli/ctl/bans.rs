@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::ConsentArgs;
-use crate::ctl::{Ban, Banned, Command};
+use raftmq_tools::ctl::{Ban, Banned, Command};
 
 /// The author that listings show for bans made with this command.
 const BY: &str = "raftmq ctl";
@@ -95,7 +95,7 @@ impl BanArgs {
 mod tests {
     use super::*;
     use crate::cli::{Job, parse};
-    use crate::ctl::Consent;
+    use raftmq_tools::ctl::Consent;
     use std::ffi::OsString;
 
     fn command(arguments: &str) -> Option<Command> {

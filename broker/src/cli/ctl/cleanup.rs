@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::ConsentArgs;
-use crate::ctl::{Command, MemberWish, Stored};
+use raftmq_tools::ctl::{Command, MemberWish, Stored};
 
 #[derive(Args)]
 pub(super) struct QueueArgs {

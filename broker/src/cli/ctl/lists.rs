@@ -3,7 +3,7 @@
 use clap::{Args, ValueEnum};
 
 use super::{given, text};
-use crate::ctl::{Command, Extent};
+use raftmq_tools::ctl::{Command, Extent};
 
 #[derive(Args)]
 pub(super) struct ListArgs {

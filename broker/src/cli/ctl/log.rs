@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 
 use super::{bans::time, nodes::node};
-use crate::ctl::{Command, LogAction};
 use crate::logging::checked_override;
+use raftmq_tools::ctl::{Command, LogAction};
 
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \

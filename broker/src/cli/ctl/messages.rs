@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 
 use super::{DetailArgs, given, nodes::node, text};
-use crate::ctl::{Command, Frames, Publication, Watch};
 use raftmq_telemetry::event::EventName;
+use raftmq_tools::ctl::{Command, Frames, Publication, Watch};
 
 #[derive(Args)]
 pub(super) struct ExplainArgs {

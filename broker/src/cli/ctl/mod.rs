@@ -15,10 +15,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::{Environment, Refusal};
-use crate::ctl::{Command, Consent, Detail, Format, Parameters, Plan};
 pub(super) use nodes::without_the_word_node;
 use raftmq_api::SessionExpiry;
 use raftmq_api::client::{Address, Client, ClientError};
+use raftmq_tools::ctl::{Command, Consent, Detail, Format, Parameters, Plan};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:6060";
 /// Environment variables that can replace flags. They are not node settings.

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Args;
 
 use super::{ConsentArgs, given, text};
-use crate::ctl::{Command, DrainWish, MemberWish};
+use raftmq_tools::ctl::{Command, DrainWish, MemberWish};
 
 /// The commands whose first argument is a node.
 const OF_A_NODE: [&str; 4] = ["drain", "undrain", "join", "remove"];

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::nodes::node;
-use crate::ctl::{Command, PluginAction, PluginOrder};
+use raftmq_tools::ctl::{Command, PluginAction, PluginOrder};
 
 #[derive(Subcommand)]
 pub(super) enum PluginCommand {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use super::super::{Job, parse};
 use super::*;
-use crate::ctl::{DrainWish, Extent, MemberWish, PluginAction, PluginOrder, Publication};
+use raftmq_tools::ctl::{DrainWish, Extent, MemberWish, PluginAction, PluginOrder, Publication};
 
 fn plan(arguments: &str, environment: &[(&str, &str)]) -> Result<Plan, Refusal> {
     let words = ["raftmq", "ctl"]

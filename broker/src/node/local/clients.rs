@@ -1,13 +1,10 @@
 //! This node's sessions as the HTTP API lists them: from the table, completed by the queues and the shards.
 
 use super::LocalNode;
-use crate::{
-    ids::shard_of,
-    node::{client_row, queue_view},
-    shard::LiveSession,
-};
+use crate::node::{client_row, queue_view};
 use futures::future::join_all;
 use raftmq_api::node::{ClientPage, ClientQuery, ClientRow, Direction, PageBuilder};
+use raftmq_engine::{LiveSession, shard_of};
 use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
     collections::{HashMap, HashSet},

@@ -1,9 +1,8 @@
 //! The [`Host`] of a real node: the only way from a plugin's tasks to the engine.
 
-use crate::{
-    admin, engine::Engine, events::count_loss, node::local::LocalNode, shard::PublishOutcome,
-};
+use crate::node::local::LocalNode;
 use futures::future::BoxFuture;
+use raftmq_engine::{Engine, PublishOutcome, admin, count_loss};
 use raftmq_mqtt::{
     publication::{Expiry, Origin, Publication},
     topic,
@@ -136,7 +135,7 @@ impl Host for NodeHost {
     fn connect(&self, client: LocalClient<'_>) -> io::Result<UnixStream> {
         let engine = self.engine();
         let engine = engine.ok_or_else(|| io::Error::other("the node does not run"))?;
-        crate::local_client::connect(&engine, &client)
+        raftmq_engine::local_client::connect(&engine, &client)
     }
 
     fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64) {

@@ -1,0 +1,232 @@
+//! Runs the HTTP API's publish, subscribe and unsubscribe requests on the responsible shard.
+
+use crate::{
+    engine::Engine,
+    scheduler,
+    shard::{
+        self, Candidate, NotRetained, PublishOutcome, SubscribeRefusal, event_loop::mailbox::Mail,
+    },
+};
+use raftmq_mqtt::{
+    codec::{PayloadFormat, Property, QoS},
+    publication::{Expiry, Origin, Publication},
+    topic::DelayedName,
+};
+use raftmq_proto::v1::AdminPublication;
+use std::{borrow::Cow, sync::Arc};
+use tokio::sync::oneshot;
+
+/// Why a publication of the HTTP API failed. Each variant has the message for the caller.
+#[derive(Debug)]
+pub enum PublishError {
+    /// The request is invalid.
+    Refused(String),
+    /// The node stops.
+    NotServing(String),
+    /// The message is larger than the node can store.
+    TooLarge(String),
+    /// The replicated table has no room.
+    TableFull(String),
+    /// Some node that must store the message could not; others may have it.
+    NotKept(String),
+}
+
+/// Publishes a message on each topic. All topics are validated first, so an invalid request publishes nothing.
+///
+/// # Errors
+/// The request is invalid, or [`PublishError::NotKept`] if a message could not be stored for all of its recipients.
+pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<(), PublishError> {
+    let properties = encode_properties(&admin).map_err(PublishError::Refused)?;
+    let qos = u8::try_from(admin.qos).ok().and_then(QoS::from_number);
+    let qos = qos.ok_or_else(|| PublishError::Refused("QoS above 2".to_owned()))?;
+    let expiry_seconds = admin.properties.as_ref().and_then(|p| p.expiry_seconds);
+    let common = Publication {
+        topic: "",
+        payload: &admin.payload,
+        properties: &properties,
+        qos: qos.min(engine.settings.max_qos),
+        retain: admin.retain,
+        expiry: expiry_seconds.map(|seconds| Expiry {
+            seconds,
+            received_at_ms: raftmq_telemetry::clock::wall_clock_ms(),
+        }),
+        origin: Origin::Admin,
+        publisher: &admin.client_id,
+        target: None,
+    };
+    let mut topics = Vec::with_capacity(admin.topics.len());
+    for name in &admin.topics {
+        let (topic, delay_seconds) = undelayed(engine, name).map_err(PublishError::Refused)?;
+        let topic = rewritten(engine, topic);
+        let publication = Publication {
+            topic: &topic,
+            ..common
+        };
+        check(engine, &publication, delay_seconds)?;
+        topics.push((topic, delay_seconds));
+    }
+    let mut outcome = Ok(());
+    for (topic, delay_seconds) in &topics {
+        let publication = &Publication { topic, ..common };
+        // Messages of one publisher go through one shard, so they keep their order.
+        let by = publication.publisher;
+        match submit_later(engine, by, publication, *delay_seconds).await {
+            Ok(PublishOutcome::Kept) => {}
+            Ok(PublishOutcome::Failed) => outcome = Err(not_kept()),
+            Ok(PublishOutcome::NotRetained(why)) => outcome = Err(not_retained(publication, why)),
+            Err(_) => return Err(PublishError::NotServing("this node stops".to_owned())),
+        }
+    }
+    outcome
+}
+
+/// Refuses a message that this node could never publish.
+fn check(
+    engine: &Engine,
+    publication: &Publication<'_>,
+    delay_seconds: u32,
+) -> Result<(), PublishError> {
+    let limits = engine.extensions.current().retain;
+    if publication.retain {
+        shard::may_retain(engine, limits.as_ref(), &Candidate::from(publication))
+            .map_err(|why| not_retained(publication, why))?;
+    }
+    if delay_seconds > 0 {
+        shard::fits_table(engine, publication).map_err(|max| {
+            let topic = publication.topic;
+            PublishError::TooLarge(format!(
+                "the message for {topic:?} is too large to be delayed: at most {max} bytes"
+            ))
+        })?;
+        shard::has_room_to_delay(engine, publication).map_err(|_| {
+            let (topic, why) = (publication.topic, raftmq_store::ProposeError::TableFull);
+            PublishError::TableFull(format!(
+                "the message for {topic:?} may not be delayed: {why}"
+            ))
+        })?;
+    }
+    Ok(())
+}
+
+fn not_retained(publication: &Publication<'_>, why: NotRetained) -> PublishError {
+    let message = format!("{:?} may not be retained: {why}", publication.topic);
+    match why {
+        NotRetained::TooLarge(_) => PublishError::TooLarge(message),
+        NotRetained::Unavailable | NotRetained::TooMany(_) => PublishError::Refused(message),
+        NotRetained::TableFull => PublishError::TableFull(message),
+        NotRetained::DiskFull => PublishError::NotKept(message),
+    }
+}
+
+fn not_kept() -> PublishError {
+    let message = "the message could not be kept for all subscribers (a full disk, no leader, mqtt.max_queued_bytes or \
+                   mqtt.max_delayed_messages); some of them may have it";
+    PublishError::NotKept(message.to_owned())
+}
+
+/// Splits a topic name into the actual topic and the requested delay in seconds.
+fn undelayed<'n>(engine: &Engine, name: &'n str) -> Result<(&'n str, u32), String> {
+    match DelayedName::parse(name).filter(|_| engine.settings.delayed_publish) {
+        None => Ok((name, 0)),
+        Some(Ok(delayed)) => Ok((delayed.topic, delayed.seconds)),
+        Some(Err(error)) => Err(format!("{name:?}: {error}")),
+    }
+}
+
+/// Applies the rewrite rules for PUBLISH. There is no client, so rules with client placeholders do not apply.
+fn rewritten<'n>(engine: &Engine, topic: &'n str) -> Cow<'n, str> {
+    let extensions = engine.extensions.current();
+    let rules = extensions.rewrite.as_ref();
+    let rewritten = rules.and_then(|rules| rules.name(topic, "", None));
+    rewritten.map_or(Cow::Borrowed(topic), Cow::Owned)
+}
+
+/// Submits a message to the shard that owns the client identifier `by`. Messages with the same identifier keep their
+/// order. The reply is lost if the node stops.
+pub fn submit(
+    engine: &Engine,
+    by: &str,
+    publication: &Publication<'_>,
+) -> oneshot::Receiver<PublishOutcome> {
+    submit_later(engine, by, publication, 0)
+}
+
+/// Like `submit`, with a delay. The reply comes as soon as the later publication is guaranteed.
+fn submit_later(
+    engine: &Engine,
+    by: &str,
+    publication: &Publication<'_>,
+    delay_seconds: u32,
+) -> oneshot::Receiver<PublishOutcome> {
+    let mut frame = Vec::with_capacity(publication.frame_len());
+    publication.append_to(&mut frame);
+    let (answer, answered) = oneshot::channel();
+    engine.mailbox_of(by).put(Mail::Run(Box::new(move |shard| {
+        let mut shard = shard.lock();
+        shard
+            .publishing()
+            .publish_for_admin(&frame, delay_seconds, answer);
+    })));
+    answered
+}
+
+fn encode_properties(admin: &AdminPublication) -> Result<Vec<u8>, String> {
+    let mut out = Vec::new();
+    let Some(properties) = &admin.properties else {
+        return Ok(out);
+    };
+    let mut add =
+        |property: Property<'_>| property.encode(&mut out).map_err(|error| error.to_string());
+    if let Some(is_utf8) = properties.payload_is_utf8 {
+        let format = if is_utf8 {
+            PayloadFormat::Utf8
+        } else {
+            PayloadFormat::Unspecified
+        };
+        add(Property::PayloadFormatIndicator(format))?;
+    }
+    if let Some(content_type) = &properties.content_type {
+        add(Property::ContentType(content_type))?;
+    }
+    if let Some(topic) = &properties.response_topic {
+        add(Property::ResponseTopic(topic))?;
+    }
+    if let Some(correlation_data) = &properties.correlation_data {
+        add(Property::CorrelationData(correlation_data))?;
+    }
+    for property in &properties.user_properties {
+        add(Property::UserProperty(&property.name, &property.value))?;
+    }
+    Ok(out)
+}
+
+/// Subscribes inside a client's session. `None`: the node stops.
+pub async fn subscribe(
+    engine: &Arc<Engine>,
+    client_id: String,
+    filters: Vec<String>,
+    qos: QoS,
+) -> Option<Result<Vec<bool>, SubscribeRefusal>> {
+    let (answer, answered) = oneshot::channel();
+    let mailbox = engine.mailbox_of(&client_id);
+    mailbox.put(Mail::Run(Box::new(move |shard| {
+        let subscribing = shard::subscribe_in_session(shard.clone(), client_id, filters, qos);
+        scheduler::spawn(async move { _ = answer.send(subscribing.await) });
+    })));
+    answered.await.ok()
+}
+
+/// Unsubscribes inside a client's session. `None`: the node stops.
+pub async fn unsubscribe(
+    engine: &Arc<Engine>,
+    client_id: String,
+    filter: String,
+) -> Option<Result<bool, SubscribeRefusal>> {
+    let (answer, answered) = oneshot::channel();
+    let mailbox = engine.mailbox_of(&client_id);
+    mailbox.put(Mail::Run(Box::new(move |shard| {
+        let unsubscribing = shard::unsubscribe_in_session(shard.clone(), client_id, filter);
+        scheduler::spawn(async move { _ = answer.send(unsubscribing.await) });
+    })));
+    answered.await.ok()
+}

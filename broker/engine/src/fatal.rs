@@ -1,0 +1,122 @@
+//! Ends the process when one of its threads or tasks is lost.
+//!
+//! Nothing restarts a single task, and the state that it shared may be half changed. A node that went on would stay
+//! ready while some of its clients get no answer. The cluster survives the end of a process, and the service manager
+//! starts it again.
+
+use std::{
+    backtrace::{Backtrace, BacktraceStatus},
+    fmt::Display,
+    io::Write,
+    panic::PanicHookInfo,
+    time::Duration,
+};
+use tokio::sync::watch;
+
+/// The exit status of any node that fails while it runs. The systemd unit restarts after every failure but status 2.
+const EXIT_STATUS: i32 = 1;
+/// The time for the last log line. Writing it blocks if the reader of standard error has stopped reading.
+const LOG_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// From now on a panic on any thread ends the process. The hook runs before the stack unwinds, so a runtime that
+/// catches the panics of its tasks cannot hide one.
+pub fn end_at_panic() {
+    std::panic::set_hook(Box::new(|panic| {
+        if !raftmq_store::is_panic_handled() {
+            end_after_panic(panic);
+        }
+    }));
+}
+
+fn end_after_panic(panic: &PanicHookInfo<'_>) -> ! {
+    let payload = panic.payload();
+    let message = payload
+        .downcast_ref::<&str>()
+        .copied()
+        .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("a panic without a message");
+    exit_after(panic, || {
+        let location = panic.location().map(ToString::to_string);
+        let backtrace = Backtrace::capture();
+        let backtrace =
+            (backtrace.status() == BacktraceStatus::Captured).then(|| backtrace.to_string());
+        tracing::error!(
+            panic = message,
+            location = location.as_deref().unwrap_or("unknown"),
+            thread = std::thread::current().name().unwrap_or("unnamed"),
+            backtrace = backtrace.as_deref(),
+            "this thread panicked: a bug in raftmq. The node ends; start it again"
+        );
+    })
+}
+
+/// Logs the reason, and ends the process at once.
+pub fn end(reason: &str) -> ! {
+    exit_after(&reason, || {
+        tracing::error!(reason, "this node cannot go on, and ends; start it again");
+    })
+}
+
+/// `plain` replaces the line of `log` if the log's filter would hide it.
+fn exit_after(plain: &dyn Display, log: impl FnOnce()) -> ! {
+    let _ = std::thread::Builder::new().spawn(|| {
+        std::thread::sleep(LOG_TIMEOUT);
+        std::process::exit(EXIT_STATUS);
+    });
+    match tracing::enabled!(tracing::Level::ERROR) {
+        true => log(),
+        false => _ = writeln!(std::io::stderr(), "raftmq: {plain}"),
+    }
+    std::process::exit(EXIT_STATUS)
+}
+
+/// Wraps a task that must run until the node stops. If it returns earlier, the process ends.
+pub fn permanent<F: Future<Output = ()>>(
+    name: &'static str,
+    stopping: &watch::Receiver<bool>,
+    task: F,
+) -> impl Future<Output = ()> + use<F> {
+    let stopping = stopping.clone();
+    futures::FutureExt::map(task, move |()| {
+        // The channel closes when the start of the node fails.
+        if !*stopping.borrow() && stopping.has_changed().is_ok() {
+            end(&format!("the task for {name} has ended"));
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    /// The child process of the test below.
+    #[test]
+    #[ignore = "it ends its process, and is started by another test"]
+    fn three_tasks_return() {
+        if std::env::var_os("RAFTMQ_TEST_CHILD").is_none() {
+            return;
+        }
+        let (_running, [stopped, early]) = {
+            let channels = [true, false].map(watch::Sender::new);
+            let receivers = channels.each_ref().map(watch::Sender::subscribe);
+            (channels, receivers)
+        };
+        let not_started = watch::channel(false).1;
+        permanent("a stopped node", &stopped, async {}).now_or_never();
+        permanent("a failed start", &not_started, async {}).now_or_never();
+        permanent("a running node", &early, async {}).now_or_never();
+    }
+
+    #[test]
+    fn a_permanent_task_that_returns_ends_the_process_unless_the_node_stops() -> std::io::Result<()>
+    {
+        let mut child = std::process::Command::new(std::env::current_exe()?);
+        child.args(["--exact", "fatal::tests::three_tasks_return", "--ignored"]);
+        let ended = child.env("RAFTMQ_TEST_CHILD", "1").output()?;
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!(said, "raftmq: the task for a running node has ended\n");
+        assert_eq!(ended.status.code(), Some(EXIT_STATUS));
+        Ok(())
+    }
+}

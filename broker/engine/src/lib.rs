@@ -1,0 +1,49 @@
+//! One node's MQTT engine around the pure core `raftmq-mqtt`: shards, routing, links between nodes, and the way of
+//! messages into and out of the replicated queues.
+//!
+//! [`Runner`] builds, starts and stops it, and [`Engine`] is the state that its threads share. `shard` is where the
+//! work happens. The engine knows plugins only by their contract, and knows nothing of HTTP.
+
+pub mod admin;
+mod clock;
+mod cluster_port;
+mod delayed;
+mod disk_watch;
+mod drain;
+mod engine;
+mod events;
+mod fatal;
+mod ids;
+mod link;
+pub mod local_client;
+mod metrics;
+mod moves;
+mod queues;
+mod quic;
+mod router;
+mod runner;
+mod scheduler;
+mod shard;
+mod table_observer;
+pub mod upgrade;
+
+pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier};
+pub use drain::Step as DrainStep;
+pub use engine::Engine;
+pub use events::{Terms, count_loss};
+pub use fatal::{end_at_panic, permanent};
+pub use ids::shard_of;
+pub use link::{
+    CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, LinkStatus,
+    STREAM_WINDOW, endpoint,
+};
+pub use queues::{
+    PurgeError,
+    backlog::{BacklogScan, PIECES_PER_SECOND},
+    carry_all, count_offline, purge,
+};
+pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain};
+pub use runner::{OpenError, Parts, Runner, store_config};
+pub use shard::{
+    DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState, SubscribeRefusal,
+};

@@ -1,0 +1,198 @@
+//! The task that makes the queues follow the table. Only the leader of their group works, but every record of this task
+//! counts once, so two leaders do no harm. A new leader derives all open work from the two states.
+
+use super::{
+    chosen_ends::ChosenEnds,
+    ends::Suspects,
+    forwarding, limits,
+    sweep::{Rules, Sweep},
+};
+use crate::engine::Engine;
+use parking_lot::Mutex;
+use raftmq_proto::v1;
+use raftmq_store::{
+    RecordsLost, Urgency,
+    queues::{Queues, Record, Records, Room, SessionId},
+    table::{Countable, TableEvent},
+};
+use raftmq_telemetry::clock::wall_clock_ms;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::Notify;
+
+/// The longest pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause between two attempts to get the queues below their mark without a new message.
+const RELIEF_PAUSE: Duration = Duration::from_secs(1);
+
+/// The jobs that an ordinary member gets from other queues in a second, if its own queue can grow.
+const GROWING_PLACES: usize = 8_192;
+
+/// The open work of a node while it leads.
+#[derive(Default)]
+struct Work {
+    suspects: Suspects,
+    sweep: Sweep,
+    room_set_at: Option<Instant>,
+}
+
+impl Work {
+    fn set_room(&mut self, room: Room, queues: &Queues, records: &mut Records) {
+        let has_paused = self
+            .room_set_at
+            .is_none_or(|at| at.elapsed() >= RELIEF_PAUSE);
+        if queues.room() != Some(room) || (has_paused && queues.is_beyond_mark()) {
+            self.room_set_at = Some(Instant::now());
+            records.push(&Record::Room {
+                room,
+                at_ms: wall_clock_ms(),
+            });
+        }
+    }
+}
+
+fn sweep_rules(engine: &Engine, room: Room) -> Rules {
+    let limits = engine.settings.outbound_limits;
+    Rules {
+        pins: room.pins,
+        ordinary_places: match limits.grows {
+            true => GROWING_PLACES,
+            false => (limits.queue_messages_max as usize / 2).max(1),
+        },
+    }
+}
+
+/// Hints that save the task from comparing all sessions in each round.
+#[derive(Default)]
+pub struct Duties {
+    hints: Mutex<Hints>,
+    wake: Notify,
+    pub chosen_ends: ChosenEnds,
+    /// See [`limits::await_room`].
+    pub(super) room_awaited: tokio::sync::OnceCell<()>,
+}
+
+#[derive(Default)]
+struct Hints {
+    sessions: Vec<SessionId>,
+    all: bool,
+}
+
+impl Duties {
+    /// Notes the work that an event of the table causes.
+    pub fn follow(&self, event: &TableEvent) {
+        match event {
+            TableEvent::Counted {
+                what: Countable::SessionTerminated { session, reason },
+                ..
+            } if session.is_persistent => {
+                self.chosen_ends.note(session, *reason);
+                self.examine(session.id);
+            }
+            TableEvent::NodeUp { .. } | TableEvent::NodeDown { .. } => self.examine_all(),
+            TableEvent::Outgoing => {}
+            _ => return,
+        }
+        self.wake();
+    }
+
+    /// Has the next round compare all queues with the table.
+    pub fn examine_all(&self) {
+        self.hints.lock().all = true;
+    }
+
+    pub(super) fn examine(&self, session: SessionId) {
+        self.hints.lock().sessions.push(session);
+    }
+
+    pub(super) fn wake(&self) {
+        self.wake.notify_one();
+    }
+}
+
+/// Runs until the node has ended.
+pub(super) async fn run(engine: Arc<Engine>) {
+    let duties = &engine.queue_duties;
+    // `None` while this node is not on duty.
+    let mut on_duty: Option<Work> = None;
+    while !*engine.ended.borrow() {
+        let _ = tokio::time::timeout(PAUSE, duties.wake.notified()).await;
+        let (mut hints, earlier) = (std::mem::take(&mut *duties.hints.lock()), on_duty.take());
+        if !engine.store.queues().leads() || !engine.lease.is_held() {
+            continue;
+        }
+        if hints.all || earlier.is_none() {
+            hints.sessions.extend(
+                engine
+                    .store
+                    .queues()
+                    .read()
+                    .iter()
+                    .map(|(session, _)| session),
+            );
+        }
+        let mut work = earlier.unwrap_or_default();
+        work.suspects.add(hints.sessions, Instant::now());
+        on_duty = round(&engine, &mut work).await.is_ok().then_some(work);
+    }
+}
+
+async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost> {
+    let (mut records, mut ends) = (Records::default(), Records::default());
+    let room = limits::room(engine);
+    let unwanted = {
+        let queues = engine.store.queues().read();
+        let table = engine.store.table().read();
+        if work
+            .suspects
+            .examine(&queues, &table, Instant::now(), &mut ends)
+        {
+            engine.queue_duties.wake();
+        }
+        if let Some(room) = room {
+            work.set_room(room, &queues, &mut records);
+        }
+        forwarding::carry(&queues, &table, &mut records);
+        let unwanted = forwarding::reassign(&queues, &table, &mut records);
+        // After the orphans, because they would be dropped if a move took their places.
+        if let Some(rules) = room.map(|room| sweep_rules(engine, room))
+            && work
+                .sweep
+                .round(&queues, &table, rules, wall_clock_ms(), &mut records)
+        {
+            engine.queue_duties.wake();
+        }
+        unwanted
+    };
+    if !ends.is_empty() {
+        tokio::spawn(propose_ends(engine.clone(), ends));
+    }
+    if !records.is_empty() {
+        engine
+            .store
+            .queues()
+            .proposer()
+            .propose(records, Urgency::Awaited)
+            .await?;
+        forwarding::report_unwanted(engine, unwanted);
+        engine.queue_duties.wake();
+    }
+    forwarding::forget_carried(engine);
+    tokio::task::yield_now().await;
+    Ok(())
+}
+
+/// Waits until every serving node knows that the sessions have ended. Otherwise a node that is behind could claim an
+/// ended queue anew, and take a repeated QoS 2 message for a new one.
+async fn propose_ends(engine: Arc<Engine>, ends: Records) {
+    // This command changes nothing, but its outcome passes the fence.
+    let kind = Some(v1::op::Kind::ForgetOutgoing(v1::ForgetOutgoing { upto: 0 }));
+    let is_fenced = engine.store.propose(v1::Op { kind }).await.is_ok();
+    let proposer = engine.store.queues().proposer();
+    if !is_fenced || proposer.propose(ends, Urgency::Awaited).await.is_err() {
+        engine.queue_duties.examine_all();
+    }
+}

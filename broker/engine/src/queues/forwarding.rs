@@ -1,0 +1,342 @@
+//! Messages that enter a queue without a publisher's connection: wills and delayed messages from the table's outbox, and
+//! the messages of a share group member that has ended or is full (§4.8.2).
+
+use super::{
+    heirs::{Fitness, Heirs},
+    publication_in,
+};
+use crate::{
+    engine::Engine,
+    shard::{event_loop::mailbox::Mail, publication_of},
+};
+use raftmq_mqtt::publication::{Origin, Publication};
+use raftmq_proto::v1;
+use raftmq_store::{
+    queues::{Message, Queues, Record, Records, Source, TABLE_LOG},
+    table::{Outgoing, OutgoingKind, Table},
+};
+use raftmq_telemetry::clock::wall_clock_ms;
+
+/// A round carries no further message when its records have this size.
+const ROUND_BYTES: usize = 1 << 20;
+
+/// The most orphans that one round reassigns.
+const ROUND_ORPHANS: usize = 4_096;
+
+/// Appends the next messages of the table's outbox.
+pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) {
+    for outgoing in table.outbox_after(queues.carried(TABLE_LOG)) {
+        carry_one(outgoing, records);
+        if records.as_bytes().len() >= ROUND_BYTES {
+            return;
+        }
+    }
+}
+
+/// Appends the messages of the outbox behind the place `after`, up to `upto`. The queues then ignore all earlier places,
+/// so those must be carried before.
+pub(crate) fn carry_places(table: &Table, after: u64, upto: u64, records: &mut Records) {
+    let wanted = table
+        .outbox_after(after)
+        .take_while(|outgoing| outgoing.place <= upto);
+    wanted.for_each(|outgoing| carry_one(outgoing, records));
+}
+
+/// Moves the rest of the outbox into queues that no leader will change any more.
+pub fn carry_all(table: &Table, queues: &mut Queues) -> std::io::Result<()> {
+    let mut records = Records::default();
+    carry_places(table, queues.carried(TABLE_LOG), u64::MAX, &mut records);
+    let applied = queues.apply(records.as_bytes(), &mut ());
+    applied.map(drop).map_err(std::io::Error::other)
+}
+
+fn carry_one(outgoing: &Outgoing, records: &mut Records) {
+    let origin = match outgoing.kind {
+        OutgoingKind::Will => Origin::Will,
+        OutgoingKind::Delayed => Origin::Client,
+        OutgoingKind::DelayedByApi => Origin::Admin,
+    };
+    let Some(publication) = publication_of(&outgoing.message, origin) else {
+        return;
+    };
+    let mut frame = Vec::new();
+    publication.append_to(&mut frame);
+    records.push(&Record::Published {
+        source: Source::Carried {
+            log: TABLE_LOG,
+            place: outgoing.place,
+        },
+        at_ms: outgoing.message.received_at_ms,
+        frame: &frame,
+        targets: &outgoing.targets,
+    });
+}
+
+/// Removes the carried messages from the table's outbox. A later round repeats the command if it is lost.
+pub(super) fn forget_carried(engine: &Engine) {
+    let upto = engine.store.queues().read().carried(TABLE_LOG);
+    let first = engine
+        .store
+        .table()
+        .read()
+        .outbox_after(0)
+        .next()
+        .map(|first| first.place);
+    if first.is_some_and(|first| first <= upto) {
+        let kind = Some(v1::op::Kind::ForgetOutgoing(v1::ForgetOutgoing { upto }));
+        drop(engine.store.propose(v1::Op { kind }));
+    }
+}
+
+/// Gives each orphan to another member of its group. Returns the messages that have expired or found none.
+pub(super) fn reassign(queues: &Queues, table: &Table, records: &mut Records) -> Vec<Message> {
+    let (mut unwanted, mut targets) = (Vec::new(), Vec::new());
+    let is_fresh = |p: &Publication<'_>| {
+        p.expiry
+            .is_none_or(|expiry| expiry.remaining_seconds(wall_clock_ms()).is_some())
+    };
+    let mut heirs = Heirs::new(queues, table, wall_clock_ms(), usize::MAX);
+    for orphan in queues.orphans().take(ROUND_ORPHANS) {
+        let message = queues.message(orphan);
+        targets.clear();
+        if let Some(publication) = publication_in(message).filter(is_fresh)
+            && let Some(member) = heirs.take(
+                orphan.options().group,
+                publication.topic,
+                Fitness::Full,
+                orphan.number,
+            )
+        {
+            member.append_target(orphan.options().group, &publication, &mut targets);
+        } else {
+            unwanted.push(message.clone());
+        }
+        records.push(&Record::Reassigned {
+            number: orphan.number,
+            targets: &targets,
+        });
+    }
+    unwanted
+}
+
+pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {
+    if unwanted.is_empty() {
+        return;
+    }
+    engine.mailboxes[0].put(Mail::Run(Box::new(move |shard| {
+        for publication in unwanted.iter().filter_map(publication_in) {
+            shard.lock().deliverer().lose_unaddressed(&publication);
+        }
+    })));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::router::testing::{Cluster, message};
+    use raftmq_store::queues::{Claim, Options, Path, SessionId, Target};
+
+    fn subscriber(cluster: &mut Cluster, client_id: &str, filter: &str) -> Claim {
+        let claim = cluster.connect(1, client_id, 60);
+        cluster.subscribe(client_id, filter, 1, 0);
+        claim
+    }
+
+    /// The origin and the share group of each queued message.
+    fn queued(cluster: &Cluster, claim: Claim) -> Vec<(Origin, &str)> {
+        let queue = cluster.queues.queue(claim.session).expect("a queue");
+        let all = queue.after(0).map(|delivery| {
+            let publication = publication_in(cluster.queues.message(delivery)).expect("a frame");
+            (publication.origin, delivery.options().group)
+        });
+        all.collect()
+    }
+
+    /// Publishes to a member of `g/t` that has no queue, and reassigns the message. Returns whether it found an heir.
+    fn inherit(cluster: &mut Cluster, message: &v1::Message) -> bool {
+        let (mut frame, mut targets) = (Vec::new(), Vec::new());
+        let publication = publication_of(message, Origin::Client).expect("a QoS");
+        publication.append_to(&mut frame);
+        let gone = Target {
+            session: SessionId(1),
+            path: Path::Queue,
+            options: Options {
+                qos: 1,
+                group: "g/t",
+                ..Options::default()
+            },
+        };
+        gone.append_to(&mut targets);
+        cluster.record(Record::Published {
+            source: Source::Unchecked,
+            at_ms: 0,
+            frame: &frame,
+            targets: &targets,
+        });
+        let mut records = Records::default();
+        let unwanted = reassign(&cluster.queues, &cluster.table, &mut records);
+        // Two leaders may propose the same records.
+        cluster.apply(&records);
+        cluster.apply(&records);
+        assert_eq!(cluster.queues.orphans().count(), 0);
+        unwanted.is_empty()
+    }
+
+    #[test]
+    fn a_will_enters_a_queue_once_even_with_two_leaders() {
+        let mut cluster = Cluster::up().formed();
+        let claim = subscriber(&mut cluster, "a", "t");
+        let dying = v1::ClaimSession {
+            client_id: "publisher".into(),
+            node_id: 2,
+            will: Some(v1::Will {
+                message: Some(message(1)),
+                delay_seconds: 0,
+            }),
+            ..Default::default()
+        };
+        cluster.run(2, v1::op::Kind::ClaimSession(dying));
+        cluster.lose_node_2();
+        let (mut first, mut later) = (Records::default(), Records::default());
+        carry(&cluster.queues, &cluster.table, &mut first);
+        cluster.apply(&first);
+        cluster.apply(&first);
+        assert_eq!(queued(&cluster, claim), [(Origin::Will, "")]);
+        carry(&cluster.queues, &cluster.table, &mut later);
+        assert!(later.is_empty());
+    }
+
+    #[test]
+    fn the_outbox_of_a_stopped_node_enters_its_queues_once() {
+        let mut cluster = Cluster::up().formed();
+        let claim = subscriber(&mut cluster, "a", "t");
+        let dying = v1::ClaimSession {
+            client_id: "publisher".into(),
+            node_id: 2,
+            will: Some(v1::Will {
+                message: Some(message(1)),
+                delay_seconds: 0,
+            }),
+            ..Default::default()
+        };
+        cluster.run(2, v1::op::Kind::ClaimSession(dying));
+        cluster.lose_node_2();
+        for _ in 0..2 {
+            carry_all(&cluster.table, &mut cluster.queues).expect("valid records");
+            assert_eq!(queued(&cluster, claim), [(Origin::Will, "")]);
+        }
+    }
+
+    #[test]
+    fn a_shard_can_put_a_will_before_its_own_records_when_the_leader_is_late() {
+        let mut cluster = Cluster::up().formed();
+        let claim = subscriber(&mut cluster, "a", "t");
+        for client_id in ["first", "second", "third"] {
+            let dying = v1::ClaimSession {
+                client_id: client_id.into(),
+                node_id: 2,
+                will: Some(v1::Will {
+                    message: Some(message(1)),
+                    delay_seconds: 0,
+                }),
+                ..Default::default()
+            };
+            cluster.run(2, v1::op::Kind::ClaimSession(dying));
+        }
+        cluster.lose_node_2();
+        let (mut of_shard, mut of_leader) = (Records::default(), Records::default());
+        carry(&cluster.queues, &cluster.table, &mut of_leader);
+        carry_places(&cluster.table, 0, 2, &mut of_shard);
+        for (records, wills) in [(of_shard, 2), (of_leader, 3)] {
+            cluster.apply(&records);
+            assert_eq!(queued(&cluster, claim).len(), wills);
+        }
+    }
+
+    #[test]
+    fn orphans_go_in_turn_to_the_members_of_their_group_that_have_a_queue() {
+        let mut cluster = Cluster::up().formed();
+        let stranger = subscriber(&mut cluster, "stranger", "f/t");
+        let [a, b, ended] = ["a", "b", "c"].map(|id| subscriber(&mut cluster, id, "g/t"));
+        cluster.record(Record::Ended(ended.session));
+        for _ in 0..4 {
+            assert!(inherit(&mut cluster, &message(1)));
+        }
+        for member in [a, b] {
+            assert_eq!(queued(&cluster, member), [(Origin::Client, "g/t"); 2]);
+        }
+        assert!(queued(&cluster, stranger).is_empty());
+    }
+
+    /// Publishes `count` messages to a member of `g/t`.
+    fn offer(cluster: &mut Cluster, session: SessionId, count: usize) {
+        let (mut frame, mut targets, message) = (Vec::new(), Vec::new(), message(1));
+        publication_of(&message, Origin::Client)
+            .expect("a QoS")
+            .append_to(&mut frame);
+        let options = Options {
+            qos: 1,
+            group: "g/t",
+            ..Options::default()
+        };
+        Target {
+            session,
+            path: Path::Queue,
+            options,
+        }
+        .append_to(&mut targets);
+        for _ in 0..count {
+            cluster.record(Record::Published {
+                source: Source::Unchecked,
+                at_ms: 0,
+                frame: &frame,
+                targets: &targets,
+            });
+        }
+    }
+
+    #[test]
+    fn orphans_go_to_an_offline_member_with_room_when_the_connected_one_is_full() {
+        let mut cluster = Cluster::up().formed();
+        let [connected, offline] = ["a", "b"].map(|id| subscriber(&mut cluster, id, "g/t"));
+        cluster.record(Record::Disconnected {
+            claim: offline,
+            sent_upto: Some(0),
+        });
+        offer(&mut cluster, SessionId(1), 200);
+        let mut records = Records::default();
+        reassign(&cluster.queues, &cluster.table, &mut records);
+        cluster.apply(&records);
+        assert_eq!(
+            [connected, offline].map(|claim| queued(&cluster, claim).len()),
+            [110, 90]
+        );
+    }
+
+    /// Reading the group for each orphan would take a thousand times as long.
+    #[test]
+    fn a_thousand_orphans_of_a_large_group_cost_little_more_than_one() {
+        let mut cluster = Cluster::up().formed();
+        (0..3_000).for_each(|id| _ = subscriber(&mut cluster, &id.to_string(), "g/t"));
+        let [one, many] = [1, 1_000].map(|count| {
+            offer(&mut cluster, SessionId(1), count);
+            let times = [(); 5].map(|()| {
+                let start = std::time::Instant::now();
+                reassign(&cluster.queues, &cluster.table, &mut Records::default());
+                start.elapsed()
+            });
+            times.into_iter().min().expect("five")
+        });
+        assert!(many < 100 * one, "{one:?}, {many:?}");
+    }
+
+    #[test]
+    fn an_orphan_is_given_up_if_its_group_is_empty_or_it_has_expired() {
+        let (mut cluster, mut message) = (Cluster::up().formed(), message(1));
+        assert!(!inherit(&mut cluster, &message));
+        let member = subscriber(&mut cluster, "a", "g/t");
+        message.expiry_seconds = Some(1);
+        assert!(!inherit(&mut cluster, &message));
+        assert!(queued(&cluster, member).is_empty());
+    }
+}

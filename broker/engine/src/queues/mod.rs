@@ -1,0 +1,63 @@
+//! Connects the replicated queues of persistent sessions to the rest of the node.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `observer` | passes the effects of applied records to the shards |
+//! | `purge` | empties a queue for an operator |
+//! | `gauges` | counts the messages of offline sessions |
+//! | `duties` | the task that makes the queues follow the table, on the node that leads their group |
+//! | `limits` | the settings that records carry |
+//! | `sweep` | finds expired messages, and jobs that wait for an absent member of a share group |
+//! | `heirs` | chooses the member that takes over a job |
+//! | `ends` | finds queues whose session or connection has ended |
+//! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
+//! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
+
+pub mod backlog;
+mod chosen_ends;
+mod duties;
+mod ends;
+mod forwarding;
+mod gauges;
+mod heirs;
+mod limits;
+mod observer;
+mod purge;
+mod sweep;
+
+pub use duties::Duties;
+pub use forwarding::carry_all;
+pub(crate) use forwarding::carry_places;
+pub use gauges::count_offline;
+pub(crate) use limits::{await_room, notice_protocol, queue_limits};
+pub(crate) use observer::{Lost, News, Passed};
+pub use purge::{PurgeError, purge};
+
+use crate::engine::Engine;
+use raftmq_mqtt::publication::Publication;
+use raftmq_store::queues::Message;
+use std::sync::Arc;
+
+/// Starts to observe the queues, and spawns the task for the leader's duties.
+pub fn start(engine: &Arc<Engine>) {
+    engine
+        .store
+        .queues()
+        .observe(Box::new(observer::Observer::new(engine)));
+    let duties = duties::run(engine.clone());
+    tokio::spawn(crate::fatal::permanent(
+        "the leader's duties",
+        &engine.stopping,
+        duties,
+    ));
+}
+
+/// The publication of a queued message. Only nodes write frames, so a damaged one is a bug.
+pub(crate) fn publication_in(message: &Message) -> Option<Publication<'_>> {
+    let parsed = Publication::parse(&message.frame).inspect_err(log_damaged);
+    parsed.ok().map(|(publication, _)| publication)
+}
+
+pub(crate) fn log_damaged(error: &raftmq_mqtt::publication::FrameError) {
+    tracing::error!(%error, "a queued message is damaged, and is lost: a bug in raftmq");
+}

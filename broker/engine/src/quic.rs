@@ -1,0 +1,304 @@
+//! MQTT over QUIC (RFC 9000): one bidirectional stream that the client opens is one MQTT connection, under the
+//! application protocol `mqtt` (ALPN), or `mqttv5`, as clients of RMQTT call it.
+//!
+//! QUIC runs in user space, with its own timers and cryptography. A separate thread handles it, so that it delays
+//! neither a shard nor a heartbeat. A Unix socket pair carries each stream to its shard. The socket buffers and QUIC's
+//! flow-control windows bound the buffered data, so a shard that stops reading applies back-pressure to the client.
+//! Closing the stream closes the MQTT connection. The QUIC connection ends with it.
+
+use crate::{
+    engine::Engine,
+    events::RefusedClient,
+    fatal,
+    ids::ShardId,
+    shard::{AcceptedSocket, event_loop::mailbox::Mail},
+};
+use quinn::{
+    Connection, ConnectionError, Endpoint, EndpointConfig, IdleTimeout, Incoming, RecvStream,
+    SendStream, ServerConfig, TokioRuntime, TransportConfig, VarInt,
+    crypto::rustls::QuicServerConfig,
+};
+use raftmq_net::listener::{Listener, Tickets};
+use raftmq_net::transport::{
+    Transport,
+    tls::{self, TlsSource},
+};
+use raftmq_telemetry::counters::Metric;
+use rustls::pki_types::CertificateDer;
+use std::{
+    io::{self, ErrorKind},
+    net::{SocketAddr, UdpSocket},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::net::UnixStream;
+
+/// The idle timeout of a QUIC connection. It is independent of MQTT's keep alive.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// Interval of QUIC keep-alive packets to an idle client.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent streams per connection. One stream is one client.
+const STREAMS_MAX: u32 = 1;
+/// The receive window of a stream.
+const WINDOW_BYTES: u32 = 256 * 1024;
+/// Polling interval for changes of the certificate files.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// Time limit for the client to acknowledge the last data of a stream.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// Starts the thread that serves all QUIC listeners, if there are any.
+///
+/// # Errors
+/// The operating system cannot create a thread.
+pub fn start(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()> {
+    if sockets.is_empty() {
+        return Ok(());
+    }
+    let engine = engine.clone();
+    let thread = std::thread::Builder::new().name("quic".to_owned());
+    thread.spawn(move || {
+        if let Err(error) = run(&engine, sockets) {
+            fatal::end(&format!("the listeners for QUIC cannot start: {error}"));
+        }
+    })?;
+    Ok(())
+}
+
+fn run(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        let mut ended = engine.ended.clone();
+        for (place, socket) in sockets {
+            let listener = engine.listeners[place].clone();
+            let Some(source) = listener.tls.clone() else {
+                continue;
+            };
+            let config = server_config(&source)?;
+            let endpoint = Endpoint::new(
+                EndpointConfig::default(),
+                Some(config),
+                socket,
+                Arc::new(TokioRuntime),
+            )?;
+            tokio::spawn(follow(endpoint.clone(), source));
+            let accepting = accept(engine.clone(), endpoint, listener);
+            tokio::spawn(fatal::permanent(
+                "a QUIC listener",
+                &engine.stopping,
+                accepting,
+            ));
+        }
+        let _ = ended.wait_for(|end| *end).await;
+        Ok(())
+    })
+}
+
+fn server_config(source: &TlsSource) -> io::Result<ServerConfig> {
+    let crypto = QuicServerConfig::try_from(source.current())
+        .map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
+    let mut transport = TransportConfig::default();
+    let idle = IdleTimeout::try_from(IDLE_MAX).map_err(io::Error::other)?;
+    transport
+        .max_concurrent_bidi_streams(STREAMS_MAX.into())
+        .max_concurrent_uni_streams(0_u32.into())
+        .max_idle_timeout(Some(idle))
+        .keep_alive_interval(Some(KEEP_ALIVE_INTERVAL))
+        .stream_receive_window(WINDOW_BYTES.into())
+        .receive_window(WINDOW_BYTES.into())
+        .send_window(WINDOW_BYTES.into())
+        .datagram_receive_buffer_size(None);
+    let mut config = ServerConfig::with_crypto(Arc::new(crypto));
+    config.transport_config(Arc::new(transport));
+    Ok(config)
+}
+
+/// Polls the certificate files, and applies changes to new connections.
+async fn follow(endpoint: Endpoint, source: Arc<TlsSource>) {
+    loop {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        let looking = source.clone();
+        let followed = tokio::task::spawn_blocking(move || looking.follow()).await;
+        if let Ok(Some(_)) = followed
+            && let Ok(config) = server_config(&source)
+        {
+            endpoint.set_server_config(Some(config));
+        }
+    }
+}
+
+async fn accept(engine: Arc<Engine>, endpoint: Endpoint, listener: Arc<Listener>) {
+    let mut stopping = engine.stopping.clone();
+    let counters = engine.counters.quic();
+    loop {
+        let incoming = tokio::select! {
+            incoming = endpoint.accept() => incoming,
+            _ = stopping.wait_for(|stop| *stop) => return,
+        };
+        let Some(incoming) = incoming else { return };
+        // Validate the source address with a Retry packet before spending any resources.
+        if !incoming.remote_address_validated() {
+            let _ = incoming.retry();
+            continue;
+        }
+        let wait = listener.connect_wait();
+        if !wait.is_zero() {
+            counters.add(Metric::ListenerConnectionsDelayed, 1);
+            tokio::time::sleep(wait).await;
+        }
+        let node = engine.admission.enter();
+        let Some(tickets) = node.and_then(|node| listener.enter(node, &engine.connection_memory))
+        else {
+            counters.add(Metric::ListenerConnectionsRefused, 1);
+            incoming.refuse();
+            continue;
+        };
+        tokio::spawn(converse(
+            engine.clone(),
+            listener.clone(),
+            incoming,
+            tickets,
+        ));
+    }
+}
+
+/// Serves one connection, from its handshake to its end.
+async fn converse(
+    engine: Arc<Engine>,
+    listener: Arc<Listener>,
+    incoming: Incoming,
+    tickets: Tickets,
+) {
+    let peer = incoming.remote_address();
+    let deadline = engine.settings.connect_timeout;
+    let opening = async {
+        let connection = incoming.await?;
+        let streams = connection.accept_bi().await?;
+        Ok::<_, ConnectionError>((connection, streams))
+    };
+    let (connection, (sending, receiving)) = match tokio::time::timeout(deadline, opening).await {
+        Ok(Ok(opened)) => opened,
+        failed => {
+            engine
+                .counters
+                .quic()
+                .add(Metric::ListenerHandshakeError, 1);
+            tell_refused(&engine, &listener, peer, failed.ok().and_then(Result::err));
+            return;
+        }
+    };
+    if let Err(error) = carry(
+        &engine,
+        listener,
+        &connection,
+        peer,
+        tickets,
+        sending,
+        receiving,
+    )
+    .await
+    {
+        tracing::debug!(%peer, %error, "a stream of QUIC ended");
+    }
+    connection.close(VarInt::from_u32(0), b"");
+}
+
+/// Alerts of TLS about a client's certificate (RFC 8446 §6.2), each with the code that QUIC gives it (RFC 9001 §4.8).
+const CERTIFICATE_ALERTS: [u64; 8] = [0x12a, 0x12b, 0x12c, 0x12d, 0x12e, 0x130, 0x171, 0x174];
+
+/// Reports a failed handshake to the log and to event listeners. An `error` of `None` means a timeout.
+fn tell_refused(
+    engine: &Engine,
+    listener: &Listener,
+    address: SocketAddr,
+    error: Option<ConnectionError>,
+) {
+    let refused_client = |reason| RefusedClient {
+        client_id: "",
+        username: None,
+        address,
+        reason,
+        code: None,
+    };
+    let own = engine.node_id;
+    match error {
+        None => {
+            let why = "QUIC: no stream was opened within mqtt.connect_timeout";
+            engine.events.refused(own, refused_client(why));
+        }
+        Some(ConnectionError::TransportError(error))
+            if CERTIFICATE_ALERTS.contains(&error.code.into()) =>
+        {
+            listener.log_refused_certificate(address, &error.reason);
+            let why = format!("its certificate: {}", error.reason);
+            engine.events.tell_refused(own, refused_client(&why));
+        }
+        Some(ConnectionError::TransportError(error)) => {
+            let why = format!("QUIC: {error}");
+            engine.events.refused(own, refused_client(&why));
+        }
+        // The client has gone.
+        Some(_) => {}
+    }
+}
+
+async fn carry(
+    engine: &Arc<Engine>,
+    listener: Arc<Listener>,
+    connection: &Connection,
+    peer: SocketAddr,
+    tickets: Tickets,
+    mut sending: SendStream,
+    mut receiving: RecvStream,
+) -> io::Result<()> {
+    let (ours, theirs) = UnixStream::pair()?;
+    let theirs = theirs.into_std()?;
+    let named = tls::named(
+        certificates(connection).as_deref(),
+        listener.certificate_name,
+    );
+    let arrive = move || {
+        Ok(AcceptedSocket {
+            transport: Transport::Unix(UnixStream::from_std(theirs)?),
+            peer,
+            listener,
+            tickets,
+            named,
+        })
+    };
+    // Any shard can read the CONNECT. The owning shard is known only afterwards.
+    let shards = engine.mailboxes.len();
+    let ShardId(shard) = crate::ids::shard_of(&peer.to_string(), shards);
+    engine.mailboxes[usize::from(shard)].put(Mail::Arrived(Box::new(arrive)));
+    let (mut from_shard, mut to_shard) = ours.into_split();
+    let upwards = async {
+        tokio::io::copy(&mut receiving, &mut to_shard).await?;
+        // The shard sees the end of the stream as end of file on its socket.
+        drop(to_shard);
+        Ok::<_, io::Error>(())
+    };
+    let downwards = async {
+        tokio::io::copy(&mut from_shard, &mut sending).await?;
+        let _ = sending.finish();
+        let _ = tokio::time::timeout(LINGER, sending.stopped()).await;
+        Ok::<_, io::Error>(())
+    };
+    // The shard ends the relay: it closes its socket on its own, or after it has seen the client's end of stream.
+    let upwards = async {
+        if upwards.await.is_err() {
+            // The client has vanished, so stop the other direction, too.
+            return;
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        ended = downwards => ended,
+        () = upwards => Ok(()),
+    }
+}
+
+fn certificates(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+    let identity = connection.peer_identity()?;
+    identity.downcast().ok().map(|chain| *chain)
+}

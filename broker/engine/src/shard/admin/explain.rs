@@ -1,0 +1,102 @@
+//! Queries for the dry run of a publication: the round-robin counter of share groups, access rules, and the state of
+//! the receiving sessions.
+
+use super::Inspector;
+use raftmq_plugin_api::{Access, Judgement};
+use std::sync::Arc;
+
+/// A client identifier, and the client's filters that match the message.
+pub type Receiver = (Arc<str>, Vec<Arc<str>>);
+
+/// The current state of a session that would receive the message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReceiverState {
+    /// Client identifier.
+    pub client_id: Arc<str>,
+    /// Whether the client is connected.
+    pub connected: bool,
+    /// Whether the client reads more slowly than its messages arrive.
+    pub slow: bool,
+    /// Deliveries in flight.
+    pub inflight: usize,
+    /// The limit for deliveries in flight.
+    pub inflight_max: u16,
+    /// Queued messages.
+    pub queue: usize,
+    /// Whether the client may not receive the topic.
+    pub withheld: bool,
+    /// The current access decision for the first denied filter, or for the first filter if none is denied. `None` if
+    /// the client is not connected.
+    pub subscribe: Option<(Arc<str>, Judgement)>,
+}
+
+impl Inspector<'_> {
+    /// The current state of these sessions. The counts omit the replicated queue of an offline session.
+    pub fn receiver_states(&self, clients: Vec<Receiver>, topic: &str) -> Vec<ReceiverState> {
+        let receiver_states = clients
+            .into_iter()
+            .map(|(client_id, filters)| self.reception(client_id, &filters, topic));
+        receiver_states.collect()
+    }
+
+    /// The topic name after rewriting, for a PUBLISH of this client. Returns `None` if the client is not connected
+    /// here.
+    pub fn published_name(&self, client_id: &str, name: &str) -> Option<String> {
+        let key = self.sessions.find(client_id)?;
+        self.sessions.get(key)?.connection.as_ref()?;
+        Some(self.policy(key).rewritten_name(name).into_owned())
+    }
+
+    /// The current access decision for a PUBLISH of this client. Returns `None` if the client is not connected here.
+    pub fn publish_decision(&self, client_id: &str, topic: &str) -> Option<Judgement> {
+        let key = self.sessions.find(client_id)?;
+        self.policy(key).judgement(Access::Publish(topic))
+    }
+
+    /// The round-robin counter that share groups would use for the next publication on this topic.
+    pub fn round_robin_counter(&mut self, topic: &str) -> usize {
+        self.routes.next_turn(topic)
+    }
+
+    fn subscribe_decision(
+        &self,
+        client_id: &str,
+        filters: &[Arc<str>],
+    ) -> Option<(Arc<str>, Judgement)> {
+        let key = self.sessions.find(client_id)?;
+        let judged = filters.iter().filter_map(|filter| {
+            let judgement = self.policy(key).judgement(Access::Subscribe(filter))?;
+            Some((filter.clone(), judgement))
+        });
+        let judged: Vec<_> = judged.collect();
+        let denied = judged.iter().find(|(_, judgement)| judgement.denies());
+        denied.or(judged.first()).cloned()
+    }
+
+    fn reception(&self, client_id: Arc<str>, filters: &[Arc<str>], topic: &str) -> ReceiverState {
+        let subscribe = self.subscribe_decision(&client_id, filters);
+        let inflight_max = self.engine.settings.max_inflight;
+        let key = self.sessions.find(&client_id);
+        let Some(entry) = key.and_then(|key| self.sessions.get(key)) else {
+            return ReceiverState {
+                client_id,
+                inflight_max,
+                ..ReceiverState::default()
+            };
+        };
+        let (inflight, queue) = (entry.session.outbound.inflight_len(), entry.queue_len());
+        let withheld = !entry.may_read(topic);
+        let connection = entry.connection.as_deref();
+        let window = connection.map(|connection| connection.window);
+        ReceiverState {
+            client_id,
+            connected: connection.is_some(),
+            slow: connection.is_some_and(|connection| connection.is_congested()),
+            inflight,
+            inflight_max: window.unwrap_or(inflight_max),
+            queue,
+            withheld,
+            subscribe,
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Serves the HTTP API: reads the live state of sessions, and subscribes or unsubscribes for a client.
+
+use super::Inspector;
+use crate::shard::{Shard, ShardRef, sessions::SessionKey, subscribe::flow::Source};
+use raftmq_mqtt::codec::{QoS, SubscriptionOptions};
+use raftmq_store::table::Outcome;
+use std::sync::Arc;
+
+/// The state of a session that only its shard knows. The table has the rest.
+#[derive(Clone, Debug)]
+pub struct LiveSession {
+    /// Client identifier.
+    pub client_id: Arc<str>,
+    /// Deliveries in flight.
+    pub inflight: usize,
+    /// The limit for deliveries in flight.
+    pub inflight_max: u16,
+    /// Queued messages.
+    pub queue: usize,
+}
+
+/// The clients of one shard that a drain affects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DrainLoad {
+    /// Connected clients.
+    pub clients: u64,
+    /// Connected clients with persistent sessions.
+    pub persistent_clients: u64,
+}
+
+/// Why the HTTP API cannot subscribe for a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubscribeRefusal {
+    /// This node has no such session.
+    UnknownClient,
+    /// The client is not connected.
+    Offline,
+    /// The table could not be changed.
+    NotReplicated,
+}
+
+impl std::ops::Add for DrainLoad {
+    type Output = DrainLoad;
+
+    fn add(self, other: DrainLoad) -> DrainLoad {
+        DrainLoad {
+            clients: self.clients + other.clients,
+            persistent_clients: self.persistent_clients + other.persistent_clients,
+        }
+    }
+}
+
+impl Inspector<'_> {
+    /// Counts the connected clients.
+    pub fn drain_load(&self) -> DrainLoad {
+        let mut load = DrainLoad::default();
+        for (_, entry) in self
+            .sessions
+            .iter()
+            .filter(|(_, entry)| entry.ownership.epoch() != 0)
+        {
+            if entry.connection.is_some() {
+                load.clients += 1;
+                load.persistent_clients += u64::from(entry.expiry_seconds > 0);
+            }
+        }
+        load
+    }
+
+    /// The live state of a session, if its client is connected here.
+    pub fn live_session(&self, client_id: &str) -> Option<LiveSession> {
+        let entry = self.sessions.get(self.sessions.find(client_id)?)?;
+        let window = entry.connection.as_ref()?.window;
+        Some(LiveSession {
+            client_id: entry.client_id.clone(),
+            inflight: entry.session.outbound.inflight_len(),
+            inflight_max: window,
+            queue: entry.queue_len(),
+        })
+    }
+
+    /// The number of connected clients.
+    pub fn connections(&self) -> usize {
+        self.sessions.connected()
+    }
+
+    /// The live state of these sessions. Skips clients that are not connected here.
+    pub fn live_sessions(&self, client_ids: &[Arc<str>]) -> Vec<LiveSession> {
+        let live = client_ids.iter().filter_map(|id| self.live_session(id));
+        live.collect()
+    }
+
+    /// Up to `count` sessions with the longest non-empty queues, in no particular order.
+    pub fn longest_queues(&self, count: usize) -> Vec<LiveSession> {
+        let queues = self.sessions.iter().filter_map(|(_, entry)| {
+            let queue = entry.queue_len();
+            (queue > 0).then_some((queue, &entry.client_id))
+        });
+        let mut queues: Vec<_> = queues.collect();
+        if queues.len() > count {
+            queues.select_nth_unstable_by(count, |a, b| b.cmp(a));
+            queues.truncate(count);
+        }
+        let longest = queues.into_iter();
+        longest
+            .filter_map(|(_, client_id)| self.live_session(client_id))
+            .collect()
+    }
+
+    fn online(&self, client_id: &str) -> Result<SessionKey, SubscribeRefusal> {
+        let key = self
+            .sessions
+            .find(client_id)
+            .ok_or(SubscribeRefusal::UnknownClient)?;
+        match self.sessions.get(key) {
+            Some(entry) if entry.connection.is_some() => Ok(key),
+            Some(_) => Err(SubscribeRefusal::Offline),
+            None => Err(SubscribeRefusal::UnknownClient),
+        }
+    }
+}
+
+/// Subscribes for a connected client. Returns for each filter whether it was granted.
+pub async fn subscribe(
+    shard: ShardRef,
+    client_id: String,
+    filters: Vec<String>,
+    qos: QoS,
+) -> Result<Vec<bool>, SubscribeRefusal> {
+    let key = Shard::enter(&shard).inspector().online(&client_id)?;
+    let engine = shard.lock().engine.clone();
+    let options = SubscriptionOptions {
+        qos,
+        ..SubscriptionOptions::default()
+    };
+    let filters = filters.iter().map(|filter| (filter.as_str(), options));
+    let begun =
+        Shard::enter(&shard)
+            .subscriptions()
+            .begin_subscribe(key, Source::Api, filters, None);
+    let (request, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
+    let Some(each) = request.propose(&engine, op).await else {
+        shard.lock().subscriptions().count_unsettled(&request);
+        return Err(SubscribeRefusal::NotReplicated);
+    };
+    let codes = Shard::enter(&shard)
+        .subscriptions()
+        .finish_subscribe(request, &each);
+    Ok(codes.iter().map(|code| !code.is_failure()).collect())
+}
+
+/// Unsubscribes for a connected client. Returns whether the subscription existed.
+pub async fn unsubscribe(
+    shard: ShardRef,
+    client_id: String,
+    filter: String,
+) -> Result<bool, SubscribeRefusal> {
+    let key = Shard::enter(&shard).inspector().online(&client_id)?;
+    let engine = shard.lock().engine.clone();
+    let begun = Shard::enter(&shard)
+        .subscriptions()
+        .begin_unsubscribe(key, [filter.as_str()]);
+    let (removal, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
+    match engine.propose(op).await {
+        Ok(Outcome::Unsubscribed { existed }) => {
+            Shard::enter(&shard)
+                .subscriptions()
+                .finish_removal(removal, &existed);
+            Ok(existed.first().copied().unwrap_or(false))
+        }
+        _ => Err(SubscribeRefusal::NotReplicated),
+    }
+}

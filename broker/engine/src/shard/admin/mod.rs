@@ -1,0 +1,55 @@
+//! Requests of the HTTP API to a shard.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `live_sessions` | live state of sessions; subscribes and unsubscribes for a client |
+//! | `explain` | dry run of a publication |
+
+pub(super) mod explain;
+pub(super) mod live_sessions;
+
+use super::{
+    Turn,
+    policy::Policy,
+    publish::route::Routes,
+    sessions::{SessionKey, Sessions},
+};
+use crate::{engine::Engine, metrics::counters::ShardCounters};
+use raftmq_plugin_api::Extensions;
+
+/// Answers queries. It cannot change a session.
+pub struct Inspector<'s> {
+    /// A lookup evicts outdated routes.
+    routes: &'s mut Routes,
+    sessions: &'s Sessions,
+    engine: &'s Engine,
+    extensions: &'s Extensions,
+    counters: &'s ShardCounters,
+    listeners_differ: bool,
+}
+
+impl Inspector<'_> {
+    pub(super) fn policy(&self, key: SessionKey) -> Policy<'_> {
+        Policy {
+            entry: self.sessions.get(key),
+            engine: self.engine,
+            extensions: self.extensions,
+            counters: self.counters,
+            listeners_differ: self.listeners_differ,
+        }
+    }
+}
+
+impl Turn<'_> {
+    pub fn inspector(&mut self) -> Inspector<'_> {
+        let shard = &mut **self;
+        Inspector {
+            routes: &mut shard.routes,
+            sessions: &shard.sessions,
+            engine: &shard.engine,
+            extensions: shard.extensions.get(),
+            counters: &shard.counters,
+            listeners_differ: shard.listeners_differ,
+        }
+    }
+}

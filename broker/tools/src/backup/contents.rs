@@ -1,0 +1,61 @@
+//! Counts the items of a backup.
+
+use super::file;
+use raftmq_proto::v1::backup_item::Kind;
+use raftmq_store::queues::ImportedDelivery;
+use serde::Serialize;
+use std::{
+    fmt,
+    fs::File,
+    io::{self, BufReader, Seek},
+};
+
+/// The number of items of each kind.
+#[derive(Debug, Default, Serialize)]
+pub struct Contents {
+    /// Persistent sessions.
+    pub sessions: u64,
+    /// A message for several sessions counts once for each.
+    pub queued_messages: u64,
+    /// Retained messages.
+    pub retained_messages: u64,
+    /// Delayed messages that are not due yet.
+    pub delayed_messages: u64,
+    /// Bans.
+    pub bans: u64,
+}
+
+impl Contents {
+    /// Checks the whole file, and leaves it at its start.
+    pub fn of(mut input: &File) -> io::Result<Self> {
+        let mut contents = Self::default();
+        input.rewind()?;
+        file::read(BufReader::new(input), |kind| contents.add(&kind))?;
+        input.rewind()?;
+        Ok(contents)
+    }
+
+    /// Counts one item.
+    pub fn add(&mut self, kind: &Kind) {
+        match kind {
+            Kind::Session(_) => self.sessions += 1,
+            Kind::Retained(_) => self.retained_messages += 1,
+            Kind::Delayed(_) => self.delayed_messages += 1,
+            Kind::Ban(_) => self.bans += 1,
+            Kind::Queue(part) => {
+                let deliveries = ImportedDelivery::all_in(part);
+                self.queued_messages += deliveries.map_or(0, |all| all.len() as u64);
+            }
+        }
+    }
+}
+
+impl fmt::Display for Contents {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "sessions: {}", self.sessions)?;
+        writeln!(f, "queued messages: {}", self.queued_messages)?;
+        writeln!(f, "retained messages: {}", self.retained_messages)?;
+        writeln!(f, "delayed messages: {}", self.delayed_messages)?;
+        writeln!(f, "bans: {}", self.bans)
+    }
+}

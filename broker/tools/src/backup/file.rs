@@ -1,0 +1,196 @@
+//! The backup file. Integers are little endian.
+//!
+//! ```text
+//! "RAFTMQBK"  u32 format version
+//! records:    u32 length, a `BackupItem`, u32 CRC-32 of all items so far
+//! the last record is empty
+//! ```
+
+use prost::Message as _;
+use raftmq_mqtt::publication::{FRAME_VERSION, Publication};
+use raftmq_proto::v1::{BackupItem, backup_item::Kind};
+use raftmq_store::queues::{ImportedDelivery, QUEUES_FORMAT, Stage};
+use std::io::{self, Read};
+
+const MAGIC: [u8; 8] = *b"RAFTMQBK";
+const FORMAT_VERSION: u32 = 1;
+// The file contains frames and imported deliveries. A change of either layout needs a new format, and a reader for this
+// one. Formats 1 and 2 of the queues have the same deliveries.
+const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 3);
+const ITEM_BYTES_MAX: usize = 280 << 20;
+/// [`write()`] passes on its output at this size.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// Encodes a file.
+pub struct Writer {
+    /// The output so far. The caller may take it at any time.
+    pub bytes: Vec<u8>,
+    crc: crc32fast::Hasher,
+}
+
+impl Writer {
+    /// A file with its header and no item.
+    pub fn begin() -> Self {
+        Self {
+            bytes: [&MAGIC[..], &FORMAT_VERSION.to_le_bytes()[..]].concat(),
+            crc: crc32fast::Hasher::new(),
+        }
+    }
+
+    /// Appends one item.
+    pub fn push(&mut self, kind: Kind) -> io::Result<()> {
+        let item = BackupItem { kind: Some(kind) };
+        if item.encoded_len() > ITEM_BYTES_MAX {
+            return Err(io::Error::other("a session has too many bytes in flight"));
+        }
+        self.record(&item.encode_to_vec());
+        Ok(())
+    }
+
+    /// Appends the last record, and returns the rest of the output.
+    pub fn finish(mut self) -> Vec<u8> {
+        self.record(&[]);
+        self.bytes
+    }
+
+    fn record(&mut self, item: &[u8]) {
+        self.crc.update(item);
+        self.bytes.extend((item.len() as u32).to_le_bytes());
+        self.bytes.extend_from_slice(item);
+        self.bytes.extend(self.crc.clone().finalize().to_le_bytes());
+    }
+}
+
+/// Decodes and checks a file, one item at a time.
+pub struct Reader<R> {
+    input: R,
+    crc: crc32fast::Hasher,
+    /// A larger item is refused before it is read.
+    pub item_bytes_max: usize,
+}
+
+fn damaged() -> io::Error {
+    io::Error::other("the backup is damaged or incomplete")
+}
+
+impl<R: Read> Reader<R> {
+    /// Reads and checks the header.
+    pub fn open(input: R) -> io::Result<Self> {
+        let mut reader = Self {
+            input,
+            item_bytes_max: ITEM_BYTES_MAX,
+            crc: crc32fast::Hasher::new(),
+        };
+        if reader.up_to(MAGIC.len())? != MAGIC {
+            return Err(io::Error::other(
+                "this is not a backup of RaftMQ. If it is compressed, unpack it first",
+            ));
+        }
+        match reader.number()? {
+            FORMAT_VERSION => Ok(reader),
+            other => Err(io::Error::other(format!(
+                "the backup has format {other}, this version reads format {FORMAT_VERSION}"
+            ))),
+        }
+    }
+
+    /// The next item; `None` at the end of a complete file.
+    pub fn item(&mut self) -> io::Result<Option<Kind>> {
+        let length = self.number()? as usize;
+        if length > ITEM_BYTES_MAX {
+            return Err(damaged());
+        }
+        if length > self.item_bytes_max {
+            let why =
+                format!("an item of {length} bytes does not fit into the memory of this node");
+            return Err(io::Error::other(why));
+        }
+        let bytes = self.up_to(length)?;
+        self.crc.update(&bytes);
+        if self.number()? != self.crc.clone().finalize() {
+            return Err(damaged());
+        }
+        if length == 0 && self.up_to(1)?.is_empty() {
+            return Ok(None);
+        }
+        let item = BackupItem::decode(bytes::Bytes::from(bytes)).map_err(|_| damaged())?;
+        item.kind.filter(is_valid).map(Some).ok_or_else(damaged)
+    }
+
+    fn up_to(&mut self, length: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.input
+            .by_ref()
+            .take(length as u64)
+            .read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn number(&mut self) -> io::Result<u32> {
+        let bytes = self.up_to(4)?.try_into().map_err(|_| damaged())?;
+        Ok(u32::from_le_bytes(bytes))
+    }
+}
+
+fn is_valid(kind: &Kind) -> bool {
+    let Kind::Queue(part) = kind else { return true };
+    ImportedDelivery::all_in(part).is_ok_and(|all| {
+        all.iter()
+            .all(|d| d.stage == Stage::Received || Publication::parse(d.frame).is_ok())
+    })
+}
+
+/// Encodes a whole file, and passes it to `out` in chunks.
+pub fn write(
+    items: impl Iterator<Item = Kind>,
+    mut out: impl FnMut(Vec<u8>) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut writer = Writer::begin();
+    for item in items {
+        writer.push(item)?;
+        if writer.bytes.len() >= CHUNK_BYTES {
+            out(std::mem::take(&mut writer.bytes))?;
+        }
+    }
+    out(writer.finish())
+}
+
+/// Checks a whole file, and passes each item to `visit`.
+pub fn read(input: impl Read, mut visit: impl FnMut(Kind)) -> io::Result<()> {
+    let mut reader = Reader::open(input)?;
+    while let Some(kind) = reader.item()? {
+        visit(kind);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftmq_proto::v1::BackupQueue;
+
+    fn file(deliveries: &'static str) -> Vec<u8> {
+        let mut writer = Writer::begin();
+        let part = BackupQueue {
+            client_id: "a".into(),
+            deliveries: deliveries.into(),
+            ..Default::default()
+        };
+        writer.push(Kind::Queue(part)).expect("a small item");
+        writer.finish()
+    }
+
+    #[test]
+    fn every_cut_every_changed_byte_and_a_malformed_queue_are_refused() {
+        let whole = file("");
+        assert!(read(&whole[..], drop).is_ok());
+        for at in 0..whole.len() {
+            let mut changed = whole.clone();
+            changed[at] ^= 1;
+            assert!(read(&changed[..], drop).is_err(), "{at}");
+            assert!(read(&whole[..at], drop).is_err(), "{at}");
+        }
+        assert!(read(&whole.repeat(2)[..], drop).is_err());
+        assert!(read(&file("no delivery")[..], drop).is_err());
+    }
+}

@@ -1,0 +1,8 @@
+//! The backup file, which nodes and `raftmq ctl` both read and write.
+
+mod contents;
+pub mod file;
+mod partial;
+
+pub use contents::Contents;
+pub use partial::{Partial, folder_of};
