@@ -85,9 +85,7 @@ fn version(program: &Path, argument: &str, before: &str) -> Result<String, Failu
 }
 
 async fn build(repository: &Path) -> Result<PathBuf, Failure> {
-    eprintln!(
-        "Building RaftMQ with the profile dist. The first time, this takes about 11 minutes on two cores."
-    );
+    eprintln!("Building RaftMQ with the profile dist. The first time, this takes several minutes.");
     let target = repository.join("target");
     let status = tokio::process::Command::new("cargo")
         .args([
