@@ -21,7 +21,7 @@ const FORMATS: [(&str, &str, &str); 10] = [
     ),
     (
         "journal",
-        "broker/src/upgrade/journal.rs",
+        "broker/engine/src/upgrade/journal.rs",
         r"const FORMAT: Format = Format \{[^}]+version: ",
     ),
     (
@@ -56,7 +56,7 @@ const FORMATS: [(&str, &str, &str); 10] = [
     ),
     (
         "backup",
-        "broker/src/backup/file.rs",
+        "broker/tools/src/backup/file.rs",
         r"const FORMAT_VERSION: u32 = ",
     ),
 ];
