@@ -9,6 +9,7 @@ use crate::loader::http_client;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_plugin_api::InboxLimits;
+use raftmq_telemetry::log_limit::LogLimit;
 use serde_json::{Value, json};
 use std::{
     collections::VecDeque,
@@ -30,7 +31,9 @@ pub(super) struct Outbox {
     retries: AtomicU64,
     given_up: AtomicU64,
     dropped: AtomicU64,
-    problem: Mutex<Problems>,
+    /// The error of the last request; `None` if it succeeded.
+    problem: Mutex<Option<String>>,
+    loss_lines: LogLimit,
 }
 
 struct Lanes {
@@ -47,13 +50,6 @@ struct Lane {
     waiting: VecDeque<Bytes>,
     /// Whether a task is sending this lane's events.
     has_task: bool,
-}
-
-#[derive(Default)]
-struct Problems {
-    /// The error of the last request; `None` if it succeeded.
-    now: Option<String>,
-    losses_logged_at: Option<Instant>,
 }
 
 /// The result of queueing an event.
@@ -97,6 +93,7 @@ impl Outbox {
             given_up: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
             problem: Mutex::default(),
+            loss_lines: LogLimit::every(LOSSES_LOGGED_EVERY),
         }
     }
 
@@ -176,7 +173,7 @@ impl Outbox {
 
     /// Records a successful request.
     pub fn works(&self) {
-        if self.problem.lock().now.take().is_some() {
+        if self.problem.lock().take().is_some() {
             tracing::info!(
                 url = self.shown_url(),
                 "rmqtt-web-hook: the server accepts events again"
@@ -189,19 +186,19 @@ impl Outbox {
         self.retries.fetch_add(1, Relaxed);
         let url = self.shown_url();
         let mut known = self.problem.lock();
-        if known.now.is_none() {
+        if known.is_none() {
             tracing::warn!(
                 url,
                 problem,
                 "rmqtt-web-hook: the server does not accept events; they are queued and sent again"
             );
         }
-        known.now = Some(problem);
+        *known = Some(problem);
     }
 
     /// The current delivery error, if any.
     pub fn trouble(&self) -> Option<String> {
-        let problem = self.problem.lock().now.clone()?;
+        let problem = self.problem.lock().clone()?;
         Some(format!(
             "cannot deliver events to {}: {problem}",
             self.shown_url()
@@ -213,12 +210,7 @@ impl Outbox {
             return;
         }
         let dropped = self.dropped.fetch_add(count, Relaxed) + count;
-        let mut problem = self.problem.lock();
-        let is_due = problem
-            .losses_logged_at
-            .is_none_or(|at| at.elapsed() >= LOSSES_LOGGED_EVERY);
-        if is_due {
-            problem.losses_logged_at = Some(Instant::now());
+        if self.loss_lines.admit(Instant::now()).is_some() {
             let url = self.shown_url();
             tracing::warn!(
                 url,
@@ -246,7 +238,7 @@ impl Outbox {
             "failed_requests": self.retries.load(Relaxed),
             "given_up": self.given_up.load(Relaxed),
             "dropped": self.dropped.load(Relaxed),
-            "problem": self.problem.lock().now,
+            "problem": self.problem.lock().clone(),
         })
     }
 }
