@@ -132,7 +132,7 @@ mod timed {
 
     use super::*;
 
-    /// Publishes numbers until `stop`. Returns the acknowledged numbers and the longest pause between two acknowledgements.
+    /// Publishes numbers until `stop`. Returns the acknowledged numbers and the longest pause between two of them.
     async fn publish_until(publisher: &Client, stop: Instant) -> (Vec<u64>, Duration) {
         let (mut acknowledged, mut longest, mut number) = (Vec::new(), Duration::ZERO, 0);
         while Instant::now() < stop {
