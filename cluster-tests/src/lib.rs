@@ -24,6 +24,7 @@ mod http;
 mod latency;
 mod lender;
 mod long_run;
+mod losses;
 mod members;
 mod memory_cap;
 mod mosquitto;

@@ -1,6 +1,7 @@
 //! Each loss of messages is in the log, the counters, `/tail` and the doctor's findings, once in the cluster. Gauges
 //! and findings warn before it.
 
+use futures::future::join_all;
 use raftmq_cluster_tests::{Cluster, RawClient, START, Setup, Tail, eventually, packet};
 use serde_json::Value;
 
@@ -60,6 +61,15 @@ async fn leave_subscribed(cluster: &Cluster, node: u64, client_id: &str) {
     let client = cluster.connect(node, client_id).persistent().open().await;
     client.subscribed("jobs", 1).await;
     client.disconnect().await;
+}
+
+/// An ordinary session that acknowledges nothing.
+async fn subscriber(cluster: &Cluster, client_id: &str, filter: &str) -> RawClient {
+    let client = RawClient::open(cluster.node(1).mqtt()).await;
+    let mut client = client.connected(5, client_id).await;
+    client.send(&packet::subscribe(5, 1, filter, 1)).await;
+    assert_eq!(client.next_frame(START).await.expect("a SUBACK").kind(), 9);
+    client
 }
 
 /// Resumes a session, takes one message without acknowledging it, and leaves the session a second to live.
@@ -169,4 +179,68 @@ async fn a_part_of_the_budget_that_is_nearly_full_is_in_the_log_and_the_metrics(
     let part = &overview["nodes"][0]["memory"]["parts"][1];
     assert_eq!(part["part"], "queues", "{overview}");
     assert!(part["used_bytes"].as_u64() > Some(850_000), "{part}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_message_beyond_the_room_of_the_queues_is_reported() {
+    const MESSAGES: u64 = 30;
+    let setup = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1MiB");
+    let cluster = setup.start().await;
+    leave_subscribed(&cluster, 1, "worker").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    for _ in 0..MESSAGES {
+        assert_eq!(publisher.publish("jobs", 1, vec![0; 50_000]).await, Ok(0));
+    }
+    let rows = cluster
+        .node(1)
+        .http()
+        .json("/api/v1/clients?clientid=worker")
+        .await;
+    let queued = rows[0]["mqueue_len"].as_u64().expect("a length");
+    assert!(queued > MESSAGES / 2, "{rows}");
+    eventually("each message is queued or lost", START, async || {
+        let lost = cluster
+            .reported_loss("messages.dropped.no_room", "worker")
+            .await;
+        (queued + lost == MESSAGES)
+            .then_some(())
+            .ok_or(format!("{queued} and {lost}"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_unacknowledged_job_of_the_last_member_of_a_share_group_is_reported() {
+    let cluster = Cluster::start(1).await;
+    let mut member = subscriber(&cluster, "member", "$share/g/jobs").await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    assert_eq!(publisher.publish("jobs", 1, "x").await, Ok(0));
+    let job = member.next_frame(START).await.expect("a job");
+    assert_eq!(job.topic(), "jobs");
+    member.send(&packet::DISCONNECT).await;
+    let lost = cluster.reported_loss("messages.dropped.no_session", "member");
+    assert_eq!(lost.await, 1);
+}
+
+/// Each shard gets the messages of all publishers, into a mailbox of 60 kB. The flood lasts until one overflows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn qos_0_messages_that_an_overloaded_node_drops_are_reported() {
+    let setup = Setup::nodes(1).set("RAFTMQ_NODE_MAX_MEMORY", "64MiB");
+    let cluster = setup.set("RAFTMQ_MQTT_SHARDS", "16").start().await;
+    let mut subscribers = Vec::new();
+    for number in 0..32 {
+        subscribers.push(subscriber(&cluster, &format!("reader-{number}"), "t").await);
+    }
+    let messages = packet::publish(5, "t", 0, 0, &[0; 1_000]).repeat(200);
+    let flood = async |number: u8| {
+        let publisher = RawClient::open(cluster.node(1).mqtt()).await;
+        let mut publisher = publisher.connected(5, &format!("flood-{number}")).await;
+        while publisher.try_send(&messages, START).await {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        _ = cluster.reported_loss("messages.dropped.shard_full", "flood-0") => {}
+        _ = join_all((0..8).map(flood)) => panic!("the node reads no more"),
+    }
 }

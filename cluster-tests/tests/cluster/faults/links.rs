@@ -214,4 +214,6 @@ async fn a_full_link_blocks_only_publishers_whose_messages_need_it() {
         let message = far_subscriber.next_message(SOON).await;
         assert_eq!(message.payload.len(), 100 << 10);
     }
+    let lost = cluster.reported_loss("messages.dropped.link_full", "other");
+    assert_eq!(lost.await, 1);
 }

@@ -108,6 +108,14 @@ async fn a_link_that_returns_drops_only_the_messages_of_clients_that_have_moved(
             "{id} is acknowledged"
         );
     }
+    let lost = async |id| {
+        cluster
+            .reported_loss("messages.dropped.publisher_moved", id)
+            .await
+    };
+    lost("ended").await;
+    lost("ordinary").await;
+    assert_eq!(lost("persistent").await, 3);
 }
 
 /// The subscriber's node learns of the move long before the publisher's old node does.

@@ -12,7 +12,7 @@ use super::deltas::{Book, values};
 use super::traffic::{asked, connect_v5, published, raw, refused, subscribed, took};
 
 /// Counters that need special settings or faults, each with the file whose test asserts it.
-const ELSEWHERE: [(&str, &str); 15] = [
+const ELSEWHERE: [(&str, &str); 22] = [
     (
         "client.connack.unavailable.error",
         "diagnostics/metrics/unavailable.rs",
@@ -30,12 +30,22 @@ const ELSEWHERE: [(&str, &str); 15] = [
     ("messages.acked.bridge", "plugins/bridge/forwarding.rs"),
     ("messages.delivered.bridge", "plugins/bridge/forwarding.rs"),
     ("messages.dropped.expired", "mqtt/version_5/queues.rs"),
+    ("messages.dropped.link_full", "faults/links.rs"),
+    ("messages.dropped.no_room", "diagnostics/losses.rs"),
+    ("messages.dropped.no_session", "diagnostics/losses.rs"),
     (
         "messages.dropped.node_down",
         "diagnostics/metrics/gauges.rs",
     ),
+    (
+        "messages.dropped.not_bridged",
+        "plugins/bridge/forwarding.rs",
+    ),
     ("messages.dropped.not_stored", "diagnostics/losses.rs"),
+    ("messages.dropped.publisher_moved", "sessions/successors.rs"),
+    ("messages.dropped.purged", "tools/ctl/cleanup.rs"),
     ("messages.dropped.session_expired", "diagnostics/losses.rs"),
+    ("messages.dropped.shard_full", "diagnostics/losses.rs"),
     ("messages.dropped.slow_reader", "mqtt/version_5/queues.rs"),
     (
         "messages.nonsubscribed.bridge",
@@ -43,18 +53,6 @@ const ELSEWHERE: [(&str, &str); 15] = [
     ),
     ("messages.not_retained", "mqtt/retained.rs"),
     ("messages.publish.bridge", "plugins/bridge/forwarding.rs"),
-];
-
-/// Reasons for drops that no test of a cluster counts. They take the same path from `LossReason` to their counter as
-/// the others.
-const UNCOUNTED_REASONS: [&str; 7] = [
-    "link_full",
-    "no_room",
-    "no_session",
-    "not_bridged",
-    "publisher_moved",
-    "purged",
-    "shard_full",
 ];
 
 /// Whether the file's tests name the counter.
@@ -480,7 +478,6 @@ async fn each_action_increments_exactly_its_counters() {
         assert!(is_asserted(name, file), "{name}: nothing of it in {file}");
         assert!(asserted.insert(name.to_owned()), "{name} moves here, too");
     }
-    asserted.extend(UNCOUNTED_REASONS.map(|reason| format!("messages.dropped.{reason}")));
     let names: BTreeSet<_> = book.before[&1].keys().cloned().collect();
     assert_eq!(names, asserted, "a counter that no test knows");
     let Book {

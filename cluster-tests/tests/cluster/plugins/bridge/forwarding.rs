@@ -1,6 +1,6 @@
 //! Messages published anywhere on one side of a bridge arrive on the other side once and in order.
 
-use raftmq_cluster_tests::{Connect, Mosquitto, NumberedStream, SOON, eventually, numbered};
+use raftmq_cluster_tests::{Connect, Mosquitto, NumberedStream, SOON, Setup, eventually, numbered};
 
 use super::{Bridged, EGRESS, INGRESS, subscribed};
 
@@ -44,6 +44,33 @@ async fn a_message_of_any_node_goes_out_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_goes_out_once_in_mqtt_3_1_1() {
     goes_out_once("mqtt_ver = 'v4'").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_is_too_large_for_the_other_broker_is_reported_and_the_next_one_goes_out() {
+    let other = Setup::nodes(1).set("RAFTMQ_MQTT_MAX_PACKET_SIZE", "16KiB");
+    let other = other.start().await;
+    let mut far = subscribed(other.connect(1, "far"), "up").await;
+    let mut bridged = Bridged::build(1, EGRESS);
+    bridged.write(
+        EGRESS,
+        other.node(1).mqtt(),
+        "mqtt_ver = 'v5'",
+        &[("up", "up")],
+    );
+    bridged.run().await;
+    bridged.runner(EGRESS, &[1]).await;
+    let publisher = bridged.cluster.connect(1, "publisher").open().await;
+    for bytes in [20_000, 10] {
+        assert_eq!(publisher.publish("up", 1, vec![0; bytes]).await, Ok(0));
+    }
+    assert_eq!(far.next_message(SOON).await.payload.len(), 10);
+    // The identifier ends with the CRC-32 of the filter.
+    let bridge = "$bridge:egress:b:4394ee70";
+    let lost = bridged
+        .cluster
+        .reported_loss("messages.dropped.not_bridged", bridge);
+    assert_eq!(lost.await, 1);
 }
 
 async fn comes_in_once(keys: &str) {

@@ -97,6 +97,8 @@ async fn an_offline_session_is_read_emptied_and_changed_through_another_node() {
     publisher.publish("tasks/a", 1, "wanted").await.unwrap();
     let mut worker = cluster.connect(2, "worker").persistent().open().await;
     assert_eq!(worker.next_message(SOON).await.payload, "wanted");
+    let lost = cluster.reported_loss("messages.dropped.purged", "worker");
+    assert_eq!(lost.await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
