@@ -1,6 +1,8 @@
 //! Queues use the room that there is, and jobs find the member of their share group that can do them.
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, eventually, packet};
+use raftmq_cluster_tests::{
+    Cluster, RawClient, SOON, START, Setup, eventually, number_of, packet, within,
+};
 
 use super::{publish_all, replicas_agree, resumes_with, subscribe_and_leave};
 
@@ -13,10 +15,24 @@ async fn is_empty(cluster: &Cluster) -> Result<(), String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_absent_client_gets_far_more_than_1_000_messages_by_default() {
+    let count = match std::env::var_os("RAFTMQ_LONG") {
+        Some(_) => 500_000,
+        None => 20_000,
+    };
     let cluster = Cluster::start(3).await;
     subscribe_and_leave(cluster.connect(2, "worker"), "jobs").await;
-    let publisher = cluster.connect(1, "publisher").open().await;
-    publish_all(&publisher, "jobs", 1, 0..5_000).await;
+    let publisher = cluster.connect(1, "publisher").v4().inflight(1_000);
+    let publisher = publisher.open().await;
+    for first in (0..count).step_by(1_000) {
+        let mut waiting = Vec::new();
+        for number in first..first + 1_000 {
+            let sent = publisher.submit("jobs", 1, false, format!("{number:0200}"));
+            waiting.push(sent.await.expect("connected"));
+        }
+        for acknowledged in waiting {
+            assert_eq!(within("PUBACK", START, acknowledged.wait()).await, Ok(0));
+        }
+    }
     replicas_agree(&cluster).await;
     let rows = cluster
         .node(1)
@@ -24,8 +40,11 @@ async fn an_absent_client_gets_far_more_than_1_000_messages_by_default() {
         .try_json("/api/v1/clients?clientid=worker")
         .await;
     let bytes = rows.expect("a listing")[0]["mqueue_bytes"].as_u64();
-    assert!(bytes.is_some_and(|bytes| bytes > 5_000 * 96), "{bytes:?}");
-    resumes_with(cluster.connect(3, "worker"), 5_000).await;
+    assert!(bytes.is_some_and(|bytes| bytes > count * 296), "{bytes:?}");
+    let mut worker = cluster.connect(3, "worker").persistent().open().await;
+    for number in 0..count {
+        assert_eq!(number_of(&worker.next_message(START).await), number);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
