@@ -1,7 +1,5 @@
 //! Retained and delayed messages, subscriptions, sessions and wills stop growing before they kill a node.
 
-use std::time::Duration;
-
 use raftmq_cluster_tests::{
     Cluster, Filter, RawClient, SOON, START, Setup, Will, eventually, packet,
 };
@@ -221,7 +219,12 @@ async fn a_flood_of_retained_messages_is_read_as_fast_as_it_is_stored() {
         }
     };
     let subscribing = async {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        eventually("the flood has begun", START, async || {
+            let stats = cluster.node(1).http().try_json("/api/v1/stats/1").await?;
+            let has_all_topics = stats["stats"]["retaineds.count"] == 10;
+            has_all_topics.then_some(()).ok_or(stats.to_string())
+        })
+        .await;
         let other = cluster.connect(1, "other").open().await;
         other.subscribed("something", 1).await;
     };
