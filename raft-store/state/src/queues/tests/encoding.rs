@@ -32,6 +32,34 @@ const SNAPSHOT: &str = "
     11000000 04 00000000 00 0100000000000000 0100 00
     01000000 05";
 
+/// [`later_records`], of protocol versions 6 and 7.
+const LATER_RECORDS: &str = "
+    01 0500000000000000 0500000000000000 01000000 63 0300000000000000 0a000000 0200 22
+    01 0600000000000000 0600000000000000 01000000 63 0300000000000000 0a000000 0200 11
+    0b 0000100000000000 01 00 01 2400000000000000
+    03 03 0800000000000000 0900000000000000 2500000000000000 01000000 70 00000000
+    03 04 0a00000000000000 0500000000000000 0500000000000000 0b00 2600000000000000 01000000 71 00000000
+    0a 0100000000000000 0200000000000000
+    0c 0100000000000000 0100000000000000 10000000 0300000000000000 0400000000000000
+    0d 0100000000000000 0100000000000000 2700000000000000 12000000 0500000000000000 0500000000000000 00 01
+    0e 0100000000000000 0600000000000000";
+
+/// The state after these records in format 3. Before them, the offline session of [`FIRST`] had seven messages.
+const LATER_SNAPSHOT: &str = "
+    0f000000 01 0300 ffff 0040 0000000000000000
+    24000000 07 0000100000000000 01 00 01 bc05000000000000 0000000000000000 0000000000000000
+    21000000 06 0800000000000000 0900000000000000 0a00000000000000 0500000000000000
+    30000000 02 0100000000000000 0100000000000000 01000000 63 0300000000000000 40420f00 0200 10 00
+        0700000000000000 0700
+    11000000 03 0000000000000000 04000000 07000000
+    11000000 04 00000000 01 0700000000000000 0700 00
+    32000000 02 0500000000000000 0500000000000000 01000000 63 0300000000000000 0a000000 0200 22 01
+        0100000000000000 0100 0b00
+    11000000 03 0000000000000000 04000000 05000000
+    11000000 04 01000000 01 0100000000000000 0100 00
+    30000000 02 0600000000000000 0600000000000000 01000000 63 0300000000000000 0a000000 0200 11 01 0000000000000000 0000
+    01000000 05";
+
 fn bytes(hex: &str) -> Vec<u8> {
     let digits: String = hex.split_whitespace().collect();
     (0..digits.len())
@@ -136,6 +164,63 @@ fn every_record() -> Records {
     records
 }
 
+fn later_records() -> Records {
+    let stated = |policy, growth| QueueLimits {
+        growth,
+        ..limits(10, 2, policy)
+    };
+    let published = |source, at_ms, frame| Record::Published {
+        source,
+        at_ms,
+        frame,
+        targets: &[],
+    };
+    let room = Room {
+        bytes: 1 << 20,
+        grows: true,
+        refuses: false,
+        pins: true,
+    };
+    let persistent = Source::Persistent {
+        client: 10,
+        claim: OTHER,
+        packet_id: 11,
+    };
+    let moves = &[5_u64.to_le_bytes().to_vec(), encoded(&[target(OTHER, 1)])].concat();
+    let (session, mut records) = (FIRST.session, Records::default());
+    for record in [
+        Record::Claimed(owner(OTHER, stated(DropPolicy::Refuse, Growth::Auto))),
+        Record::Claimed(owner(
+            claim(6, 6),
+            stated(DropPolicy::Oldest, Growth::Fixed),
+        )),
+        Record::Room { room, at_ms: 36 },
+        published(
+            Source::Ordinary {
+                client: 8,
+                epoch: 9,
+            },
+            37,
+            b"p",
+        ),
+        published(persistent, 38, b"q"),
+        Record::Purged { session, upto: 2 },
+        Record::Expired {
+            claim: FIRST,
+            numbers: &[3, 4].map(u64::to_le_bytes),
+        },
+        Record::Moved {
+            claim: FIRST,
+            at_ms: 39,
+            moves,
+        },
+        Record::Ending { session, upto: 6 },
+    ] {
+        records.push(&record);
+    }
+    records
+}
+
 fn pinned_state() -> Queues {
     Queues::read_from(&mut &bytes(SNAPSHOT)[..]).unwrap()
 }
@@ -148,6 +233,21 @@ fn format_1_has_the_pinned_bytes() {
     assert_eq!(snapshot(&queues), bytes(SNAPSHOT));
     assert_eq!(snapshot(&pinned_state()), bytes(SNAPSHOT));
     assert_eq!(pinned_state().bytes(), queues.bytes());
+}
+
+#[test]
+fn format_3_has_the_pinned_bytes() {
+    assert_eq!(later_records().into_bytes(), bytes(LATER_RECORDS));
+    let mut replica = Replica::offline(ROOMY);
+    replica.fill(&[1; 7]);
+    assert_eq!(
+        replica.queues.apply(&bytes(LATER_RECORDS), &mut ()),
+        Ok(vec![])
+    );
+    assert_eq!(replica.serials(), [7]);
+    assert_eq!(snapshot(&replica.queues), bytes(LATER_SNAPSHOT));
+    let loaded = Queues::read_from(&mut &bytes(LATER_SNAPSHOT)[..]).unwrap();
+    assert_eq!(snapshot(&loaded), bytes(LATER_SNAPSHOT));
 }
 
 #[test]
