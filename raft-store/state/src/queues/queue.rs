@@ -26,6 +26,10 @@ const CAPACITY_KEPT: usize = 256;
 /// A queue with more capacity than a burst needs gives it back while its client reads, not only when it is empty.
 const CAPACITY_LARGE: usize = 32_768;
 
+/// A smaller queue gives its capacity back when it uses this part of it. One unacknowledged message would otherwise
+/// keep the capacity of a whole burst, which no account has.
+const CAPACITY_PARTS: usize = 16;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     Offline = 0,
@@ -410,7 +414,8 @@ impl Queue {
         if self.is_connected() {
             self.presence = Presence::Acknowledging;
         }
-        if self.deliveries.is_empty() || self.deliveries.capacity() > CAPACITY_LARGE {
+        let capacity = self.deliveries.capacity();
+        if self.deliveries.len() <= capacity / CAPACITY_PARTS || capacity > CAPACITY_LARGE {
             self.free_spare_capacity();
         }
     }
