@@ -64,11 +64,12 @@ impl ConnectionMemory {
 
     /// Reserves the fixed cost of one connection. `None`: the node has no room for it.
     pub fn admit(&self, transport: TransportKind) -> Option<Reservation> {
-        // docs/scaling.md measures the first figure. The others add estimates for the state of rustls and of quinn.
+        // docs/scaling.md measures the first figure. TLS adds an estimate for the state of rustls. An idle QUIC
+        // connection takes 60 kB, and the kernel holds more in its pair of sockets while the client does not read.
         let bytes = match transport {
             TransportKind::Tcp | TransportKind::Unix | TransportKind::WebSocket => 2_400,
             TransportKind::Tls | TransportKind::SecureWebSocket => 10_000,
-            TransportKind::Quic => 40_000,
+            TransportKind::Quic => 100_000,
         };
         self.take(&self.fixed, bytes, 0).or_else(|| self.refuse())
     }

@@ -256,7 +256,11 @@ impl Transport {
     pub fn limit_unsent(&self, bytes: u32) {
         let socket = match self {
             Transport::Tcp(socket) => socket,
-            Transport::Unix(_) => return,
+            // Its reader is on this machine, so a quarter is enough. The kernel doubles the value.
+            Transport::Unix(socket) => {
+                let _ = socket2::SockRef::from(socket).set_send_buffer_size(bytes as usize / 8);
+                return;
+            }
             Transport::Layered(layered) => layered.socket(),
         };
         // A socket that has failed also fails its next read.
