@@ -219,12 +219,18 @@ impl RawClient {
 
     /// Sends bytes and ignores write errors: the next read shows whether the broker has closed the connection.
     pub async fn send(&mut self, bytes: &[u8]) {
-        let _closed = self.stream.write_all(bytes).await;
+        let _closed = self.write(bytes).await;
+    }
+
+    /// TLS can keep accepted bytes until a flush.
+    async fn write(&mut self, bytes: &[u8]) -> std::io::Result<()> {
+        self.stream.write_all(bytes).await?;
+        self.stream.flush().await
     }
 
     /// Sends bytes and returns whether all were written before the deadline.
     pub async fn try_send(&mut self, bytes: &[u8], deadline: Duration) -> bool {
-        let sent = tokio::time::timeout(deadline, self.stream.write_all(bytes)).await;
+        let sent = tokio::time::timeout(deadline, self.write(bytes)).await;
         matches!(sent, Ok(Ok(())))
     }
 

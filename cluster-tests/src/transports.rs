@@ -25,6 +25,8 @@ use crate::raw::{RawClient, Stream};
 
 /// The largest WebSocket frame that [`stream_of`] sends. Packets are split at any byte.
 const FRAME_BYTES: usize = 1_000;
+/// The bytes that a QUIC client takes without reading. With more, the test would hold them instead of the node.
+const QUIC_WINDOW_BYTES: u32 = 64 << 10;
 
 /// A certificate authority with a folder for its files.
 pub struct Authority {
@@ -264,7 +266,10 @@ pub async fn over_quic(
     let crypto = quinn::crypto::rustls::QuicClientConfig::try_from(config).expect("TLS 1.3");
     let from = SocketAddr::from(([127, 0, 0, 1], 0));
     let endpoint = quinn::Endpoint::client(from).expect("an endpoint");
-    let config = quinn::ClientConfig::new(Arc::new(crypto));
+    let mut config = quinn::ClientConfig::new(Arc::new(crypto));
+    let mut transport = quinn::TransportConfig::default();
+    transport.stream_receive_window(QUIC_WINDOW_BYTES.into());
+    config.transport_config(Arc::new(transport));
     let connecting = endpoint.connect_with(config, address, "localhost");
     let connection = connecting.expect("a good name").await?;
     let (sending, receiving) = connection.open_bi().await?;

@@ -1,11 +1,13 @@
 //! Nodes in a control group of 256 MB survive each kind of careless client, serve others meanwhile, and start again.
 
 mod abandoned_sessions;
+mod backup;
 mod connections;
 mod http;
 mod idle;
 mod routes;
 mod table;
+mod transports;
 
 use raftmq_cluster_tests::{Cluster, Setup};
 
@@ -13,7 +15,10 @@ const CAP_BYTES: u64 = 256_000_000;
 
 /// Starts the nodes, each under the cap. `None`: the test is left out.
 async fn capped(setup: Setup) -> Option<Cluster> {
-    let mut cluster = setup.build();
+    start_capped(setup.build()).await
+}
+
+async fn start_capped(mut cluster: Cluster) -> Option<Cluster> {
     for id in cluster.ids() {
         cluster.node_mut(id).cap_memory(CAP_BYTES)?;
     }

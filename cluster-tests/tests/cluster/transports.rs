@@ -72,7 +72,7 @@ async fn one_node(authority: &Authority) -> Cluster {
     cluster
 }
 
-fn listen_everything(node: &mut Node, certificate: &Certificate) {
+pub(crate) fn listen_everything(node: &mut Node, certificate: &Certificate) {
     listen(node, "ws", WS_PORT, &[]);
     listen_encrypted(node, "tls", TLS_PORT, certificate);
     listen_encrypted(node, "wss", WSS_PORT, certificate);
@@ -87,13 +87,13 @@ fn unix_socket(node: &Node) -> String {
     beside.display().to_string()
 }
 
-async fn tls(node: &Node, authority: &Authority) -> RawClient {
+pub(crate) async fn tls(node: &Node, authority: &Authority) -> RawClient {
     let config = Arc::new(authority.client(None));
     let stream = over_tls(at(node, TLS_PORT), &config).await;
     RawClient::over(stream.expect("TLS"))
 }
 
-async fn ws(node: &Node) -> RawClient {
+pub(crate) async fn ws(node: &Node) -> RawClient {
     let socket = TcpStream::connect(at(node, WS_PORT)).await.expect("open");
     stream_of(
         over_websocket(socket, "/mqtt", "mqtt")
@@ -112,7 +112,7 @@ async fn wss(node: &Node, authority: &Authority) -> RawClient {
     )
 }
 
-async fn quic(node: &Node, authority: &Authority) -> RawClient {
+pub(crate) async fn quic(node: &Node, authority: &Authority) -> RawClient {
     let client = over_quic(at(node, QUIC_PORT), authority.client(None)).await;
     client.expect("QUIC")
 }

@@ -20,7 +20,7 @@ async fn node() -> Option<Cluster> {
     capped(Setup::nodes(1)).await
 }
 
-async fn next(client: &mut RawClient, first: u8) -> Frame {
+pub(super) async fn next(client: &mut RawClient, first: u8) -> Frame {
     let frame = client.next_frame(START).await.expect("an open connection");
     assert_eq!(frame.first & 0xF0, first);
     frame
@@ -53,7 +53,7 @@ async fn subscribers(cluster: &Cluster, count: usize, qos: u8) -> Vec<RawClient>
 }
 
 /// Publishes to `t` with QoS 1. A new subscriber that keeps up must get each message.
-async fn stream(cluster: &Cluster, messages: u16, payload_bytes: usize) {
+pub(super) async fn stream(cluster: &Cluster, messages: u16, payload_bytes: usize) {
     let mut reader = subscriber(cluster, "reader", "t", 1).await;
     let mut publisher = client(cluster, "publisher").await;
     for id in 1..=messages {
@@ -68,7 +68,7 @@ async fn stream(cluster: &Cluster, messages: u16, payload_bytes: usize) {
 }
 
 /// Checks that the node still serves, that its log has `line`, and that it starts again.
-async fn goes_on(cluster: &mut Cluster, line: &str) {
+pub(super) async fn goes_on(cluster: &mut Cluster, line: &str) {
     let mut small = subscriber(cluster, "small", "small", 0).await;
     small.send(&packet::publish(5, "small", 0, 0, b"x")).await;
     next(&mut small, PUBLISH).await;
