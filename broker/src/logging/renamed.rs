@@ -3,20 +3,49 @@
 /// In each line, the released and the present path of a module that writes log lines.
 const RENAMED: &str = include_str!("renamed_modules.txt");
 
-/// Replaces the released module paths in the directives of a filter.
-pub(super) fn with_present_paths(directives: &str) -> String {
-    let directives: Vec<_> = directives.split(',').map(present).collect();
-    directives.join(",")
+fn renamed() -> impl Iterator<Item = (&'static str, &'static str)> {
+    RENAMED.lines().filter_map(|line| line.split_once(' '))
 }
 
-fn present(directive: &str) -> String {
-    let mut renamed = RENAMED.lines().filter_map(|line| line.split_once(' '));
-    let replaced = renamed.find_map(|(released, present)| {
-        let rest = directive.trim().strip_prefix(released)?;
-        rest.starts_with(['=', ':', '['])
-            .then(|| format!("{present}{rest}"))
-    });
-    replaced.unwrap_or_else(|| directive.to_owned())
+/// Replaces the released module paths in the directives of a filter. A directive for a module also applies to its parts
+/// that have moved to another crate.
+pub(super) fn with_present_paths(directives: &str) -> String {
+    let (mut inherited, mut own) = (Vec::new(), Vec::new());
+    for directive in directives.split(',').map(str::trim) {
+        let end = directive.find(['=', '[']).unwrap_or(directive.len());
+        let (target, rest) = directive.split_at(end);
+        let present = present(target);
+        let is_covered =
+            |moved: &str| moved.starts_with(&present) || crate_of(moved) == crate_of(&present);
+        let is_part = |released| below(released, target).is_some_and(|part| !part.is_empty());
+        let parts = renamed().filter(|(released, moved)| is_part(released) && !is_covered(moved));
+        inherited.extend(parts.map(|(_, moved)| (target.len(), format!("{moved}{rest}"))));
+        own.push(format!("{present}{rest}"));
+    }
+    // Of two directives for one module the later one wins, so the more specific must come later.
+    inherited.sort_by_key(|(specificity, _)| *specificity);
+    let inherited = inherited.into_iter().map(|(_, directive)| directive);
+    inherited.chain(own).collect::<Vec<_>>().join(",")
+}
+
+fn present(target: &str) -> String {
+    let found =
+        renamed().filter_map(|(released, present)| Some((present, below(target, released)?)));
+    let nearest = found.min_by_key(|(_, rest)| rest.len());
+    nearest.map_or_else(
+        || target.to_owned(),
+        |(present, rest)| format!("{present}{rest}"),
+    )
+}
+
+fn crate_of(path: &str) -> &str {
+    path.split_once("::").map_or(path, |(name, _)| name)
+}
+
+/// The rest of `path`, if it is `module` or lies in it.
+fn below<'p>(path: &'p str, module: &str) -> Option<&'p str> {
+    let rest = path.strip_prefix(module)?;
+    (rest.is_empty() || rest.starts_with("::")).then_some(rest)
 }
 
 #[cfg(test)]
@@ -30,22 +59,51 @@ mod tests {
             with_present_paths(
                 "info, raftmq::plugin::web_hook::sending=off,raftmq::observer=debug"
             ),
-            "info,raftmq::plugin::observers::web_hook::sending=off,raftmq::table_observer=debug"
+            "info,raftmq_plugins::observers::web_hook::sending=off,raftmq_engine::table_observer=debug"
         );
-        let others = "warn,raftmq::shard=debug,raftmq::observers=off";
+        let others = "warn,raftmq=debug,raftmq_engine::shard=debug,raftmq::observers=off";
         assert_eq!(with_present_paths(others), others);
     }
 
     #[test]
+    fn a_module_includes_its_parts_in_other_crates_unless_they_have_their_own_level() {
+        let bridge = |filter| {
+            let filter = with_present_paths(filter);
+            let mut levels = filter.rsplit(',');
+            levels.find_map(|it| Some(it.strip_prefix("raftmq_connector_mqtt=")?.to_owned()))
+        };
+        assert_eq!(bridge("raftmq::plugin=debug").as_deref(), Some("debug"));
+        let both = "raftmq::plugin::bridge=off,raftmq::plugin=debug";
+        assert_eq!(bridge(both).as_deref(), Some("off"));
+        assert_eq!(bridge("raftmq::shard=debug"), None);
+        let node = with_present_paths("raftmq::node=off");
+        assert!(
+            node.starts_with("raftmq_engine::runner::cluster_watch=off,"),
+            "{node}"
+        );
+    }
+
+    #[test]
     fn each_present_path_is_a_module() {
-        for line in RENAMED.lines() {
-            let (_, present) = line.split_once(' ').expect("two paths");
-            let file = present.replace("raftmq_store::", "../raft-store/src/");
-            let file = file.replace("raftmq::", "src/").replace("::", "/");
-            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let manifest = std::fs::read_to_string(root.join("Cargo.toml")).expect("the workspace");
+        let manifest: toml::Table = manifest.parse().expect("a manifest");
+        let crates = &manifest["workspace"]["dependencies"];
+        for (_, present) in renamed() {
+            let (krate, module) = present.split_once("::").unwrap_or((present, ""));
+            let folder = match krate {
+                "raftmq" => "broker",
+                _ => crates[krate.replace('_', "-")]["path"]
+                    .as_str()
+                    .expect("a path"),
+            };
+            let path = root
+                .join(folder)
+                .join("src")
+                .join(module.replace("::", "/"));
             assert!(
                 path.is_dir() || path.with_extension("rs").is_file(),
-                "{line}"
+                "{present}"
             );
         }
     }
