@@ -7,10 +7,12 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 contents='
 raftmq        build.rs src/main.rs
 raftmq-api    src/lib.rs dashboard/index.html dashboard/main.js
-raftmq-mqtt   src/lib.rs
 raftmq-proto  src/lib.rs build.rs raftmq/v1/link.proto
-raftmq-store  src/lib.rs
 '
+# Every other crate that the workspace names by its path is a plain library.
+while read -r package; do
+    grep -q "^$package " <<<"$contents" || contents+="$package src/lib.rs"$'\n'
+done < <(sed -n 's/^\(raftmq-[a-z-]*\) = { path.*/\1/p' Cargo.toml)
 target=${CARGO_TARGET_DIR:-target}
 faults=0
 

@@ -4,6 +4,8 @@
 
 #[path = "tidy/architecture.rs"]
 mod architecture;
+#[path = "tidy/crate_order.rs"]
+mod crate_order;
 #[path = "tidy/formats.rs"]
 mod formats;
 #[path = "tidy/links.rs"]
@@ -16,65 +18,9 @@ mod tree;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use tree::{code_lines, is_test, manifest, read, report, sources_in, without_tests};
-
-/// A workspace member: its folder, its package, and the workspace packages that it may use.
-struct Member {
-    folder: &'static str,
-    package: &'static str,
-    may_use: &'static [&'static str],
-}
-
-const MEMBERS: [Member; 7] = [
-    Member {
-        folder: "broker/mqtt",
-        package: "raftmq-mqtt",
-        may_use: &[],
-    },
-    Member {
-        folder: "proto",
-        package: "raftmq-proto",
-        may_use: &[],
-    },
-    Member {
-        folder: "raft-store",
-        package: "raftmq-store",
-        may_use: &["raftmq-mqtt", "raftmq-proto"],
-    },
-    Member {
-        folder: "api",
-        package: "raftmq-api",
-        may_use: &["raftmq-mqtt", "raftmq-proto", "raftmq-store"],
-    },
-    Member {
-        folder: "broker",
-        package: "raftmq",
-        may_use: &["raftmq-mqtt", "raftmq-proto", "raftmq-store", "raftmq-api"],
-    },
-    // Cluster tests treat the program as a black box.
-    Member {
-        folder: "cluster-tests",
-        package: "raftmq-cluster-tests",
-        may_use: &[],
-    },
-    Member {
-        folder: "cluster-tests/bench",
-        package: "raftmq-bench",
-        may_use: &[],
-    },
-];
-
-/// Third-party crates that only one member may use, so that replacing one affects only that member.
-const KEPT_TO: [(&str, &str); 8] = [
-    ("openraft", "raft-store"),
-    ("sled", "raft-store"),
-    ("axum", "api"),
-    ("hyper", "api"),
-    ("hyper-util", "api"),
-    ("clap", "broker"),
-    ("tracing-subscriber", "broker"),
-    ("protox", "proto"),
-];
+use tree::{
+    code_lines, dependencies, is_test, manifest, members, read, report, sources_in, without_tests,
+};
 
 /// Dependencies of code that `build.rs` writes.
 const USED_BY_GENERATED_CODE: [(&str, &str); 3] = [
@@ -82,11 +28,6 @@ const USED_BY_GENERATED_CODE: [(&str, &str); 3] = [
     ("proto", "prost"),
     ("proto", "tonic-prost"),
 ];
-
-const ALL_TABLES: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
-
-/// The only dependencies of the pure core. None may use a clock, a socket, a disk or random numbers.
-const CORE_DEPENDENCIES: [&str; 2] = ["rustc-hash", "thiserror"];
 
 /// A folder or file of sources and names that must not occur in its code.
 const NOT_NAMED: [(&str, &[&str]); 8] = [
@@ -104,52 +45,29 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
             "SystemTime",
         ],
     ),
-    // Applying the log is a function of (table, entry).
+    // Applying the log is a function of (state, entry).
     (
-        "raft-store/state/src/table",
+        "raft-store/state/src",
         &[
-            "openraft",
-            "sled",
-            "tokio",
-            "rand::",
-            "std::net",
-            "std::time",
-            "Instant::now",
-            "SystemTime",
-        ],
-    ),
-    // The same holds for the queues, to which a message is opaque bytes.
-    (
-        "raft-store/state/src/queues",
-        &[
-            "openraft",
-            "sled",
-            "tokio",
-            "parking_lot",
-            "rand::",
-            "raftmq_mqtt",
             "std::env",
             "std::fs",
-            "std::net",
             "std::thread",
             "std::time",
             "Instant::now",
             "SystemTime",
         ],
     ),
-    ("raft-store/src", &["raftmq_mqtt::{", "raftmq_mqtt as"]),
-    ("api/src", &["raftmq_mqtt::{", "raftmq_mqtt as"]),
-    // Configuration is checked in full before anything that uses it exists.
+    // To the queues, a message is opaque bytes.
     (
-        "broker/src/config",
-        &[
-            "crate::engine",
-            "crate::link",
-            "crate::node",
-            "crate::router",
-            "crate::shard",
-        ],
+        "raft-store/state/src/queues",
+        &["parking_lot", "raftmq_mqtt"],
     ),
+    ("raft-store/src", &["raftmq_mqtt::{", "raftmq_mqtt as"]),
+    (
+        "raft-store/state/src",
+        &["raftmq_mqtt::{", "raftmq_mqtt as"],
+    ),
+    ("api/src", &["raftmq_mqtt::{", "raftmq_mqtt as"]),
     // An authentication is decided by its messages alone.
     (
         "broker/plugins/src/scram",
@@ -164,13 +82,13 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     ),
     // Routing reads only from memory and never waits.
     (
-        "broker/src/router",
+        "broker/engine/src/router",
         &["tokio", "tonic", "crate::engine", "crate::link", ".await"],
     ),
 ];
 
-/// These crates may use only the modules `topic` and `share` of the core.
-const TOPIC_RULES_ONLY: [&str; 2] = ["raft-store/src", "api/src"];
+/// These crates may use only the modules `topic`, `share` and `budget` of the core.
+const TOPIC_RULES_ONLY: [&str; 3] = ["raft-store/src", "raft-store/state/src", "api/src"];
 
 /// Maximum number of lines in a source file, without its tests.
 const FILE_LINES_MAX: usize = 500;
@@ -183,8 +101,8 @@ const LONGER_FILES: [(&str, usize); 1] = [
 
 /// Files without a module doc, because the doc comment of their only type describes them.
 const WITHOUT_MODULE_DOC: [&str; 5] = [
-    "api/src/counters/metric.rs",
-    "api/src/counters/stat.rs",
+    "broker/telemetry/src/counters/metric.rs",
+    "broker/telemetry/src/counters/stat.rs",
     "raft-store/state/src/table/counts.rs",
     "raft-store/state/src/table/ids.rs",
     "raft-store/state/src/table/outcome.rs",
@@ -196,75 +114,18 @@ const EMPTY_NAMES: [&str; 9] = [
 ];
 
 #[test]
-fn every_workspace_member_is_listed_here() {
-    let workspace = manifest("");
-    let members = workspace["workspace"]["members"]
-        .as_array()
-        .expect("a list");
-    let found: BTreeSet<_> = members
-        .iter()
-        .filter_map(|member| member.as_str())
-        .collect();
-    let known: BTreeSet<_> = MEMBERS.iter().map(|member| member.folder).collect();
-    assert_eq!(found, known);
-    for member in &MEMBERS {
-        let name = manifest(member.folder)["package"]["name"].clone();
-        assert_eq!(name.as_str(), Some(member.package), "{}", member.folder);
-    }
-}
-
-#[test]
-fn crates_depend_only_on_lower_crates() {
-    let ours: BTreeSet<_> = MEMBERS.iter().map(|member| member.package).collect();
-    let mut faults = Vec::new();
-    for member in &MEMBERS {
-        for dependency in dependencies(member.folder, &ALL_TABLES) {
-            let is_ours = ours.contains(&*dependency);
-            if is_ours && !member.may_use.contains(&&*dependency) {
-                faults.push(format!("{} depends on {dependency}", member.folder));
-            }
-        }
-    }
-    report("a dependency against the order", &faults);
-}
-
-#[test]
-fn the_core_depends_on_nothing_that_has_a_clock_a_socket_or_a_disk() {
-    let found = dependencies("broker/mqtt", &["dependencies", "build-dependencies"]);
-    assert_eq!(found, CORE_DEPENDENCIES.map(str::to_owned).into());
-}
-
-#[test]
-fn a_restricted_dependency_is_used_by_one_crate_only() {
-    let mut faults = Vec::new();
-    for (dependency, room) in KEPT_TO {
-        for member in MEMBERS.iter().filter(|member| member.folder != room) {
-            // A test of the store gives tonic a slow connector, which needs hyper's adapter for sockets.
-            let tables = match (member.folder, dependency) {
-                ("raft-store", "hyper-util") => &["dependencies", "build-dependencies"][..],
-                _ => &ALL_TABLES,
-            };
-            if dependencies(member.folder, tables).contains(dependency) {
-                faults.push(format!("{} depends on {dependency}", member.folder));
-            }
-        }
-    }
-    report("a dependency that is restricted to another crate", &faults);
-}
-
-#[test]
 fn every_dependency_is_used() {
     let mut faults = Vec::new();
-    for member in &MEMBERS {
-        let own = ["src", "tests", "build.rs"].map(|part| Path::new(member.folder).join(part));
-        let text: String = sources_in(member.folder)
+    for folder in &members() {
+        let own = ["src", "tests", "build.rs"].map(|part| Path::new(folder).join(part));
+        let text: String = sources_in(folder)
             .filter(|file| own.iter().any(|part| file.starts_with(part)))
             .map(|file| read(&file))
             .collect();
-        for dependency in dependencies(member.folder, &ALL_TABLES) {
-            let is_generated = USED_BY_GENERATED_CODE.contains(&(member.folder, &dependency));
+        for dependency in dependencies(folder, &tree::ALL_TABLES) {
+            let is_generated = USED_BY_GENERATED_CODE.contains(&(folder.as_str(), &dependency));
             if !is_generated && !names_crate(&text, &dependency.replace('-', "_")) {
-                faults.push(format!("{}: {dependency}", member.folder));
+                faults.push(format!("{folder}: {dependency}"));
             }
         }
     }
@@ -298,9 +159,9 @@ fn a_crate_is_named_by_a_path_only() {
 
 #[test]
 fn every_crate_has_the_lints_of_the_workspace() {
-    for member in &MEMBERS {
-        let inherited = manifest(member.folder)["lints"]["workspace"].as_bool();
-        assert_eq!(inherited, Some(true), "{}", member.folder);
+    for folder in &members() {
+        let inherited = manifest(folder)["lints"]["workspace"].as_bool();
+        assert_eq!(inherited, Some(true), "{folder}");
     }
 }
 
@@ -325,9 +186,9 @@ fn no_module_uses_a_name_that_is_forbidden_there() {
 #[test]
 fn code_that_can_lock_a_shard_uses_only_its_scheduler() {
     let mut faults = Vec::new();
-    for file in sources_in("broker/src") {
+    for file in sources_in("broker/engine/src") {
         let text = read(&file);
-        if !file.starts_with("broker/src/shard") && !text.contains("Mail::Run") {
+        if !file.starts_with("broker/engine/src/shard") && !text.contains("Mail::Run") {
             continue;
         }
         let uses_tokio = |line: &str| {
@@ -342,18 +203,24 @@ fn code_that_can_lock_a_shard_uses_only_its_scheduler() {
 }
 
 #[test]
-fn the_store_and_the_api_use_only_topics_and_shares_of_the_core() {
+fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
     let mut faults = Vec::new();
     for file in TOPIC_RULES_ONLY.iter().flat_map(|place| sources_in(place)) {
         for (number, line) in code_lines(&read(&file)) {
             for used in line.split("raftmq_mqtt::").skip(1) {
-                if !used.starts_with("topic") && !used.starts_with("share") {
+                if !["topic", "share", "budget"]
+                    .iter()
+                    .any(|name| used.starts_with(name))
+                {
                     faults.push(format!("{}:{number}: {}", file.display(), line.trim()));
                 }
             }
         }
     }
-    report("a use of the core beyond `topic` and `share`", &faults);
+    report(
+        "a use of the core beyond `topic`, `share` and `budget`",
+        &faults,
+    );
 }
 
 #[test]
@@ -417,25 +284,10 @@ fn no_file_has_a_generic_name() {
     report("a name that says nothing", &empty);
 }
 
-/// The names of a crate's dependencies in the given manifest tables.
-fn dependencies(folder: &str, tables: &[&str]) -> BTreeSet<String> {
-    let manifest = manifest(folder);
-    assert!(
-        !manifest.contains_key("target"),
-        "{folder}: dependencies bound to a target are not read here"
-    );
-    tables
-        .iter()
-        .filter_map(|table| manifest.get(*table)?.as_table())
-        .flat_map(|table| table.keys().cloned())
-        .collect()
-}
-
 /// All Rust sources of the workspace, by their paths from the root, in order.
 fn all_sources() -> impl Iterator<Item = PathBuf> {
-    let folders: BTreeSet<_> = MEMBERS.iter().map(|member| member.folder).collect();
     let mut sources: BTreeSet<PathBuf> = BTreeSet::new();
-    for folder in folders {
+    for folder in &members() {
         sources.extend(sources_in(folder));
     }
     sources.into_iter()

@@ -1,4 +1,4 @@
-//! The order of the parts in `broker/src/shard`: a part calls only the parts below it.
+//! The order of the parts in `broker/engine/src/shard`: a part calls only the parts below it.
 //!
 //! A handler can reach only what it has borrowed, which the compiler checks. But a task holds the whole shard, and a
 //! free function needs no handler. So the test finds the methods of `Shard` that lend a handler, and the free functions
@@ -9,7 +9,7 @@ use std::path::Path;
 
 use crate::tree::{code_lines, is_test, read, report, sources_in};
 
-const SHARD: &str = "broker/src/shard";
+const SHARD: &str = "broker/engine/src/shard";
 
 /// Folders and single files, from the top to the bottom.
 const ORDER: [&str; 15] = [

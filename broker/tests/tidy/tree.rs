@@ -1,5 +1,6 @@
 //! Reads the source tree. All paths are relative to the root of the repository.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +17,28 @@ pub(crate) fn read(file: &Path) -> String {
 pub(crate) fn manifest(folder: &str) -> toml::Table {
     let text = read(&Path::new(folder).join("Cargo.toml"));
     text.parse().expect("Cargo reads it, too")
+}
+
+/// The folders of the workspace's crates, in the order of the manifest.
+pub(crate) fn members() -> Vec<String> {
+    let members = manifest("")["workspace"]["members"].clone();
+    members.try_into().expect("a list of folders")
+}
+
+pub(crate) const ALL_TABLES: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
+
+/// The names of a crate's dependencies in the given manifest tables.
+pub(crate) fn dependencies(folder: &str, tables: &[&str]) -> BTreeSet<String> {
+    let manifest = manifest(folder);
+    assert!(
+        !manifest.contains_key("target"),
+        "{folder}: dependencies bound to a target are not read here"
+    );
+    tables
+        .iter()
+        .filter_map(|table| manifest.get(*table)?.as_table())
+        .flat_map(|table| table.keys().cloned())
+        .collect()
 }
 
 pub(crate) fn sources_in(place: &str) -> impl Iterator<Item = PathBuf> + use<> {

@@ -1,0 +1,95 @@
+//! Cargo lets a crate name only its dependencies, and refuses a circle. These tests keep the manifests from gaining a
+//! dependency that the map of ARCHITECTURE.md rules out.
+
+use crate::tree::{ALL_TABLES, dependencies, manifest, members, report};
+
+/// Packages that a crate must not use, not even through others.
+const KEPT_APART: [(&str, &[&str]); 8] = [
+    (
+        "broker/plugins",
+        &["raftmq-state", "raftmq-engine", "raftmq-api"],
+    ),
+    (
+        "broker/connectors/mqtt",
+        &["raftmq-state", "raftmq-engine", "raftmq-api"],
+    ),
+    (
+        "broker/engine",
+        &["raftmq-api", "raftmq-plugins", "raftmq-connector-mqtt"],
+    ),
+    ("api", &["raftmq-engine"]),
+    ("broker/tools", &["raftmq-engine"]),
+    // Cluster tests treat the program as a black box.
+    (
+        "cluster-tests",
+        &["raftmq-mqtt", "raftmq-proto", "raftmq-tls"],
+    ),
+    (
+        "cluster-tests/bench",
+        &["raftmq-mqtt", "raftmq-proto", "raftmq-tls"],
+    ),
+    (
+        "raft-store/state",
+        &["raftmq-telemetry", "raftmq-tls", "tokio", "rand"],
+    ),
+];
+
+/// Third-party crates that only one member may use, so that replacing one affects only that member.
+const KEPT_TO: [(&str, &str); 5] = [
+    ("openraft", "raft-store"),
+    ("sled", "raft-store"),
+    ("axum", "api"),
+    ("hyper", "api"),
+    ("protox", "proto"),
+];
+
+fn package(folder: &str) -> String {
+    let name = manifest(folder)["package"]["name"].clone();
+    name.try_into().expect("a name")
+}
+
+/// Whether the crate depends on the package, itself or through other members.
+fn reaches(folder: &str, used: &str) -> bool {
+    let own = dependencies(folder, &["dependencies"]);
+    let through = |member: &String| own.contains(&package(member)) && reaches(member, used);
+    own.contains(used) || members().iter().any(through)
+}
+
+#[test]
+fn the_workspace_lists_each_crate_after_those_that_it_uses() {
+    let members = members();
+    let mut faults = Vec::new();
+    for (place, folder) in members.iter().enumerate() {
+        let used = dependencies(folder, &ALL_TABLES);
+        let later = members[place + 1..].iter();
+        let later = later.filter(|later| used.contains(&package(later)));
+        faults.extend(later.map(|later| format!("{folder} depends on {later}")));
+    }
+    report("a dependency against the order", &faults);
+}
+
+#[test]
+fn plugins_engine_and_api_stay_apart() {
+    assert!(reaches("broker", "openraft"));
+    let mut faults = Vec::new();
+    for (folder, packages) in KEPT_APART {
+        let reached = packages.iter().filter(|used| reaches(folder, used));
+        faults.extend(reached.map(|used| format!("{folder} depends on {used}")));
+    }
+    report("a dependency that the map rules out", &faults);
+}
+
+#[test]
+fn the_core_depends_on_nothing_that_has_a_clock_a_socket_or_a_disk() {
+    let found = dependencies("broker/mqtt", &["dependencies", "build-dependencies"]);
+    assert_eq!(found, ["rustc-hash", "thiserror"].map(str::to_owned).into());
+}
+
+#[test]
+fn a_restricted_dependency_is_used_by_one_crate_only() {
+    for (dependency, owner) in KEPT_TO {
+        let mut users = members();
+        users.retain(|folder| dependencies(folder, &ALL_TABLES).contains(dependency));
+        assert_eq!(users, [owner], "{dependency}");
+    }
+}
