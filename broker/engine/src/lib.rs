@@ -33,10 +33,7 @@ pub use engine::Engine;
 pub use events::{Terms, count_loss};
 pub use fatal::{end_at_panic, permanent};
 pub use ids::shard_of;
-pub use link::{
-    CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, LinkStatus,
-    STREAM_WINDOW, endpoint,
-};
+pub use link::{LinkStatus, endpoint};
 pub use queues::{
     PurgeError,
     backlog::{BacklogScan, PIECES_PER_SECOND},

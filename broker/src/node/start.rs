@@ -12,18 +12,12 @@ use super::{
 use futures::FutureExt;
 use raftmq_api::{Identity, Phase};
 use raftmq_config::{Config, Loaded};
-use raftmq_engine::{
-    CONNECTION_WINDOW, Engine, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, ListenSockets,
-    Parts, Runner, STREAM_WINDOW, permanent, store_config, upgrade,
-};
+use raftmq_engine::{Engine, ListenSockets, Parts, Runner, permanent, store_config, upgrade};
 use raftmq_net::listener::open::{self, Opened};
 use raftmq_plugin_api::Note;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, runtime::Handle, sync::watch, task::JoinHandle};
-use tonic::transport::Server;
-
-/// Each HTTP/2 frame costs its sender a system call, so a batch for the leader should fit into one.
-const FRAME_BYTES_MAX: u32 = 256 << 10;
+use tonic::service::Routes;
 
 impl Node {
     /// Checks everything, opens ports and disk and starts all parts. Does not wait for other nodes.
@@ -86,12 +80,11 @@ impl Node {
         let questions = QuestionThreads::start().map_err(StartError::Thread)?;
         let mut servers = servers(
             config,
-            &engine,
+            &runner,
             http,
             ports.rpc,
             phase_seen,
             questions.handle(),
-            runner.cluster_threads(),
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
         servers.push(tokio::spawn(import));
@@ -201,13 +194,13 @@ fn shard_count(config: &Config) -> usize {
 
 fn servers(
     config: &Config,
-    engine: &Arc<Engine>,
+    runner: &Runner,
     http: Http,
     rpc: TcpListener,
     phase: watch::Receiver<Phase>,
     questions: Handle,
-    cluster: &Handle,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
+    let engine = runner.engine();
     let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
     let sampler = Arc::new(Sampler::new(engine.clone()));
     let node = LocalNode::new(
@@ -221,37 +214,9 @@ fn servers(
     let node = Arc::new(node);
     let local: Arc<dyn raftmq_api::Node> = node.clone();
     http.host.attach(&node);
-    let links = LinkService::new(engine.clone());
-    let router = Server::builder()
-        .tcp_nodelay(true)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .add_service(engine.store.service())
-        .add_service(links.clone().into_server())
-        .add_service(raftmq_api::query_server(
-            identity.clone(),
-            local.clone(),
-            questions.clone(),
-        ));
-    let mut ended = engine.ended.clone();
-    let served_engine = engine.clone();
-    let for_nodes = async move {
-        let port = &served_engine.cluster_port;
-        let serving = port.serve(router, move |stream| links.accept(stream), rpc);
-        let following = port.follow(|| served_engine.store.members());
-        tokio::select! {
-            served = serving => if let Err(error) = served {
-                tracing::error!(%error, "the server for the other nodes ended");
-            },
-            () = following => {}
-            _ = ended.wait_for(|end| *end) => {}
-        }
-    };
+    let queries = raftmq_api::query_server(identity.clone(), local.clone(), questions.clone());
+    let mut servers = vec![runner.serve_peers(rpc, Routes::new(queries))];
     let stopping = &engine.stopping;
-    let mut servers = vec![cluster.spawn(permanent("the other nodes", stopping, for_nodes))];
     let periodic = [
         ("gauges", sampler.run().boxed()),
         (

@@ -1,5 +1,6 @@
 //! Opens a store: checks the configuration and the data directory, and loads the log and the snapshot.
 
+use futures::future::BoxFuture;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -61,13 +62,29 @@ impl Store {
     /// [`Store::readiness`] reports progress. Runs on the current tokio runtime, which should have spare threads,
     /// because a late heartbeat can cause an election.
     pub async fn open(config: StoreConfig, observer: impl Observer) -> Result<Self, OpenError> {
+        Self::open_boxed(config, Box::new(observer)).await
+    }
+
+    /// The code of an `async fn` is generated in the crate that awaits it. The box keeps all of Raft in this crate, so
+    /// that its users compile quickly.
+    #[inline(never)]
+    fn open_boxed(
+        config: StoreConfig,
+        observer: Box<dyn Observer>,
+    ) -> BoxFuture<'static, Result<Self, OpenError>> {
+        Box::pin(Self::open_and_start(config, observer))
+    }
+
+    async fn open_and_start(
+        config: StoreConfig,
+        observer: Box<dyn Observer>,
+    ) -> Result<Self, OpenError> {
         let address = config.rpc_address.parse::<std::net::SocketAddr>();
         let is_reachable =
             !config.peers.is_empty() || !address.is_ok_and(|it| it.ip().is_loopback());
         let config = with_peers(config)?;
         let opening = config.clone();
-        let opened =
-            tokio::task::spawn_blocking(move || open_dir(&opening, Box::new(observer))).await;
+        let opened = tokio::task::spawn_blocking(move || open_dir(&opening, observer)).await;
         let opened = opened.map_err(|error| OpenError::Raft(error.to_string()))?;
         let opened = opened.map_err(|error| error.in_cluster_of(config.peers.len()))?;
         Box::pin(wiring::start(

@@ -3,6 +3,7 @@
 mod cluster_threads;
 mod cluster_watch;
 mod open;
+mod peer_server;
 mod store_config;
 
 pub use open::{OpenError, Parts};
@@ -25,13 +26,14 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
+use tokio::{sync::watch, task::JoinHandle};
 
 /// Polling interval while waiting for connections and links to finish.
 const DRAIN_POLL: Duration = Duration::from_millis(10);
 
 /// Owns the threads and tasks of an engine. The caller uses [`open`](Self::open), [`start`](Self::start),
-/// [`close_connections`](Self::close_connections) and [`stop`](Self::stop), in this order.
+/// [`serve_peers`](Self::serve_peers), [`close_connections`](Self::close_connections) and
+/// [`stop`](Self::stop), in this order.
 pub struct Runner {
     engine: Arc<Engine>,
     stopping: watch::Sender<bool>,
@@ -46,11 +48,6 @@ impl Runner {
     /// The state that all threads share.
     pub fn engine(&self) -> &Arc<Engine> {
         &self.engine
-    }
-
-    /// Spawns tasks on the threads of Raft and the links.
-    pub fn cluster_threads(&self) -> &Handle {
-        self.cluster.handle()
     }
 
     /// Starts the shards on their sockets, and the periodic work on the current runtime. Each QUIC socket comes with

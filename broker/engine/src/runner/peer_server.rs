@@ -1,0 +1,48 @@
+//! The server for the other nodes.
+
+use super::Runner;
+use crate::{
+    fatal::permanent,
+    link::{
+        CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, STREAM_WINDOW,
+    },
+};
+use tokio::{net::TcpListener, task::JoinHandle};
+use tonic::{service::Routes, transport::Server};
+
+/// Each HTTP/2 frame costs its sender a system call, so a batch for the leader should fit into one.
+const FRAME_BYTES_MAX: u32 = 256 << 10;
+
+impl Runner {
+    /// Serves Raft, the links and the caller's gRPC services on the threads of Raft, until the engine has ended.
+    pub fn serve_peers(&self, rpc: TcpListener, others: Routes) -> JoinHandle<()> {
+        let engine = &self.engine;
+        let links = LinkService::new(engine.clone());
+        let router = Server::builder()
+            .tcp_nodelay(true)
+            .max_frame_size(FRAME_BYTES_MAX)
+            .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
+            .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .add_routes(others)
+            .add_service(engine.store.service())
+            .add_service(links.clone().into_server());
+        let mut ended = engine.ended.clone();
+        let served_engine = engine.clone();
+        let for_nodes = async move {
+            let port = &served_engine.cluster_port;
+            let serving = port.serve(router, move |stream| links.accept(stream), rpc);
+            let following = port.follow(|| served_engine.store.members());
+            tokio::select! {
+                served = serving => if let Err(error) = served {
+                    tracing::error!(%error, "the server for the other nodes ended");
+                },
+                () = following => {}
+                _ = ended.wait_for(|end| *end) => {}
+            }
+        };
+        let serving = permanent("the other nodes", &engine.stopping, for_nodes);
+        self.cluster.handle().spawn(serving)
+    }
+}
