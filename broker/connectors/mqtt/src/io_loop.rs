@@ -165,7 +165,7 @@ impl Serving {
     fn read_one_way(&mut self) -> Result<(), Broken> {
         let now = Instant::now();
         let is_egress = self.entry.direction == Direction::Egress;
-        let unsent = |wire: &Wire| wire.outgoing.len();
+        let unsent = |wire: &Wire| wire.outgoing.unsent_bytes();
         let far_unsent = match &self.far {
             RemoteConnection::Up { wire, .. } => unsent(wire),
             _ => 0,
@@ -263,11 +263,11 @@ impl Serving {
     /// The connections that have space for more output.
     fn space(&self) -> Sides {
         let far = match &self.far {
-            RemoteConnection::Up { wire, .. } => wire.outgoing.len(),
+            RemoteConnection::Up { wire, .. } => wire.outgoing.unsent_bytes(),
             _ => 0,
         };
         Sides {
-            near: self.near.outgoing.len() < UNSENT_BYTES_MAX,
+            near: self.near.outgoing.unsent_bytes() < UNSENT_BYTES_MAX,
             far: far < UNSENT_BYTES_MAX,
         }
     }

@@ -173,7 +173,7 @@ impl Outgoing {
     }
 
     /// The bytes that wait to be written.
-    pub fn len(&self) -> usize {
+    pub fn unsent_bytes(&self) -> usize {
         self.bytes.len()
     }
 
