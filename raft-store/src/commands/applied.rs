@@ -95,8 +95,6 @@ impl Followers {
                 };
                 self.fence
                     .hold(index, self.in_flight.complete(id, outcomes));
-            } else {
-                self.progress.proposed_by(batch.node_id);
             }
         }
         let mut ops = entry.batches.iter().flat_map(|batch| &batch.ops);

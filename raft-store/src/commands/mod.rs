@@ -5,7 +5,7 @@
 //! | `batcher` | packs commands into log entries |
 //! | `applied` | the effects of applying an entry |
 //! | `fence` | delays an answer until every node that is up has applied the entry |
-//! | `progress`, `progress_links`, `progress_reports` | the applied index of each node; receiving it; sending it |
+//! | `progress`, `progress_links` | the applied index of each node; receiving it |
 //! | `settled` | pledges for retained messages |
 //! | `checkpoints` | compares the tables of all nodes |
 
@@ -15,5 +15,4 @@ pub(crate) mod checkpoints;
 pub(crate) mod fence;
 pub(crate) mod progress;
 pub(crate) mod progress_links;
-pub(crate) mod progress_reports;
 pub(crate) mod settled;

@@ -5,21 +5,15 @@
 //! restarted node reapplies its entries before it serves.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-
-/// After its entry, a proposer of subscriptions also waits for this node's pledges, which take a commit or two.
-const PROPOSER_WAITS: Duration = Duration::from_millis(100);
 
 /// Applied indexes of this node and of its peers.
 #[derive(Debug)]
 pub(crate) struct Progress {
     own: watch::Sender<u64>,
     peers: Mutex<BTreeMap<u64, u64>>,
-    /// When this node last applied a batch of each node.
-    proposed: Mutex<BTreeMap<u64, Instant>>,
 }
 
 impl Progress {
@@ -27,19 +21,7 @@ impl Progress {
         Self {
             own: watch::Sender::new(0),
             peers: Mutex::default(),
-            proposed: Mutex::default(),
         }
-    }
-
-    /// Notes that this node has applied a batch of that node.
-    pub(crate) fn proposed_by(&self, node_id: u64) {
-        self.proposed.lock().insert(node_id, Instant::now());
-    }
-
-    /// Whether that node may be waiting for this node's progress.
-    pub(crate) fn has_just_proposed(&self, node_id: u64) -> bool {
-        let proposed = self.proposed.lock().get(&node_id).copied();
-        proposed.is_some_and(|at| at.elapsed() < PROPOSER_WAITS)
     }
 
     pub(crate) fn own(&self) -> u64 {

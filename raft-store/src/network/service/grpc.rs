@@ -5,10 +5,10 @@ use raftmq_proto::v1 as proto;
 use raftmq_proto::v1::raft_server::Raft as RaftRpc;
 use std::pin::Pin;
 use std::sync::Arc;
+use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{RaftService, unavailable};
-use crate::commands::progress_reports;
 
 #[tonic::async_trait]
 impl RaftRpc for RaftService {
@@ -84,11 +84,9 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::ProgressRequest>,
     ) -> Result<Response<Self::ProgressStream>, Status> {
-        let header = self.parts.admission.member(request.into_inner().header)?;
-        let peer = header.speaker.map_or(0, |speaker| speaker.node_id);
-        let progress = Arc::clone(&self.parts.progress);
-        let own = self.parts.settled.follow_own();
-        let reports = progress_reports::paced(own, move || progress.has_just_proposed(peer));
+        self.parts.admission.member(request.into_inner().header)?;
+        // A slow peer gets fewer reports, not old ones.
+        let reports = WatchStream::new(self.parts.settled.follow_own());
         Ok(Response::new(Box::pin(reports.map(|own| {
             Ok(proto::ProgressReport {
                 applied_index: own.applied,
