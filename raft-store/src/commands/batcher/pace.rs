@@ -4,12 +4,9 @@
 
 use std::time::Duration;
 
-/// The smallest part. The table keeps 1,024 parts, and the largest command has 16 MiB.
-const PART_BYTES_MIN: usize = 24 << 10;
-/// Where commits are too slow for this size, larger parts add more delay than rate.
-const PART_BYTES_MAX: usize = 64 << 10;
-/// Parts are as small as this rate of large commands allows.
-const BYTES_PER_SECOND: f64 = (26 << 20) as f64;
+/// The size of a part. A node replicates one part per commit, and each byte lengthens that commit. On three nodes, 24 KiB
+/// more than doubled the time of a large command, and 128 KiB doubled the delay of small ones.
+pub(super) const PART_BYTES: usize = 64 << 10;
 /// With more time between two parts, a round trip or a flush dominates the commit. Leaving a part out would then save
 /// small commands little, and halve the rate of large ones.
 const SLOW_INTERVAL: Duration = Duration::from_millis(10);
@@ -50,12 +47,10 @@ impl Pace {
         }
     }
 
-    /// The size of the part that may join `small_ops` small commands. `None` if those have already waited for a part,
-    /// unless commits are slow.
-    pub(super) fn part_bytes(&self, small_ops: usize) -> Option<usize> {
-        let wanted = (self.interval.as_secs_f64() * BYTES_PER_SECOND) as usize;
-        (small_ops == 0 || self.last != Load::Part || self.interval > SLOW_INTERVAL)
-            .then(|| wanted.clamp(PART_BYTES_MIN, PART_BYTES_MAX))
+    /// Whether a part may join `small_ops` small commands. It may not if they have already waited for a part, unless
+    /// commits are slow.
+    pub(super) fn allows_part(&self, small_ops: usize) -> bool {
+        small_ops == 0 || self.last != Load::Part || self.interval > SLOW_INTERVAL
     }
 
     /// How long the next part waits for a small command, which would otherwise just miss its batch.
@@ -83,11 +78,11 @@ mod tests {
     fn a_small_command_meets_one_part_and_cannot_starve_the_parts() {
         let mut pace = Pace::default();
         pace.sent(Load::Part);
-        assert_eq!(pace.part_bytes(1), None);
-        assert!(pace.part_bytes(0).is_some());
+        assert!(!pace.allows_part(1));
+        assert!(pace.allows_part(0));
         for load in [Load::Small, Load::Both] {
             pace.sent(load);
-            assert!(pace.part_bytes(1).is_some());
+            assert!(pace.allows_part(1));
         }
     }
 
@@ -96,17 +91,7 @@ mod tests {
         let mut pace = Pace::default();
         pace.sent(Load::Part);
         (0..20).for_each(|_| pace.took(MS * 30));
-        assert_eq!(pace.part_bytes(1), Some(PART_BYTES_MAX));
-    }
-
-    #[test]
-    fn parts_are_small_while_commits_are_fast() {
-        for (commit, bytes) in [(MS / 4, PART_BYTES_MIN), (MS * 50, PART_BYTES_MAX)] {
-            let mut pace = Pace::default();
-            pace.sent(Load::Both);
-            (0..20).for_each(|_| pace.took(commit));
-            assert_eq!(pace.part_bytes(1), Some(bytes));
-        }
+        assert!(pace.allows_part(1));
     }
 
     #[test]

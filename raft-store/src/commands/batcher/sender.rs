@@ -10,7 +10,7 @@ use super::encoding::{self, BatchId, EncodedBatch};
 use super::in_flight::{InFlight, Waiting};
 use super::linger;
 use super::merger::SubmitError;
-use super::pace::{Load, Pace};
+use super::pace::{Load, PART_BYTES, Pace};
 use super::parts::LargeCommands;
 use super::queue::{Queued, Taker};
 use crate::config::Limits;
@@ -143,8 +143,8 @@ impl Sender {
             batch.add(queued);
         }
         if batch.only_in_term == 0
-            && let Some(bytes) = self.pace.part_bytes(batch.ops.len())
-            && let Some(part) = self.large.next(incarnation, bytes)
+            && self.pace.allows_part(batch.ops.len())
+            && let Some(part) = self.large.next(incarnation, PART_BYTES)
         {
             batch.encoded.push(part.encoded());
             batch.ops.push(part.op);
