@@ -11,10 +11,7 @@ use crate::{
     shard::event_loop::{mailbox::Mail, visit::Budget},
 };
 use raftmq_mqtt::budget::Part;
-use raftmq_mqtt::{
-    codec::QoS,
-    publication::{FrameError, FrameSeries, Origin, Publication},
-};
+use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin, Publication};
 use raftmq_proto::v1;
 use std::sync::{Arc, atomic::Ordering};
 
@@ -49,7 +46,6 @@ impl Distribution {
             return Ok(());
         };
         let bytes = batches.iter().map(|batch| batch.frames.len()).sum();
-        let mut qos = QoS::AtMostOnce;
         for batch in batches {
             let timely;
             // An older node claims a session without waiting for the links, so even timely messages would seem late.
@@ -63,9 +59,8 @@ impl Distribution {
                 }
                 false => &batch.frames,
             };
-            qos = qos.max(self.sort(frames, bytes)?);
+            self.sort(frames, bytes)?;
         }
-        self.progress.arrived(last.seq, bytes, qos);
         let count = self.parts.iter().filter(|part| !part.is_empty()).count();
         if count == 0 {
             self.progress.taken(first.seq..=last.seq);
@@ -117,10 +112,10 @@ impl Distribution {
         Ok(timely)
     }
 
-    /// Appends each frame to the parts of its shards, and returns the highest QoS. All frames have `total_bytes`.
-    fn sort(&mut self, mut rest: &[u8], total_bytes: usize) -> Result<QoS, FrameError> {
+    /// Appends each frame to the parts of its shards. All frames have `total_bytes`.
+    fn sort(&mut self, mut rest: &[u8], total_bytes: usize) -> Result<(), FrameError> {
         let (shards, resolver) = (self.parts.len(), self.engine.resolver());
-        let (mut qos, mut series) = (QoS::AtMostOnce, FrameSeries::default());
+        let mut series = FrameSeries::default();
         let mut append = |shard: ShardId, frame: &[u8]| {
             let part = &mut self.parts[shard.index()];
             if part.is_empty() {
@@ -131,7 +126,7 @@ impl Distribution {
         while !rest.is_empty() {
             let (publication, behind) = series.parse(rest)?;
             let frame = &rest[..rest.len() - behind.len()];
-            (rest, qos) = (behind, qos.max(publication.qos));
+            rest = behind;
             if let Some(target) = publication.target {
                 append(shard_of(target.client_id, shards), frame);
                 continue;
@@ -150,6 +145,6 @@ impl Distribution {
                 append(shard, frame);
             }
         }
-        Ok(qos)
+        Ok(())
     }
 }

@@ -1,11 +1,7 @@
 //! Which batches of one sender have arrived, and when they are acknowledged.
-//!
-//! Publishers wait for the acknowledgement of QoS 1 and 2, so it is sent at once. For QoS 0 it only frees the sender's
-//! window, so consecutive batches share one.
 
-use futures::{Stream, StreamExt, stream};
+use futures::Stream;
 use parking_lot::Mutex;
-use raftmq_mqtt::codec::QoS;
 use std::{
     collections::BTreeMap,
     ops::RangeInclusive,
@@ -13,14 +9,9 @@ use std::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
-    time::Duration,
 };
-use tokio::sync::{Notify, watch};
-
-/// The least time between two acknowledgements that nobody waits for.
-const ACK_PAUSE: Duration = Duration::from_millis(2);
-/// This many bytes are acknowledged without the pause, so that a small window does not limit the rate.
-const UNHURRIED_BYTES_MAX: usize = 32 << 10;
+use tokio::sync::watch;
+use tokio_stream::wrappers::WatchStream;
 
 /// The receive progress for one process of a peer.
 pub(super) struct Progress {
@@ -32,8 +23,6 @@ pub(super) struct Progress {
     taken: Mutex<Taken>,
     /// The highest sequence number up to which the shards have accepted all batches.
     acked: watch::Sender<u64>,
-    /// Ends the pause between two acknowledgements.
-    hurry: Notify,
 }
 
 /// The shards accept batches in any order, but acknowledgements follow the sequence numbers.
@@ -42,10 +31,6 @@ struct Taken {
     upto: u64,
     /// The first and the last number of each later run of accepted batches.
     ahead: BTreeMap<u64, u64>,
-    /// The last batch whose acknowledgement must not wait.
-    urgent: u64,
-    /// The bytes that have arrived since that batch.
-    unhurried_bytes: usize,
 }
 
 /// Waits for all shards that got a part of some consecutive batches.
@@ -83,23 +68,12 @@ impl Progress {
             dropped_for: AtomicU64::new(0),
             taken: Mutex::default(),
             acked: watch::Sender::new(0),
-            hurry: Notify::new(),
-        }
-    }
-
-    /// Announces the batches up to `seq` before the shards get them. `qos` is the highest of their messages.
-    pub fn arrived(&self, seq: u64, bytes: usize, qos: QoS) {
-        let mut taken = self.taken.lock();
-        taken.unhurried_bytes += bytes;
-        if qos != QoS::AtMostOnce || taken.unhurried_bytes > UNHURRIED_BYTES_MAX {
-            (taken.urgent, taken.unhurried_bytes) = (seq, 0);
         }
     }
 
     /// Reports that the shards have accepted these batches.
     pub fn taken(&self, batches: RangeInclusive<u64>) {
         let mut taken = self.taken.lock();
-        let is_urgent = taken.upto < taken.urgent;
         let mut next = Some(batches.into_inner());
         while let Some((_, last)) = next.take_if(|(first, _)| *first <= taken.upto + 1) {
             // The sender may have given the batches up meanwhile.
@@ -111,9 +85,6 @@ impl Progress {
         drop(taken);
         self.acked
             .send_if_modified(|acked| upto > std::mem::replace(acked, upto.max(*acked)));
-        if is_urgent {
-            self.hurry.notify_waiters();
-        }
     }
 
     /// Skips to `seq`: the sender will send no earlier batch.
@@ -127,63 +98,22 @@ impl Progress {
         taken.ahead.retain(|_, last| *last >= seq);
     }
 
-    /// The current acknowledgement, then later ones.
-    pub fn acks(self: Arc<Self>) -> impl Stream<Item = u64> {
-        let mut acked = self.acked.subscribe();
-        let first = *acked.borrow_and_update();
-        let later = stream::unfold(
-            (self, acked, first),
-            |(progress, mut acked, last)| async move {
-                progress.pause_after(last).await;
-                acked.changed().await.ok()?;
-                let seq = *acked.borrow_and_update();
-                Some((seq, (progress, acked, seq)))
-            },
-        );
-        stream::iter([first]).chain(later)
-    }
-
-    async fn pause_after(&self, acked: u64) {
-        // Created first, so that it hears of a batch that is taken right after the check.
-        let hurry = self.hurry.notified();
-        if self.taken.lock().urgent < acked {
-            let _ = tokio::time::timeout(ACK_PAUSE, hurry).await;
-        }
+    /// The current acknowledgement, then later ones. A slow reader gets only the latest.
+    pub fn acks(&self) -> impl Stream<Item = u64> + use<> {
+        WatchStream::new(self.acked.subscribe())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::FutureExt;
-
-    #[tokio::test]
-    async fn only_small_batches_of_qos_0_share_an_acknowledgement() {
-        let progress = Arc::new(Progress::new());
-        let mut acks = std::pin::pin!(progress.clone().acks());
-        assert_eq!(acks.next().await, Some(0));
-        let mut take = |seq, bytes, qos| {
-            progress.arrived(seq, bytes, qos);
-            progress.taken(seq..=seq);
-            acks.next().now_or_never().flatten()
-        };
-        assert_eq!(take(1, 100, QoS::AtMostOnce), Some(1));
-        assert_eq!(take(2, 100, QoS::AtMostOnce), None);
-        assert_eq!(take(3, 100, QoS::AtLeastOnce), Some(3));
-        assert_eq!(take(4, 100, QoS::AtMostOnce), Some(4));
-        assert_eq!(take(5, UNHURRIED_BYTES_MAX, QoS::AtMostOnce), Some(5));
-        assert_eq!(take(6, 100, QoS::AtMostOnce), Some(6));
-        assert_eq!(take(7, 100, QoS::AtMostOnce), None);
-        assert_eq!(acks.next().await, Some(7));
-    }
+    use futures::{FutureExt, StreamExt};
 
     #[tokio::test]
     async fn a_batch_is_not_acknowledged_before_an_earlier_one_is_taken() {
-        let progress = Arc::new(Progress::new());
-        let mut acks = std::pin::pin!(progress.clone().acks());
+        let progress = Progress::new();
+        let mut acks = std::pin::pin!(progress.acks());
         assert_eq!(acks.next().await, Some(0));
-        progress.arrived(1, 100, QoS::AtMostOnce);
-        progress.arrived(2, 100, QoS::AtLeastOnce);
         progress.taken(2..=2);
         assert_eq!(acks.next().now_or_never(), None);
         progress.taken(1..=1);

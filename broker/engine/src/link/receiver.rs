@@ -234,7 +234,7 @@ async fn send_replies(
     progress: Arc<Progress>,
 ) -> io::Result<Infallible> {
     reply(&mut writer, link_reply::Kind::Welcome(welcome), 0).await?;
-    let acks = progress.clone().acks();
+    let acks = progress.acks();
     let (mut acks, mut beats, mut acked) = (std::pin::pin!(acks), framing::beats(), 0);
     loop {
         tokio::select! {

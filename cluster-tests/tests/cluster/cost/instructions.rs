@@ -15,7 +15,6 @@ mod recorded;
 mod traffic;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use raftmq_cluster_tests::{CountedNodes, needed_program, raftmq_binary, release_binary};
 
@@ -74,7 +73,6 @@ const PAIRS: Scenario = Scenario {
     burst: 16,
     is_persistent: false,
     rounds: 40,
-    rest: Duration::ZERO,
     worse_max_percent: [2.0, 5.0],
 };
 
@@ -168,11 +166,7 @@ async fn publishers_to_subscribers_on_another_node() {
         ..PAIRS
     };
     let scenarios = [
-        // Bursts within 2 ms share the link's acknowledgement. Without a rest, a slower machine would count more.
-        Scenario {
-            rest: Duration::from_millis(5),
-            ..across
-        },
+        across,
         Scenario {
             name: "across-nodes-qos-1",
             qos: 1,

@@ -32,8 +32,6 @@ pub struct Scenario {
     pub is_persistent: bool,
     /// Counted rounds. In a round, each publisher sends one burst.
     pub rounds: usize,
-    /// The pause after each burst.
-    pub rest: Duration,
     /// The allowed increase of instructions and of system calls.
     pub worse_max_percent: [f64; 2],
 }
@@ -88,9 +86,6 @@ impl Traffic {
             for topic in &mut self.topics {
                 topic.publish(nodes).await;
                 deliveries += topic.complete(self.scenario).await;
-                if !self.scenario.rest.is_zero() {
-                    tokio::time::sleep(self.scenario.rest).await;
-                }
             }
         }
         deliveries
