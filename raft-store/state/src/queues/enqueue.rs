@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::apply::created;
+use super::messages::Slot;
 use super::reader::Malformed;
-use super::slots::Slot;
 use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, Target};
 
 /// The fate of a share group's job whose member is full.

@@ -7,8 +7,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use slab::Slab;
+
 use super::reader::{Malformed, Reader};
-use super::slots::{Slot, Slots};
 use super::{Frame, Options};
 
 /// The memory of a message beside its frame, and of a delivery beside its rare options.
@@ -104,10 +105,20 @@ impl Delivery {
     }
 }
 
+/// The place of a message in [`Messages`]. It differs between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Slot(u32);
+
+impl Slot {
+    fn key(self) -> usize {
+        self.0 as usize
+    }
+}
+
 /// All messages, each with the number of its holders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Messages {
-    slots: Slots<(Message, u32)>,
+    slots: Slab<(Message, u32)>,
     bytes: u64,
     /// Consecutive deliveries of one share group share this allocation.
     last_rare: Option<Arc<RareOptions>>,
@@ -144,7 +155,7 @@ impl Messages {
     pub fn insert(&mut self, frame: &[u8], at_ms: u64) -> Slot {
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
         let frame = Frame::copy_of(frame);
-        self.slots.insert((Message { frame, at_ms }, 1))
+        Slot(self.slots.insert((Message { frame, at_ms }, 1)) as u32)
     }
 
     /// Like `insert`, for a frame that is a part of the proposal's records.
@@ -160,7 +171,7 @@ impl Messages {
         };
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
         let frame = Frame::part_of(&block.bytes, records, frame);
-        let slot = self.slots.insert((Message { frame, at_ms }, 1));
+        let slot = Slot(self.slots.insert((Message { frame, at_ms }, 1)) as u32);
         block.slots.push(slot);
         slot
     }
@@ -173,7 +184,7 @@ impl Messages {
                 break;
             }
             for slot in oldest.slots.iter().take_while(|_| is_used) {
-                if let Some((Message { frame, .. }, _)) = self.slots.get_mut(*slot)
+                if let Some((Message { frame, .. }, _)) = self.slots.get_mut(slot.key())
                     && frame.is_part_of(&oldest.bytes)
                 {
                     frame.detach();
@@ -189,7 +200,7 @@ impl Messages {
     }
 
     pub fn get(&self, slot: Slot) -> &Message {
-        &self.slots[slot].0
+        &self.slots[slot.key()].0
     }
 
     /// The memory of a delivery, with the whole of its message.
@@ -200,14 +211,14 @@ impl Messages {
 
     /// Returns the memory of the message, whether or not it has other holders.
     pub fn release(&mut self, slot: Slot) -> u64 {
-        let (message, holders) = &mut self.slots[slot];
+        let (message, holders) = &mut self.slots[slot.key()];
         let bytes = MESSAGE_BYTES + message.frame.len() as u64;
         *holders -= 1;
         if *holders == 0 {
             self.bytes -= bytes;
-            self.slots.remove(slot);
+            self.slots.remove(slot.key());
             if self.slots.is_empty() && self.slots.capacity() > SLOTS_KEPT {
-                self.slots = Slots::default();
+                self.slots = Slab::new();
             }
         }
         bytes
@@ -215,7 +226,7 @@ impl Messages {
 
     /// A delivery without a number. It holds the message until [`Messages::finish`].
     pub fn delivery(&mut self, slot: Slot, options: Options<'_>) -> Delivery {
-        self.slots[slot].1 += 1;
+        self.slots[slot.key()].1 += 1;
         let is_rare = options.packed_ids.len() > 1 || !options.group.is_empty();
         let delivery = Delivery {
             number: 0,

@@ -32,7 +32,6 @@ mod recent;
 mod record;
 mod removal;
 mod room;
-mod slots;
 mod snapshot;
 mod target;
 #[cfg(test)]

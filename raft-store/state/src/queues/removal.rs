@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use super::messages::Slot;
 use super::reader::{Malformed, Reader};
-use super::slots::Slot;
 use super::{Claim, Effects, Loss, Path, Queues, SessionId, Target};
 
 impl Queues {

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use super::messages::Slot;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
 use super::recent::GENERATION_MAX;
 use super::room::Pressure;
-use super::slots::Slot;
 use super::{
     Claim, Delivery, DropPolicy, Growth, IdSpace, Options, Owner, Queue, Queues, SessionId, Stage,
 };
