@@ -6,14 +6,17 @@
 
 use std::time::Duration;
 
-/// A batch with fewer records shows a node that is not busy.
+/// The sender waits only after a batch with at least this many awaited records. Fewer show a node that is not busy.
+/// An estimate.
 const BATCH_RECORDS_MIN: u64 = 16;
-/// A larger batch already spreads the cost of its commit.
+/// The sender does not wait after a batch of this size, which already spreads the cost of its commit. An estimate.
 const BATCH_BYTES_MAX: u64 = 128 << 10;
 
+/// The most that a wait adds to the latency of a message, however slow commits are. A chosen bound.
 const WAIT_MAX: Duration = Duration::from_millis(5);
 
-/// The most batches between two attempts.
+/// After waits that time out, the sender skips the wait for up to this many batches. So at a steady rate, fewer than
+/// 2 % of the batches wait.
 const BACKOFF_MAX: u32 = 64;
 
 #[derive(Debug, Default)]
@@ -32,14 +35,16 @@ impl Gathering {
     ) -> Option<(u64, Duration)> {
         let is_due = self.skips_left == 0;
         self.skips_left = self.skips_left.saturating_sub(1);
-        // At a steady rate, the second wait in a row needs more than 1.6 commits, and so fails.
+        // On a busy machine, publishers often need more than one commit to answer. The factor stays well below 2, so
+        // that waits time out at a steady rate: a batch there holds the records of a commit and of the previous wait.
+        // So each wait is about one commit longer than the last, and the second one needs nearly two.
         let limit = (commit * 3 / 2).min(WAIT_MAX);
         let is_worth_it = records >= BATCH_RECORDS_MIN && bytes < BATCH_BYTES_MAX;
-        // A few clients may have nothing more to send.
+        // Wait for 31/32 of the records, because a few clients may have nothing more to send.
         (is_due && is_worth_it).then_some((records - records / 32, limit))
     }
 
-    /// Reports how long a planned wait took.
+    /// Reports how long a planned wait took. A timeout doubles the number of skipped waits, and a success lowers it.
     pub(super) fn waited(&mut self, took: Duration, limit: Duration) {
         if took < limit {
             self.backoff = self.backoff * 3 / 4;

@@ -14,7 +14,8 @@ use crate::commands::batcher::EncodedBatch;
 use crate::liveness::lease::Lease;
 use crate::raft::leader::LeaderLink;
 
-/// How long lazy proposals wait for an awaited one.
+/// The longest wait of lazy proposals for an awaited one, whose commit they share. A chosen bound: a longer wait saves
+/// more commits, but more deliveries are repeated if the node dies.
 const LINGER: Duration = Duration::from_millis(20);
 /// The pause after a refusal, unless the leader changes sooner.
 const RETRY: Duration = Duration::from_millis(20);

@@ -9,19 +9,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A thread calls for help if the sockets would go unpolled for longer than this.
+/// A thread wakes the second one if the sockets would go unpolled for longer than this. A chosen bound on the latency
+/// that a pool adds.
 const WAIT_MAX: Duration = Duration::from_millis(1);
-/// The same on a machine without a spare core, where a second thread would only take turns with the first.
+/// Replaces [`WAIT_MAX`] on a machine without a spare core. A second thread would only take turns with the first there,
+/// which cost up to 20 % more processor time.
 const WAIT_MAX_WHEN_CROWDED: Duration = Duration::from_millis(25);
-/// The time for which a machine counts as crowded, unless it is measured again.
+/// The time for which a machine counts as crowded, unless it is measured again: two windows of that measurement.
 const CROWDED_TIME: Duration = Duration::from_millis(200);
-/// After this time, a thread polls without sleeping until a poll finds no work.
+/// The time between two probes for saturation. In a probe, a thread polls without sleeping until a poll finds no work.
+/// That costs one more system call, so the interval spans many turns. An estimate.
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
-/// A thread that then works this long without an empty poll is saturated, however short its runs are.
+/// A thread is saturated if a probe lasts this long, however short its runs are. An estimate.
 const SATURATED_AFTER: Duration = Duration::from_millis(10);
-/// The time for which a spare core counts. The pool then uses that core, so it cannot measure again.
+/// The time for which a measured spare core counts: ten windows of that measurement. The pool then uses the core, so it
+/// cannot measure again.
 const HELP_TIME: Duration = Duration::from_secs(1);
-/// The tasks of a run may wake this many more before the sockets are polled.
+/// The number of tasks that a run may wake and also run before the sockets are polled. It keeps tasks that wake each
+/// other from starving the sockets. An estimate.
 const FOLLOW_UPS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use super::queue::{Queued, Taker};
 
-/// A smaller batch shows a node that is not busy. A larger one already spreads the cost of its commit.
+/// The sender waits only after a batch with this many commands. Fewer show a node that is not busy, and more already
+/// spread the cost of their commit. Both ends are estimates.
 const BATCH_OPS: Range<usize> = 8..256;
-/// After a faster commit, the wait costs more throughput than it gains.
+/// The sender waits only after a commit that took this long. The wait is half a commit, and tokio's timers cannot wait
+/// less than 1 ms. After a faster commit, the wait costs more throughput than it gains.
 const COMMIT_MIN: Duration = Duration::from_millis(2);
+/// The most that a wait adds to the latency of a command, however slow commits are. A chosen bound.
 const WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// How long to wait after a batch of `ops` commands whose commit took `commit`.

@@ -20,7 +20,7 @@ const ENTRIES_UNDER_WAY: usize = 2;
 /// Raft may leave a write unanswered when leadership changes at the wrong moment.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A lazy batch waits for an awaited one until this long after the previous awaited one. On a busy leader the next one
-/// comes sooner, and both share a commit. On an idle leader nothing waits.
+/// comes sooner, and both share a commit. On an idle leader nothing waits. An estimate.
 const LAZY_WAIT: Duration = Duration::from_millis(4);
 
 /// Why the leader did not confirm a batch. The batch may still commit.

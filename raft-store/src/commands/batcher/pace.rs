@@ -4,15 +4,17 @@
 
 use std::time::Duration;
 
-/// The size of a part. A node replicates one part per commit, and each byte lengthens that commit. On three nodes, 24 KiB
-/// more than doubled the time of a large command, and 128 KiB doubled the delay of small ones.
+/// The size of a part. A node replicates one part per commit, and each byte lengthens that commit. On three nodes,
+/// 24 KiB more than doubled the time of a large command, and 128 KiB doubled the delay of small ones.
 pub(super) const PART_BYTES: usize = 64 << 10;
-/// With more time between two parts, a round trip or a flush dominates the commit. Leaving a part out would then save
-/// small commands little, and halve the rate of large ones.
+/// If parts are further apart than this, every batch carries one. A round trip or a flush then dominates the commit, so
+/// leaving a part out would save small commands little, and halve the rate of large ones. An estimate.
 const SLOW_INTERVAL: Duration = Duration::from_millis(10);
-/// A client that has just been answered usually sends its next command within this time.
+/// The longest wait of a part for a small command. It is the shortest of tokio's timers, and a nearby client that has
+/// just been answered sends its next command sooner.
 const NEXT_COMMAND_WAIT: Duration = Duration::from_millis(1);
-/// After a wait in vain, this many are skipped: each costs the large commands about a commit.
+/// The number of waits that are skipped after one has timed out. Each costs the large commands about a commit, so they
+/// lose at most a ninth of their rate.
 const WAITS_SKIPPED: u32 = 8;
 
 /// The kinds of commands in a batch.

@@ -6,9 +6,10 @@
 use crate::shard::sessions::SessionKey;
 use std::time::{Duration, Instant};
 
-/// After this time, the end of any turn writes the acknowledgements.
+/// When acknowledgements have waited this long, the end of any turn writes them. A chosen bound on the added latency.
 const WAIT_MAX: Duration = Duration::from_micros(500);
-/// Four acknowledgements already share a write. Their publisher may also wait for them with a full window.
+/// A connection with more unwritten bytes does not wait. An acknowledgement has 4, so the fourth ends the wait: four
+/// already share a write, and their publisher may have a full window.
 pub(super) const WAITING_BYTES_MAX: usize = 15;
 
 #[derive(Default)]
