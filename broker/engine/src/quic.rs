@@ -20,7 +20,7 @@ use quinn::{
 };
 use raftmq_net::listener::{Listener, Tickets};
 use raftmq_net::transport::{
-    Transport,
+    Transport, limit_unsent_locally,
     tls::{self, TlsSource},
 };
 use raftmq_telemetry::counters::Metric;
@@ -39,8 +39,10 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent streams per connection. One stream is one client.
 const STREAMS_MAX: u32 = 1;
-/// The receive window of a stream.
+/// The flow-control window of a stream, in each direction.
 const WINDOW_BYTES: u32 = 256 * 1024;
+/// The same on a node with little memory, where the fixed cost of a connection must cover a full window.
+const SMALL_WINDOW_BYTES: u32 = 16 * 1024;
 /// Polling interval for changes of the certificate files.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time limit for the client to acknowledge the last data of a stream.
@@ -70,19 +72,25 @@ fn run(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()>
         .build()?;
     runtime.block_on(async {
         let mut ended = engine.ended.clone();
+        let is_small = engine.connection_memory.kernel_unsent_bytes().is_some();
+        let window_bytes = if is_small {
+            SMALL_WINDOW_BYTES
+        } else {
+            WINDOW_BYTES
+        };
         for (place, socket) in sockets {
             let listener = engine.listeners[place].clone();
             let Some(source) = listener.tls.clone() else {
                 continue;
             };
-            let config = server_config(&source)?;
+            let config = server_config(&source, window_bytes)?;
             let endpoint = Endpoint::new(
                 EndpointConfig::default(),
                 Some(config),
                 socket,
                 Arc::new(TokioRuntime),
             )?;
-            tokio::spawn(follow(endpoint.clone(), source));
+            tokio::spawn(follow(endpoint.clone(), source, window_bytes));
             let accepting = accept(engine.clone(), endpoint, listener);
             tokio::spawn(fatal::permanent(
                 "a QUIC listener",
@@ -95,7 +103,7 @@ fn run(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()>
     })
 }
 
-fn server_config(source: &TlsSource) -> io::Result<ServerConfig> {
+fn server_config(source: &TlsSource, window_bytes: u32) -> io::Result<ServerConfig> {
     let crypto = QuicServerConfig::try_from(source.current())
         .map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
     let mut transport = TransportConfig::default();
@@ -105,9 +113,9 @@ fn server_config(source: &TlsSource) -> io::Result<ServerConfig> {
         .max_concurrent_uni_streams(0_u32.into())
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .stream_receive_window(WINDOW_BYTES.into())
-        .receive_window(WINDOW_BYTES.into())
-        .send_window(WINDOW_BYTES.into())
+        .stream_receive_window(window_bytes.into())
+        .receive_window(window_bytes.into())
+        .send_window(window_bytes.into())
         .datagram_receive_buffer_size(None);
     let mut config = ServerConfig::with_crypto(Arc::new(crypto));
     config.transport_config(Arc::new(transport));
@@ -115,13 +123,13 @@ fn server_config(source: &TlsSource) -> io::Result<ServerConfig> {
 }
 
 /// Polls the certificate files, and applies changes to new connections.
-async fn follow(endpoint: Endpoint, source: Arc<TlsSource>) {
+async fn follow(endpoint: Endpoint, source: Arc<TlsSource>, window_bytes: u32) {
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
         let looking = source.clone();
         let followed = tokio::task::spawn_blocking(move || looking.follow()).await;
         if let Ok(Some(_)) = followed
-            && let Ok(config) = server_config(&source)
+            && let Ok(config) = server_config(&source, window_bytes)
         {
             endpoint.set_server_config(Some(config));
         }
@@ -253,6 +261,9 @@ async fn carry(
     mut receiving: RecvStream,
 ) -> io::Result<()> {
     let (ours, theirs) = UnixStream::pair()?;
+    if let Some(bytes) = engine.connection_memory.kernel_unsent_bytes() {
+        limit_unsent_locally(&ours, bytes);
+    }
     let theirs = theirs.into_std()?;
     let named = tls::named(
         certificates(connection).as_deref(),

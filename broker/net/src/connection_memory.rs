@@ -65,11 +65,11 @@ impl ConnectionMemory {
     /// Reserves the fixed cost of one connection. `None`: the node has no room for it.
     pub fn admit(&self, transport: TransportKind) -> Option<Reservation> {
         // docs/scaling.md measures the first figure. TLS adds an estimate for the state of rustls. An idle QUIC
-        // connection takes 60 kB, and the kernel holds more in its pair of sockets while the client does not read.
+        // connection takes 60 kB. The rest covers its windows and its pair of sockets on a small node.
         let bytes = match transport {
             TransportKind::Tcp | TransportKind::Unix | TransportKind::WebSocket => 2_400,
             TransportKind::Tls | TransportKind::SecureWebSocket => 10_000,
-            TransportKind::Quic => 100_000,
+            TransportKind::Quic => 130_000,
         };
         self.take(&self.fixed, bytes, 0).or_else(|| self.refuse())
     }

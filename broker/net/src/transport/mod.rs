@@ -46,6 +46,12 @@ pub enum Transport {
     Layered(Box<Layered>),
 }
 
+/// Like [`Transport::limit_unsent`], for a Unix socket. Its reader is on this machine, so a quarter is enough.
+pub fn limit_unsent_locally(socket: &UnixStream, bytes: u32) {
+    // The kernel doubles the value.
+    let _ = socket2::SockRef::from(socket).set_send_buffer_size(bytes as usize / 8);
+}
+
 /// A [`Transport`] on its way to another thread.
 pub enum Detached {
     /// Plain TCP.
@@ -256,11 +262,7 @@ impl Transport {
     pub fn limit_unsent(&self, bytes: u32) {
         let socket = match self {
             Transport::Tcp(socket) => socket,
-            // Its reader is on this machine, so a quarter is enough. The kernel doubles the value.
-            Transport::Unix(socket) => {
-                let _ = socket2::SockRef::from(socket).set_send_buffer_size(bytes as usize / 8);
-                return;
-            }
+            Transport::Unix(socket) => return limit_unsent_locally(socket, bytes),
             Transport::Layered(layered) => layered.socket(),
         };
         // A socket that has failed also fails its next read.

@@ -1,5 +1,7 @@
 //! Careless clients over TLS, WebSocket and QUIC, whose layers have buffers of their own.
 
+use std::time::Duration;
+
 use futures::{StreamExt, stream::iter};
 use raftmq_cluster_tests::{Authority, Cluster, RawClient, START, Setup, packet};
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -26,12 +28,19 @@ struct Capped {
 
 impl Capped {
     async fn start() -> Option<Capped> {
+        Capped::start_with(&[]).await
+    }
+
+    async fn start_with(variables: &[(&str, &str)]) -> Option<Capped> {
         let mut files = getrlimit(Resource::Nofile);
         files.current = files.maximum;
         setrlimit(Resource::Nofile, files).expect("the hard limit of open files");
         let (mut cluster, authority) = (Setup::nodes(1).build(), Authority::new("authority"));
         let certificate = authority.sign("server", "server", &["localhost"], 1);
         listen_everything(cluster.node_mut(1), &certificate);
+        for (name, value) in variables {
+            cluster.node_mut(1).set(name, value);
+        }
         let cluster = start_capped(cluster).await?;
         Some(Capped { cluster, authority })
     }
@@ -106,6 +115,22 @@ async fn subscribers_that_do_not_read_hurt_no_other(over: Over) {
     let _slow = capped.subscribers(over, 0..1_000).await;
     stream(&capped.cluster, 400, 4_000).await;
     goes_on(&mut capped.cluster, "careless-").await;
+}
+
+/// The node does not read from a paused publisher, whose bytes then fill the window and the socket of its stream.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn paused_quic_publishers_hurt_no_other() {
+    let limit = [("RAFTMQ_MQTT_MAX_MESSAGES_PER_SECOND", "1")];
+    let Some(mut capped) = Capped::start_with(&limit).await else {
+        return;
+    };
+    let flood = packet::publish(5, "other", 0, 0, &[0; 1_000]).repeat(20_000);
+    let mut paused = capped.subscribers(Over::Quic, 0..800).await;
+    let send = async |client: &mut RawClient| {
+        assert!(!client.try_send(&flood, Duration::from_secs(5)).await);
+    };
+    iter(&mut paused).for_each_concurrent(None, send).await;
+    goes_on(&mut capped.cluster, "").await;
 }
 
 macro_rules! over_each_transport {
