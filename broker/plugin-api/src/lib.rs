@@ -8,7 +8,8 @@
 //!
 //! # A complete plugin
 //!
-//! This plugin refuses retained messages below a prefix.
+//! This plugin refuses retained messages below a prefix. [`TopicGuard`] says which topics it sees, and what a client
+//! gets for a refusal.
 //!
 //! ```
 //! use raftmq_plugin_api::{
@@ -94,9 +95,11 @@
 //!    `Box::new(no_retain::NoRetain),`
 //! 3. Run its tests, which build no engine: `cargo test -p raftmq-plugins no_retain`.
 //! 4. Write an example file for operators, `deploy/plugins/raftmq-no-retain.toml`, and add the plugin to
-//!    `docs/plugins.md`. `cargo test -p raftmq node::plugins` fails if the example file is missing or invalid.
-//! 5. Try it: start a node with `cargo run`, and then run `cargo run -- ctl plugin load raftmq-no-retain`. The setting
-//!    `plugins.default_startups` lists the plugins that a node loads at its start.
+//!    `docs/plugins.md`. The example shows each setting with its default and a comment.
+//!    `cargo test -p raftmq node::plugins` fails if the example file is missing or invalid.
+//! 5. Try it: start a node with `cargo run`, and then run `cargo run -- ctl plugin load raftmq-no-retain`. The node
+//!    reads `etc/plugins/raftmq-no-retain.toml`, if it exists. To load the plugin at each start, append its name to the
+//!    default list of `plugins.default_startups`: a shorter list switches the other plugins off.
 //!
 //! # The order of calls
 //!

@@ -18,7 +18,8 @@ use super::{AccessRequest, Principal};
 /// Guards do not see automatic subscriptions, or the messages of the HTTP API and of
 /// [`Host::publish`](super::Host::publish).
 pub trait TopicGuard: Send + Sync {
-    /// Checks one request. Its topic includes the listener's mount point, and is already rewritten.
+    /// Checks one request. Its topic includes the listener's mount point, and is already rewritten. A topic alias is
+    /// resolved, and a filter has no `$share/<group>/`.
     ///
     /// This runs on a shard's thread for every message, so it must be fast and must not block. It may also run more
     /// than once for a request, and for a dry run of the HTTP API.
