@@ -11,7 +11,7 @@ use raftmq_tools::ctl::{Command, LogAction};
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     raftmq ctl log raftmq=debug --for 10m\n  \
-    raftmq ctl log warn,raftmq::link=trace --node 2\n  \
+    raftmq ctl log warn,raftmq_engine::link=trace --node 2\n  \
     raftmq ctl log --reset")]
 pub(super) struct LogArgs {
     /// New level: error, warn, info, debug, trace or off, also for single modules, as in the setting log.filter
