@@ -3,8 +3,8 @@
 //! | module | concern |
 //! | --- | --- |
 //! | [`open`] | opens the listening sockets, before the rest of the node exists |
-//! | [`connect_rate`] | limits the connections accepted per second |
-//! | [`client_ids`] | checks and replaces client identifiers |
+//! | `connect_rate` | limits the connections accepted per second |
+//! | `client_ids` | checks and replaces client identifiers |
 //! | [`client_rate`] | limits the messages and bytes per second of one client |
 
 mod client_ids;

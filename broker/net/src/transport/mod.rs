@@ -1,14 +1,14 @@
 //! The transports below MQTT: TCP, Unix sockets, TLS, WebSocket, and WebSocket over TLS.
 //!
 //! A shard reads, writes and polls one type, whatever the transport. Plain sockets are separate variants, so they have
-//! no overhead. TLS and WebSocket are layers over TCP ([`layered`]), driven by the connection's task, with no task or
+//! no overhead. TLS and WebSocket are layers over TCP (`layered`), driven by the connection's task, with no task or
 //! buffer of their own. The engine has a thread for QUIC, which passes each stream on as a Unix socket.
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | [`layered`] | a TCP socket with TLS, WebSocket, or both |
+//! | `layered` | a TCP socket with TLS, WebSocket, or both |
 //! | [`tls`] | certificates, their reload, the handshake, the identity in a client's certificate |
-//! | [`websocket`] | opening handshake and frames, pure |
+//! | `websocket` | opening handshake and frames, pure |
 //! | `short_read` | a read that also learns that no more bytes wait |
 //! | `keepalive` | TCP keep-alive, which detects vanished clients |
 
