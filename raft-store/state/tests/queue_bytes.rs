@@ -15,7 +15,7 @@ const BLOCKS_BYTES: i64 = 9 << 19;
 /// The free slots that remain when no message is stored.
 const SLOTS_BYTES: i64 = 3 << 20;
 /// The capacity that the queue of a connected client keeps.
-const CONNECTED_BYTES: i64 = 8 << 10;
+const CONNECTED_BYTES: i64 = 1 << 10;
 
 /// The queues, and the bytes that they hold in the allocator.
 #[derive(Default)]

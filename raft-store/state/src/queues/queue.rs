@@ -20,8 +20,9 @@ const BURST_FACTOR: usize = 8;
 /// A client keeps up while its oldest message is younger than this.
 const BURST_MS: u64 = 3_000;
 
-/// The capacity that an empty queue keeps while its client is connected.
-const CAPACITY_KEPT: usize = 256;
+/// The capacity that an empty queue keeps while its client is connected, in deliveries. It spares a small burst the
+/// allocation. No account has it, so it stays well below the fixed cost of the connection.
+const CAPACITY_KEPT: usize = 32;
 
 /// A queue with more capacity than a burst needs gives it back while its client reads, not only when it is empty.
 const CAPACITY_LARGE: usize = 32_768;
