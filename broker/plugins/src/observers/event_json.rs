@@ -93,7 +93,7 @@ fn add_client(body: &mut Body, node_id: u64, client: Option<&EventClient>, look_
     let (address, user_name) = address_and_name(client, look_up);
     add(body, "node", json!(node_id));
     add(body, "ipaddress", json!(address));
-    add(body, "clientid", json!(client.client_id));
+    add(body, "clientid", json!(*client.client_id));
     add(body, "username", json!(user_name));
 }
 
