@@ -18,6 +18,7 @@ use quinn::{
     SendStream, ServerConfig, TokioRuntime, TransportConfig, VarInt,
     crypto::rustls::QuicServerConfig,
 };
+use quinn_proto::{ConnectionIdGenerator, RandomConnectionIdGenerator};
 use raftmq_net::listener::{Listener, Tickets};
 use raftmq_net::transport::{
     Transport, limit_unsent_locally,
@@ -43,6 +44,8 @@ const STREAMS_MAX: u32 = 1;
 const WINDOW_BYTES: u32 = 256 * 1024;
 /// The same on a node with little memory, where the fixed cost of a connection must cover a full window.
 const SMALL_WINDOW_BYTES: u32 = 16 * 1024;
+/// The length of a connection identifier, as in quinn's default.
+const CONNECTION_ID_BYTES: usize = 8;
 /// Polling interval for changes of the certificate files.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time limit for the client to acknowledge the last data of a stream.
@@ -84,8 +87,10 @@ fn run(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()>
                 continue;
             };
             let config = server_config(&source, window_bytes)?;
+            let mut endpoint_config = EndpointConfig::default();
+            endpoint_config.cid_generator(connection_ids);
             let endpoint = Endpoint::new(
-                EndpointConfig::default(),
+                endpoint_config,
                 Some(config),
                 socket,
                 Arc::new(TokioRuntime),
@@ -101,6 +106,12 @@ fn run(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()>
         let _ = ended.wait_for(|end| *end).await;
         Ok(())
     })
+}
+
+/// quinn's default identifiers have only 24 random bits, and it does not check the one of a Retry packet. If an open
+/// connection has the same, that connection gets the new client's packets, and the handshake times out.
+fn connection_ids() -> Box<dyn ConnectionIdGenerator> {
+    Box::new(RandomConnectionIdGenerator::new(CONNECTION_ID_BYTES))
 }
 
 fn server_config(source: &TlsSource, window_bytes: u32) -> io::Result<ServerConfig> {
@@ -312,4 +323,17 @@ async fn carry(
 fn certificates(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
     let identity = connection.peer_identity()?;
     identity.downcast().ok().map(|chain| *chain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::HashSet;
+
+    #[test]
+    fn the_identifiers_of_many_connections_differ() {
+        let mut generator = connection_ids();
+        let ids: HashSet<_> = (0..50_000).map(|_| generator.generate_cid()).collect();
+        assert_eq!(ids.len(), 50_000);
+    }
 }
