@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 9] = [
+pub const VERSIONS: [Version; 10] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -83,8 +83,16 @@ pub const VERSIONS: [Version; 9] = [
                   a claim names its login, and a retained message its owner; \
                   the queues have the record Quota, which limits the bytes of a user",
     },
+    Version {
+        number: 10,
+        since: "0.2.0",
+        changes: "the table defines streams, and the queues number their messages and keep their readers; \
+                  nodes copy segments of streams from each other, and report their files",
+    },
 ];
 
+/// The version from which the cluster has streams.
+pub const WITH_STREAMS: u32 = 10;
 /// The version from which the table has accounts.
 pub const WITH_ACCOUNTS: u32 = 9;
 /// The version from which the table keeps sessions from other users, and denied wills and queued messages can end.
@@ -173,7 +181,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 9,
+        newest: 10,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {
