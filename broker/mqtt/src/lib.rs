@@ -7,6 +7,7 @@
 //! - [`fanout`]: one publication, encoded once for many subscribers.
 //! - [`session`]: state that outlives a connection: inflight windows, queues, packet identifiers.
 //! - [`share`]: the choice of a share group's member, and its strategies.
+//! - [`stream_filter`]: topic filters that read a stream, and their start.
 //! - [`topic_alias`]: numbers that stand for topic names on one connection.
 //! - [`budget`]: the memory of a node, and the bytes that each part holds.
 
@@ -16,5 +17,6 @@ pub mod fanout;
 pub mod publication;
 pub mod session;
 pub mod share;
+pub mod stream_filter;
 pub mod topic;
 pub mod topic_alias;

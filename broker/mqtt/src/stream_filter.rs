@@ -1,0 +1,228 @@
+//! Topic filters that read a stream: `$stream/<name>[@<start>][/<filter>]`. This is an extension that EMQX also has,
+//! without the start; MQTT leaves such filters to the server (§4.7.2).
+
+mod time;
+
+pub use time::write_rfc3339;
+
+use crate::topic::{TopicError, validate_filter};
+
+/// The first level of a filter that reads a stream, with its separator.
+pub const PREFIX: &str = "$stream/";
+
+/// The user property of SUBSCRIBE that names the [`Start`].
+pub const OFFSET_PROPERTY: &str = "stream-offset";
+/// The user property of a delivery that has its sequence number.
+pub const SEQUENCE_PROPERTY: &str = "stream-sequence";
+/// The user property of a delivery that has the time of its capture, in RFC 3339.
+pub const TIME_PROPERTY: &str = "stream-time";
+/// The user property of a delivery that counts the messages which the stream dropped just before it.
+pub const GAP_PROPERTY: &str = "stream-gap";
+
+/// A start from this number on is a time in Unix microseconds (September 2001), not a sequence number.
+const MICROSECONDS_MIN: u64 = 1_000_000_000_000_000;
+
+/// Why a filter or a start is not valid. The texts contain nothing of the input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum StreamFilterError {
+    /// The name is empty or a wildcard.
+    #[error("the name of a stream must follow $stream/")]
+    Name,
+    /// The text has none of the forms of a [`Start`].
+    #[error(
+        "the start must be earliest, latest, a sequence number, Unix microseconds, \
+         an RFC 3339 time from 1970 on, or a past duration such as -90m"
+    )]
+    Start,
+    /// The part behind the name is not a topic filter.
+    #[error("the topic filter behind the name of the stream is not valid: {0}")]
+    Filter(TopicError),
+}
+
+/// The place in a stream at which a reader begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// The oldest message that the stream still has.
+    Earliest,
+    /// The next message that arrives.
+    Latest,
+    /// The message with this sequence number.
+    Sequence(u64),
+    /// The first message at or after this time.
+    UnixMs(u64),
+    /// The first message that is at most this old.
+    AgoMs(u64),
+}
+
+impl Start {
+    /// Parses `earliest`, `latest`, a sequence number, Unix microseconds, an RFC 3339 time, or a past duration with one
+    /// of the units `ms`, `s`, `m`, `h`, `d` and `w`. Times are rounded down to milliseconds.
+    ///
+    /// # Errors
+    /// [`StreamFilterError::Start`] for any other text.
+    pub fn parse(text: &str) -> Result<Start, StreamFilterError> {
+        let start = match (text, number(text), text.strip_prefix('-')) {
+            ("earliest", ..) => Some(Start::Earliest),
+            ("latest", ..) => Some(Start::Latest),
+            (_, Some(micros @ MICROSECONDS_MIN..), _) => Some(Start::UnixMs(micros / 1_000)),
+            (_, Some(sequence), _) => Some(Start::Sequence(sequence)),
+            (_, _, Some(duration)) => duration_ms(duration).map(Start::AgoMs),
+            _ => time::parse_rfc3339(text).map(Start::UnixMs),
+        };
+        start.ok_or(StreamFilterError::Start)
+    }
+}
+
+/// Parses decimal digits. `str::parse` alone would accept a leading `+`.
+fn number(text: &str) -> Option<u64> {
+    let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
+    text.parse().ok().filter(|_| is_number)
+}
+
+fn duration_ms(text: &str) -> Option<u64> {
+    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let unit_ms = match unit {
+        "ms" => 1,
+        "s" => 1_000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
+        "w" => 604_800_000,
+        _ => return None,
+    };
+    number(count)?.checked_mul(unit_ms)
+}
+
+/// A topic filter that reads a stream, split and checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StreamFilter<'a> {
+    /// The name of the stream, which need not exist.
+    pub name: &'a str,
+    /// The text behind `@`, which [`Start::parse`] accepts.
+    pub start: Option<&'a str>,
+    /// The filter for the topics of the messages. `None` takes all messages.
+    pub filter: Option<&'a str>,
+}
+
+impl<'a> StreamFilter<'a> {
+    /// Splits and checks a topic filter without its `$share/<group>/`. `None`: it does not begin with `$stream/`.
+    ///
+    /// # Errors
+    /// [`StreamFilterError`] if the filter begins with `$stream/` and the rest is invalid.
+    pub fn parse(text: &'a str) -> Option<Result<Self, StreamFilterError>> {
+        Some(Self::parse_rest(text.strip_prefix(PREFIX)?))
+    }
+
+    fn parse_rest(rest: &'a str) -> Result<Self, StreamFilterError> {
+        let split = |text: &'a str, separator| match text.split_once::<char>(separator) {
+            Some((before, behind)) => (before, Some(behind)),
+            None => (text, None),
+        };
+        let (level, filter) = split(rest, '/');
+        let (name, start) = split(level, '@');
+        if name.is_empty() || name.contains(['+', '#']) {
+            return Err(StreamFilterError::Name);
+        }
+        start.map(Start::parse).transpose()?;
+        let checked = filter.map(validate_filter).transpose();
+        checked.map_err(StreamFilterError::Filter)?;
+        Ok(StreamFilter {
+            name,
+            start,
+            filter,
+        })
+    }
+
+    /// Whether a topic filter or a topic name begins with `$stream/`, valid or not.
+    #[inline]
+    pub fn is_one(text: &str) -> bool {
+        text.starts_with(PREFIX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_is_split_into_name_start_and_topic_filter() {
+        for (text, name, start, filter) in [
+            ("$stream/a", "a", None, None),
+            ("$stream/a/#", "a", None, Some("#")),
+            ("$stream/a@earliest", "a", Some("earliest"), None),
+            (
+                "$stream/a.b@-2d/x/+/y@z",
+                "a.b",
+                Some("-2d"),
+                Some("x/+/y@z"),
+            ),
+            ("$stream/a//", "a", None, Some("/")),
+        ] {
+            let expected = StreamFilter {
+                name,
+                start,
+                filter,
+            };
+            assert_eq!(StreamFilter::parse(text), Some(Ok(expected)), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_filters_read_no_stream() {
+        for text in [
+            "a",
+            "#",
+            "$stream",
+            "$streams/a",
+            "x/$stream/a",
+            "$Stream/a",
+        ] {
+            assert_eq!(StreamFilter::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_wrong_part() {
+        for (text, error) in [
+            ("$stream/", StreamFilterError::Name),
+            ("$stream/#", StreamFilterError::Name),
+            ("$stream/+/a", StreamFilterError::Name),
+            ("$stream/@5", StreamFilterError::Name),
+            ("$stream/a@", StreamFilterError::Start),
+            ("$stream/a@5@6/b", StreamFilterError::Start),
+            ("$stream/a/", StreamFilterError::Filter(TopicError::Empty)),
+        ] {
+            assert_eq!(StreamFilter::parse(text), Some(Err(error)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_start_has_six_forms() {
+        for (text, start) in [
+            ("earliest", Start::Earliest),
+            ("latest", Start::Latest),
+            ("0", Start::Sequence(0)),
+            ("999999999999999", Start::Sequence(999_999_999_999_999)),
+            ("1658674891999500", Start::UnixMs(1_658_674_891_999)),
+            ("2022-07-24T15:01:31Z", Start::UnixMs(1_658_674_891_000)),
+            ("-250ms", Start::AgoMs(250)),
+            ("-90m", Start::AgoMs(5_400_000)),
+            ("-2d", Start::AgoMs(172_800_000)),
+        ] {
+            assert_eq!(Start::parse(text), Ok(start), "{text}");
+        }
+    }
+
+    #[test]
+    fn any_other_start_is_refused() {
+        let too_large = ["18446744073709551616", "-18446744073709551615s"];
+        for text in [
+            "", "Latest", "+5", "-5", "-d", "5m", "-5y", "-1.5h", "-5é", "٥",
+        ]
+        .into_iter()
+        .chain(too_large)
+        {
+            assert_eq!(Start::parse(text), Err(StreamFilterError::Start), "{text}");
+        }
+    }
+}
