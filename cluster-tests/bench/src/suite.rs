@@ -21,6 +21,7 @@ mod process;
 mod programs;
 mod report;
 mod rounds;
+mod streams;
 mod suback;
 
 use std::path::Path;
@@ -71,6 +72,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::ThreeNodes => bench.three_nodes().await?,
             Part::Persistent => persistent::measure(&mut bench).await?,
             Part::Failover => failover::measure(&mut bench).await?,
+            Part::Streams => Box::pin(streams::measure(&mut bench)).await?,
             Part::Growth => growth::measure(&mut bench).await?,
         }
     }

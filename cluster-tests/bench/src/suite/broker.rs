@@ -10,11 +10,12 @@ use tokio::net::TcpStream;
 
 use super::address::Loopback;
 use super::process::Process;
-use super::programs::{Mosquitto, Programs};
+use super::programs::{OtherBroker, Programs};
 use super::{Failure, http};
 
 /// The name of the baseline in reports.
 pub(super) const WIRE_LIMIT: &str = "wirelimit";
+pub(super) const NATS: &str = "nats-server";
 
 const MQTT_PORT: u16 = 21_000;
 const HTTP_PORT: u16 = 22_000;
@@ -32,7 +33,9 @@ pub(super) enum Broker {
     /// RaftMQ with the given number of nodes.
     RaftMq(PathBuf, u16),
     /// A mosquitto.
-    Mosquitto(Mosquitto),
+    Mosquitto(OtherBroker),
+    /// A cluster of nats-server with JetStream. Its clients use the addresses that are otherwise those of MQTT.
+    Nats(OtherBroker, u16),
 }
 
 impl Broker {
@@ -53,6 +56,7 @@ impl Broker {
             Self::RaftMq(_, 1) => "RaftMQ".into(),
             Self::RaftMq(_, nodes) => format!("RaftMQ, {nodes} nodes"),
             Self::Mosquitto(mosquitto) => format!("mosquitto {}", mosquitto.version),
+            Self::Nats(nats, _) => format!("{NATS} {}, JetStream", nats.version),
         }
     }
 
@@ -81,6 +85,12 @@ impl Broker {
                 command.arg("-c").arg(file);
                 running.start(command)?;
                 running.accepts().await?;
+            }
+            Self::Nats(nats, nodes) => {
+                for node in 0..*nodes {
+                    running.start(running.nats_server(&nats.program, node, *nodes))?;
+                    running.accepts().await?;
+                }
             }
             Self::RaftMq(program, nodes) => {
                 for node in 0..*nodes {
@@ -115,6 +125,11 @@ impl Running {
     /// The MQTT address of each node.
     pub(super) fn mqtt(&self) -> Vec<SocketAddr> {
         self.addresses(MQTT_PORT)
+    }
+
+    /// The address of each node's HTTP API.
+    pub(super) fn http(&self) -> Vec<SocketAddr> {
+        self.addresses(HTTP_PORT)
     }
 
     /// The nodes for subscribers: all but the first, which has the publishers, or the only one.
@@ -200,6 +215,22 @@ impl Running {
         command
     }
 
+    /// The command that starts a nats-server. Its name is its index.
+    fn nats_server(&self, program: &Path, node: u16, nodes: u16) -> Command {
+        let route = |node| format!("nats://{}", self.address.port(RPC_PORT + node));
+        let routes: Vec<_> = (0..nodes).map(route).collect();
+        let clients = self.address.port(MQTT_PORT + node);
+        let mut command = Command::new(program);
+        command
+            .args(["--name", &node.to_string(), "--jetstream", "--store_dir"])
+            .arg(self.folder.path().join(format!("node-{node}")))
+            .args(["--addr", &clients.ip().to_string()])
+            .args(["--port", &clients.port().to_string()])
+            .args(["--cluster_name", "bench", "--cluster", &route(node)])
+            .args(["--routes", &routes.join(",")]);
+        command
+    }
+
     /// Waits until the latest node accepts connections.
     async fn accepts(&mut self) -> Result<(), Failure> {
         let address = self.mqtt().pop().ok_or("no node was started")?;
@@ -229,7 +260,7 @@ impl Running {
     }
 
     /// Retries `probe` until it succeeds.
-    async fn until<T>(
+    pub(super) async fn until<T>(
         &mut self,
         probe: impl AsyncFn() -> Result<T, Failure>,
     ) -> Result<T, Failure> {

@@ -8,18 +8,36 @@ use tokio::net::TcpStream;
 
 use super::Failure;
 
-/// The body of a response with status 200.
+/// The body of a successful response.
 pub(super) async fn get(node: SocketAddr, path: &str) -> Result<String, Failure> {
+    request(node, "GET", path, "\r\n").await
+}
+
+/// Sends JSON, and returns the body of a successful response.
+pub(super) async fn post(node: SocketAddr, path: &str, body: &Value) -> Result<String, Failure> {
+    let body = body.to_string();
+    let length = body.len();
+    let rest = format!("Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}");
+    request(node, "POST", path, &rest).await
+}
+
+/// `rest` has further headers, the empty line, and the body.
+async fn request(
+    node: SocketAddr,
+    method: &str,
+    path: &str,
+    rest: &str,
+) -> Result<String, Failure> {
     let mut stream = TcpStream::connect(node).await?;
     // With HTTP/1.0 the response ends with the connection.
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {node}\r\n\r\n");
+    let request = format!("{method} {path} HTTP/1.0\r\nHost: {node}\r\n{rest}");
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await?;
     let answer = String::from_utf8(answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("no HTTP answer")?;
     match head.split(' ').nth(1) {
-        Some("200") => Ok(body.into()),
+        Some("200" | "201") => Ok(body.into()),
         _ => Err(format!(
             "{path}: {}: {body}",
             head.lines().next().unwrap_or_default()

@@ -9,7 +9,7 @@ use super::numbers::{Format, precise, rounded, with_factor};
 use super::pages::PLOT;
 use super::report::{Figure, Part, Report};
 use super::rounds::LIGHT_LOAD;
-use super::{growth, suback};
+use super::{growth, streams, suback};
 
 /// A broker that delivers less than this part of a fixed rate is overloaded: its latency only shows the length of the run.
 const SUSTAINED_MIN: f64 = 0.95;
@@ -27,9 +27,13 @@ pub(super) const CLIENT_COLUMNS: [(&str, &str, Format); 6] = [
 /// A page with all results.
 pub(super) fn results(report: &Report) -> String {
     let version = &report.machine.raftmq;
-    let (sections, growth) = (sections(report), growth::sections(report));
-    let gap = if growth.is_empty() { "" } else { "\n" };
-    format!("# Benchmark of RaftMQ {version}\n\n{sections}{gap}{growth}")
+    let mut texts = vec![
+        sections(report),
+        growth::sections(report),
+        streams::section(report),
+    ];
+    texts.retain(|text| !text.is_empty());
+    format!("# Benchmark of RaftMQ {version}\n\n{}", texts.join("\n"))
 }
 
 /// A section for each default part that was measured.

@@ -13,8 +13,9 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 
 Usage: scripts/bench [OPTIONS]
 
-The whole run takes up to 15 minutes, after RaftMQ has been built. The part growth runs only if --only names it, and takes
-about 8 minutes. For figures that can be compared, the machine must do nothing else.
+The whole run takes up to 15 minutes, after RaftMQ has been built. Two parts run only if --only names them: growth takes
+about 8 minutes, and streams 3 minutes and the time to fill its stream. Streams are compared with nats-server if that is
+installed. For figures that can be compared, the machine must do nothing else.
 
 The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
 ";
@@ -29,7 +30,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "only",
         "PART",
-        "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover or growth (may be repeated)",
+        "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth or streams (may be repeated)",
     ),
     flag(
         "rounds",
@@ -50,6 +51,11 @@ pub const FLAGS: &[Flag] = &[
         "kills",
         "N",
         "How often the parts `persistent` and `failover` kill the leader [default: 20, quick: 3]",
+    ),
+    flag(
+        "stream-mb",
+        "MB",
+        "Size of the large stream. TMPDIR needs room for three copies [default: 10000, quick: 200]",
     ),
     flag(
         "raftmq",
@@ -94,6 +100,8 @@ pub struct Options {
     pub clients: usize,
     /// Kills of the leader.
     pub kills: usize,
+    /// The size of the large stream.
+    pub stream_bytes: u64,
     /// The RaftMQ program to measure. `None`: the benchmark builds it.
     pub raftmq: Option<PathBuf>,
     /// The mosquitto programs to compare with. Empty: the installed mosquitto.
@@ -143,6 +151,7 @@ impl Options {
             duration: Duration::from_secs_f64(seconds.unwrap_or(if is_quick { 0.5 } else { 1.5 })),
             clients: count("clients", 1_000_000, [10_000, 2_000])?,
             kills: count("kills", 1_000, [20, 3])?,
+            stream_bytes: count("stream-mb", 10_000_000, [10_000, 200])? as u64 * 1_000_000,
             raftmq: path("raftmq").or_else(|| std::env::var_os("RAFTMQ_BIN").map(PathBuf::from)),
             mosquitto: arguments
                 .all("mosquitto")
@@ -154,7 +163,8 @@ impl Options {
             writes_docs: arguments.has("write-docs"),
             repository,
         };
-        let fills_pages = options.has_default_parts() || options.parts == [Part::Growth];
+        let fills_pages = options.has_default_parts()
+            || matches!(options.parts[..], [Part::Growth | Part::Streams]);
         if options.writes_docs && (is_quick || !fills_pages) {
             return Err(format!("--write-docs {INCOMPLETE}"));
         }
@@ -200,7 +210,8 @@ mod tests {
             refused("--only two-nodes")
                 .starts_with(r#"--only "two-nodes": expected one of one-node, "#)
         );
-        let incomplete = "--write-docs needs a whole run or --only growth, without --quick";
+        let incomplete =
+            "--write-docs needs a whole run, --only growth or --only streams, without --quick";
         assert_eq!(refused("--write-docs --quick"), incomplete);
         assert_eq!(refused("--write-docs --only clients"), incomplete);
         assert_eq!(refused("--write-docs --only growth --quick"), incomplete);
@@ -209,5 +220,6 @@ mod tests {
             incomplete
         );
         assert!(read("--write-docs --only growth").is_ok());
+        assert!(read("--write-docs --only streams").is_ok());
     }
 }

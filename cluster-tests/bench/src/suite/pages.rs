@@ -1,18 +1,21 @@
 //! Writes the results into the documentation.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::report::Report;
-use super::{Failure, growth, markdown, plot};
+use super::{Failure, growth, markdown, plot, streams};
 
 /// The names of the plots, beside the pages that show them.
 pub(super) const PLOT: &str = "benchmarks.svg";
 pub(super) const GROWTH_PLOT: &str = "scaling.svg";
 
 /// Why a run cannot be written into the documentation.
-pub(super) const INCOMPLETE: &str = "needs a whole run or --only growth, without --quick";
+pub(super) const INCOMPLETE: &str =
+    "needs a whole run, --only growth or --only streams, without --quick";
 
 const BEGIN: &str = "<!-- scripts/bench writes the text from here -->\n";
+const BEGIN_OF_STREAMS: &str = "<!-- scripts/bench --only streams writes the text from here -->\n";
 const END: &str = "<!-- to here -->";
 
 /// Writes the pages whose figures the report has: `docs/benchmarks.md` with the README, and `docs/scaling.md`.
@@ -20,29 +23,40 @@ pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
     let (mut pages, mut plots) = (Vec::new(), Vec::new());
     if report.is_whole {
         let missing = "the documentation needs figures of mosquitto, which is not installed";
-        pages.push(("docs/benchmarks.md", markdown::sections(report)));
-        pages.push(("README.md", markdown::headlines(report).ok_or(missing)?));
+        pages.push(("docs/benchmarks.md", BEGIN, markdown::sections(report)));
+        pages.push((
+            "README.md",
+            BEGIN,
+            markdown::headlines(report).ok_or(missing)?,
+        ));
         plots.push((PLOT, plot::processor_time(report).ok_or(missing)?));
     }
     if let Some(plot) = growth::plot(report).filter(|_| !report.is_quick) {
         let sections = [markdown::machine(report), growth::sections(report)];
-        pages.push(("docs/scaling.md", sections.join("\n")));
+        pages.push(("docs/scaling.md", BEGIN, sections.join("\n")));
         plots.push((GROWTH_PLOT, plot));
+    }
+    let streams = streams::section(report);
+    if !streams.is_empty() && !report.is_quick {
+        pages.push(("docs/benchmarks.md", BEGIN_OF_STREAMS, streams));
     }
     if pages.is_empty() {
         return Err(format!("the documentation {INCOMPLETE}").into());
     }
     // Read all pages before writing any, so that they always show the same run.
-    let mut texts = Vec::new();
-    for (name, written) in &pages {
+    let mut texts = BTreeMap::new();
+    for (name, begin, written) in &pages {
         let file = repository.join(name);
-        let text = std::fs::read_to_string(&file).map_err(|error| format!("{name}: {error}"))?;
-        let text = replaced(&text, written)
-            .ok_or_else(|| format!("{name} lacks the lines {BEGIN:?} and {END:?}"))?;
-        texts.push((file, text));
+        let text = texts
+            .remove(&file)
+            .map_or_else(|| std::fs::read_to_string(&file), Ok);
+        let text = text.map_err(|error| format!("{name}: {error}"))?;
+        let text = replaced(&text, begin, written)
+            .ok_or_else(|| format!("{name} lacks the lines {begin:?} and {END:?}"))?;
+        texts.insert(file, text);
     }
     for (name, plot) in plots {
-        texts.push((repository.join("docs").join(name), plot));
+        texts.insert(repository.join("docs").join(name), plot);
     }
     for (file, text) in texts {
         std::fs::write(file, text)?;
@@ -51,10 +65,10 @@ pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
 }
 
 /// The page with another text between the marks.
-fn replaced(page: &str, written: &str) -> Option<String> {
-    let (before, rest) = page.split_once(BEGIN)?;
+fn replaced(page: &str, begin: &str, written: &str) -> Option<String> {
+    let (before, rest) = page.split_once(begin)?;
     let (_, after) = rest.split_once(END)?;
-    Some(format!("{before}{BEGIN}\n{written}\n{END}{after}"))
+    Some(format!("{before}{begin}\n{written}\n{END}{after}"))
 }
 
 #[cfg(test)]
@@ -113,9 +127,9 @@ mod tests {
     #[test]
     fn text_around_the_marks_stays() {
         let page = format!("a\n{BEGIN}\nold\n\n{END}\nb\n");
-        let written = replaced(&page, "new\n").expect("marks");
+        let written = replaced(&page, BEGIN, "new\n").expect("marks");
         assert_eq!(written, format!("a\n{BEGIN}\nnew\n\n{END}\nb\n"));
-        assert_eq!(replaced("a\n", "new\n"), None);
+        assert_eq!(replaced("a\n", BEGIN, "new\n"), None);
     }
 
     #[test]
@@ -123,7 +137,9 @@ mod tests {
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         for name in ["docs/benchmarks.md", "docs/scaling.md", "README.md"] {
             let page = std::fs::read_to_string(repository.join(name)).expect(name);
-            assert!(replaced(&page, "").is_some(), "{name}");
+            assert!(replaced(&page, BEGIN, "").is_some(), "{name}");
+            let has_streams = replaced(&page, BEGIN_OF_STREAMS, "").is_some();
+            assert_eq!(has_streams, name == "docs/benchmarks.md", "{name}");
         }
     }
 }

@@ -3,14 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use super::broker::NATS;
+use super::report::Part;
 use super::{Failure, Options};
 
 /// Folders that are searched after those of `PATH`: a user's `PATH` often lacks Debian's folder for servers.
 const FOLDERS_OF_SERVERS: [&str; 2] = ["/usr/local/sbin", "/usr/sbin"];
 
-/// A mosquitto.
+/// A broker to compare with.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Mosquitto {
+pub(super) struct OtherBroker {
     pub(super) program: PathBuf,
     pub(super) version: String,
 }
@@ -22,7 +24,9 @@ pub(super) struct Programs {
     pub(super) wirelimit: PathBuf,
     pub(super) raftmq: PathBuf,
     pub(super) raftmq_version: String,
-    pub(super) mosquitto: Vec<Mosquitto>,
+    pub(super) mosquitto: Vec<OtherBroker>,
+    /// Only the part `streams` looks for it.
+    pub(super) nats: Option<OtherBroker>,
 }
 
 pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
@@ -34,13 +38,17 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
     };
     let mosquitto = mosquitto.into_iter().map(|program| {
         let version = version(&program, "-h", "mosquitto version ")?;
-        Ok(Mosquitto { program, version })
+        Ok(OtherBroker { program, version })
     });
     // Before the long build, so that a wrong path is noticed at once.
     let mosquitto = mosquitto.collect::<Result<Vec<_>, Failure>>()?;
     if mosquitto.is_empty() {
         eprintln!("mosquitto is not installed, so there is nothing to compare RaftMQ with");
     }
+    let nats = match options.parts.contains(&Part::Streams) {
+        true => nats()?,
+        false => None,
+    };
     let raftmq = match &options.raftmq {
         Some(program) => absolute(program),
         None => build(&options.repository).await?,
@@ -51,7 +59,19 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
         raftmq_version: version(&raftmq, "--version", "raftmq ")?,
         raftmq,
         mosquitto,
+        nats,
     })
+}
+
+fn nats() -> Result<Option<OtherBroker>, Failure> {
+    let Some(program) = installed(NATS) else {
+        eprintln!(
+            "{NATS} is not installed, so streams are not compared with JetStream. Debian's package is {NATS}"
+        );
+        return Ok(None);
+    };
+    let version = version(&program, "-v", "nats-server: v")?;
+    Ok(Some(OtherBroker { program, version }))
 }
 
 /// Nodes run in their own working directories, so a path must be absolute. A bare name is looked up in `PATH`.

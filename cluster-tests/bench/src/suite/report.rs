@@ -29,6 +29,8 @@ pub enum Part {
     Failover,
     /// The cost of a delivery against connections, subscriptions, fan-out, payload and nodes.
     Growth,
+    /// Storing and replaying messages, and a node with a large stream.
+    Streams,
 }
 
 impl Part {
@@ -53,6 +55,7 @@ impl Part {
             Self::Persistent => "persistent",
             Self::Failover => "failover",
             Self::Growth => "growth",
+            Self::Streams => "streams",
         }
     }
 
@@ -61,7 +64,9 @@ impl Part {
     /// # Errors
     /// When no part has this name.
     pub fn named(name: &str) -> Result<Self, String> {
-        let all = Self::DEFAULT.into_iter().chain([Self::Growth]);
+        let all = Self::DEFAULT
+            .into_iter()
+            .chain([Self::Growth, Self::Streams]);
         let found = all.clone().find(|part| part.name() == name);
         found.ok_or_else(|| {
             let names = all.map(Self::name).collect::<Vec<_>>().join(", ");

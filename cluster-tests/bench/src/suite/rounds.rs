@@ -31,7 +31,7 @@ pub(super) const LIGHT_LOAD: f64 = 0.2;
 const PAYLOAD_BYTES: u32 = 64;
 /// Payloads that may be outstanding in a flow. They fit into one output buffer of RaftMQ, which then drops no QoS 0 message.
 pub(super) const WINDOW_BYTES: u32 = 1_000_000;
-const CLUSTER_NODES: u16 = 3;
+pub(super) const CLUSTER_NODES: u16 = 3;
 
 /// A traffic pattern.
 #[derive(Debug, Clone, Copy)]

@@ -104,6 +104,33 @@ async fn growth_has_every_curve_and_the_calculation() {
 }
 
 #[tokio::test]
+async fn streams_have_every_table() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let arguments = ["--only", "streams", "--stream-mb", "1", "--seconds", "0.1"];
+    let bench = bench(folder.path(), &arguments);
+    let output = within("the end", RUN_MAX, bench.wait_with_output()).await;
+    let output = output.expect("the run ends");
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{told}");
+
+    let page = std::fs::read_to_string(folder.path().join("results.md")).expect("tables");
+    for row in [
+        "RaftMQ, persistent session",
+        "replay",
+        "replay of small messages",
+        "replay of the large stream",
+        "with a stream",
+    ] {
+        let mut lines = page.lines();
+        let line = lines.find(|line| line.starts_with(&format!("| {row} |")));
+        assert!(
+            line.is_some_and(|line| line.ends_with("×) |")),
+            "{row}: {page}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn ctrl_c_ends_all_processes() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut bench = bench(folder.path(), &["--only", "three-nodes"]);

@@ -13,6 +13,7 @@
 
 mod accounts;
 mod recorded;
+mod streams;
 mod traffic;
 
 use std::path::{Path, PathBuf};

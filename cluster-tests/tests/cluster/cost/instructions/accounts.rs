@@ -78,7 +78,11 @@ async fn add_users(nodes: &CountedNodes, numbers: std::ops::Range<usize>) -> Vec
     passwords.iter().map(login).collect()
 }
 
-async fn per_delivery(nodes: &mut CountedNodes, traffic: &mut Traffic, rounds: usize) -> f64 {
+pub(super) async fn per_delivery(
+    nodes: &mut CountedNodes,
+    traffic: &mut Traffic,
+    rounds: usize,
+) -> f64 {
     traffic.play(nodes, WARM_UP).await;
     nodes.begin().await;
     let deliveries = traffic.play(nodes, rounds).await;

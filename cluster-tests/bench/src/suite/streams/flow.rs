@@ -1,0 +1,282 @@
+//! One publisher with a window of unacknowledged messages, and one reader that checks each message.
+//!
+//! A payload begins with its number, from 0. The publisher speaks MQTT or NATS, so both brokers get the same load.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::nats;
+use crate::packet::{self, FIRST_ERROR, Packet, Publish, Version, kind};
+use crate::suite::Failure;
+
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const READ_BYTES: usize = 256 << 10;
+
+/// The size of the messages, and how many are in transit at most.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Load {
+    pub(super) payload_bytes: usize,
+    pub(super) window: u64,
+}
+
+/// A connection with its buffers.
+pub(super) struct Wire {
+    stream: TcpStream,
+    pub(super) input: Vec<u8>,
+    pub(super) output: Vec<u8>,
+}
+
+impl Wire {
+    pub(super) async fn open(node: SocketAddr) -> Result<Self, Failure> {
+        let stream = TcpStream::connect(node).await?;
+        stream.set_nodelay(true)?;
+        Ok(Self {
+            stream,
+            input: Vec::new(),
+            output: Vec::new(),
+        })
+    }
+
+    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+        self.stream.write_all(&self.output).await?;
+        self.output.clear();
+        Ok(())
+    }
+
+    /// Waits for more input. Cancelling it loses nothing.
+    pub(super) async fn fill(&mut self) -> Result<(), Failure> {
+        self.input.reserve(READ_BYTES);
+        let read = tokio::time::timeout(SILENCE_MAX, self.stream.read_buf(&mut self.input));
+        match read
+            .await
+            .map_err(|_| "messages or answers are missing")??
+        {
+            0 => Err("the broker closed a connection".into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Passes each complete MQTT packet of the input to `handle`, with the output.
+    fn packets(
+        &mut self,
+        mut handle: impl FnMut(Packet<'_>, &mut Vec<u8>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut used = 0;
+        while let Some((packet, length)) =
+            Packet::split(&self.input[used..]).map_err(|_| "a malformed packet")?
+        {
+            handle(packet, &mut self.output)?;
+            used += length;
+        }
+        self.input.drain(..used);
+        Ok(())
+    }
+
+    async fn connect(node: SocketAddr, connect: Vec<u8>) -> Result<Self, Failure> {
+        let mut wire = Self::open(node).await?;
+        wire.output = connect;
+        wire.flush().await?;
+        let mut is_accepted = false;
+        while !is_accepted {
+            wire.fill().await?;
+            wire.packets(|packet, _| {
+                is_accepted = packet.kind() == kind::CONNACK && packet.body.get(1) == Some(&0);
+                is_accepted.then_some(()).ok_or_else(|| unexpected(packet))
+            })?;
+        }
+        Ok(wire)
+    }
+}
+
+fn unexpected(packet: Packet<'_>) -> Failure {
+    let begin = &packet.body[..packet.body.len().min(200)];
+    let (kind, begin) = (packet.kind(), begin.escape_ascii());
+    format!("a refusal, or a packet out of order: type {kind}, {begin}").into()
+}
+
+fn new_client_id() -> String {
+    static CLIENTS: AtomicU64 = AtomicU64::new(0);
+    format!("client-{}", CLIENTS.fetch_add(1, Ordering::Relaxed))
+}
+
+#[derive(Clone, Copy)]
+enum Protocol {
+    Mqtt,
+    Nats,
+}
+
+/// Publishes with QoS 1, or with the acknowledgements of JetStream.
+pub(super) struct Publisher {
+    wire: Wire,
+    protocol: Protocol,
+    topic: String,
+    payload: Vec<u8>,
+    window: u64,
+    sent: u64,
+    acknowledged: u64,
+}
+
+impl Publisher {
+    pub(super) async fn mqtt(node: SocketAddr, topic: &str, load: Load) -> Result<Self, Failure> {
+        let connect = packet::connect(Version::V5, &new_client_id(), false);
+        let wire = Wire::connect(node, connect).await?;
+        Ok(Self::new(wire, Protocol::Mqtt, topic, load))
+    }
+
+    pub(super) async fn nats(node: SocketAddr, topic: &str, load: Load) -> Result<Self, Failure> {
+        let wire = nats::connect(node).await?;
+        Ok(Self::new(wire, Protocol::Nats, topic, load))
+    }
+
+    fn new(wire: Wire, protocol: Protocol, topic: &str, load: Load) -> Self {
+        Self {
+            wire,
+            protocol,
+            topic: topic.into(),
+            payload: vec![b'x'; load.payload_bytes],
+            window: load.window,
+            sent: 0,
+            acknowledged: 0,
+        }
+    }
+
+    /// Returns when `count` messages are acknowledged.
+    pub(super) async fn publish(&mut self, count: u64) -> Result<(), Failure> {
+        while self.acknowledged < count {
+            self.send_to(count.min(self.acknowledged + self.window))
+                .await?;
+            self.wire.fill().await?;
+            self.take_acknowledgements()?;
+        }
+        Ok(())
+    }
+
+    /// Returns when `count` messages are acknowledged and received. A message is in transit until both have happened.
+    pub(super) async fn deliver(&mut self, count: u64, reader: &mut Reader) -> Result<(), Failure> {
+        loop {
+            let finished = self.acknowledged.min(reader.next);
+            if finished >= count {
+                return Ok(());
+            }
+            self.send_to(count.min(finished + self.window)).await?;
+            tokio::select! {
+                filled = self.wire.fill() => filled?,
+                filled = reader.wire.fill() => filled?,
+            }
+            self.take_acknowledgements()?;
+            reader.take_messages().await?;
+        }
+    }
+
+    async fn send_to(&mut self, end: u64) -> Result<(), Failure> {
+        while self.sent < end {
+            self.payload[..8].copy_from_slice(&self.sent.to_be_bytes());
+            let output = &mut self.wire.output;
+            match self.protocol {
+                Protocol::Nats => nats::publish(&self.topic, &self.payload, output),
+                Protocol::Mqtt => Publish {
+                    topic: self.topic.as_bytes(),
+                    qos: 1,
+                    is_retained: false,
+                    id: (self.sent % u64::from(u16::MAX)) as u16 + 1,
+                    payload: &self.payload,
+                }
+                .write(Version::V5, output),
+            }
+            self.sent += 1;
+        }
+        self.wire.flush().await
+    }
+
+    fn take_acknowledgements(&mut self) -> Result<(), Failure> {
+        let acknowledged = &mut self.acknowledged;
+        match self.protocol {
+            Protocol::Nats => nats::replies(&mut self.wire, |reply| {
+                *acknowledged += 1;
+                nats::check_acknowledgement(reply)
+            }),
+            Protocol::Mqtt => self.wire.packets(|packet, _| {
+                *acknowledged += 1;
+                let is_accepted = packet.kind() == kind::PUBACK && packet.reason() < FIRST_ERROR;
+                is_accepted.then_some(()).ok_or_else(|| unexpected(packet))
+            }),
+        }
+    }
+}
+
+/// Subscribes with QoS 1, and fails at a gap or a repeat.
+pub(super) struct Reader {
+    wire: Wire,
+    is_subscribed: bool,
+    /// The number of the next message.
+    next: u64,
+}
+
+impl Reader {
+    pub(super) async fn ordinary(node: SocketAddr, filter: &str) -> Result<Self, Failure> {
+        let connect = packet::connect(Version::V5, &new_client_id(), false);
+        Self::subscribe(Wire::connect(node, connect).await?, filter, 0).await
+    }
+
+    pub(super) async fn persistent(node: SocketAddr, filter: &str) -> Result<Self, Failure> {
+        let connect = packet::connect(Version::V5, &new_client_id(), true);
+        Self::subscribe(Wire::connect(node, connect).await?, filter, 0).await
+    }
+
+    /// Reads from the message with the number `first`. The stream's own numbers begin at 1.
+    pub(super) async fn of_stream(
+        node: SocketAddr,
+        name: &str,
+        first: u64,
+    ) -> Result<Self, Failure> {
+        let connect = packet::connect(Version::V5, &new_client_id(), false);
+        let filter = format!("$stream/{name}@{}", first + 1);
+        Self::subscribe(Wire::connect(node, connect).await?, &filter, first).await
+    }
+
+    async fn subscribe(mut wire: Wire, filter: &str, next: u64) -> Result<Self, Failure> {
+        wire.output = packet::subscribe(Version::V5, 1, &[filter.into()], 1);
+        wire.flush().await?;
+        let mut reader = Self {
+            wire,
+            is_subscribed: false,
+            next,
+        };
+        while !reader.is_subscribed {
+            reader.wire.fill().await?;
+            reader.take_messages().await?;
+        }
+        Ok(reader)
+    }
+
+    /// Returns when all messages below the number `end` have arrived.
+    pub(super) async fn read_to(&mut self, end: u64) -> Result<(), Failure> {
+        while self.next < end {
+            self.wire.fill().await?;
+            self.take_messages().await?;
+        }
+        Ok(())
+    }
+
+    async fn take_messages(&mut self) -> Result<(), Failure> {
+        let (next, is_subscribed) = (&mut self.next, &mut self.is_subscribed);
+        self.wire.packets(|packet, output| {
+            if packet.kind() == kind::SUBACK && packet.granted(Version::V5) == Some(&[1][..]) {
+                *is_subscribed = true;
+                return Ok(());
+            }
+            let message = packet.publish(Version::V5).filter(|message| {
+                packet.kind() == kind::PUBLISH && message.payload.starts_with(&next.to_be_bytes())
+            });
+            let message = message.ok_or_else(|| unexpected(packet))?;
+            packet::acknowledge(kind::PUBACK, message.id.to_be_bytes(), output);
+            *next += 1;
+            Ok(())
+        })?;
+        self.wire.flush().await
+    }
+}

@@ -1,0 +1,111 @@
+//! Stores messages in JetStream. It speaks as much of the text protocol of NATS as a publisher needs.
+
+use std::io::Write;
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+
+use super::flow::{Publisher, Wire};
+use super::{Meter, SMALL, TwoFigures};
+use crate::suite::Failure;
+use crate::suite::broker::Running;
+
+/// The stream and its subject. The name is as long as the topics that RaftMQ gets.
+const NAME: &str = "small-0";
+/// The subject of all replies.
+const INBOX: &str = "r";
+
+/// Stores `count` small messages in a new stream that has a replica on each server.
+pub(super) async fn store(running: &mut Running, count: u64) -> Result<TwoFigures, Failure> {
+    let servers = running.mqtt();
+    let stream =
+        json!({"name": NAME, "subjects": [NAME], "storage": "file", "num_replicas": servers.len()});
+    let stream = stream.to_string();
+    running
+        .until(async || request(servers[0], "CREATE", &stream).await)
+        .await?;
+    let leader = running
+        .until(async || leader_with(servers[0], 0).await)
+        .await?;
+    let leader = *servers.get(leader).ok_or("an unknown server leads")?;
+    let mut publisher = Publisher::nats(leader, NAME, SMALL).await?;
+    let meter = Meter::start(running)?;
+    publisher.publish(count).await?;
+    running
+        .until(async || leader_with(leader, count).await)
+        .await?;
+    meter.rates(count)
+}
+
+/// The index of the stream's leader, if the stream has `count` messages and no replica lags.
+async fn leader_with(server: SocketAddr, count: u64) -> Result<usize, Failure> {
+    let info = request(server, "INFO", "").await?;
+    let is_current = |replica: &Value| replica["current"] == true && replica["lag"].is_null();
+    let replicas = info["cluster"]["replicas"].as_array();
+    let is_stored = info["state"]["messages"] == count
+        && replicas.is_some_and(|replicas| replicas.iter().all(is_current));
+    let leader = info["cluster"]["leader"].as_str().filter(|_| is_stored);
+    let missing = || format!("JetStream does not have {count} messages on all servers: {info}");
+    Ok(leader.ok_or_else(missing)?.parse()?)
+}
+
+/// Calls the API of JetStream for the stream.
+async fn request(server: SocketAddr, verb: &str, body: &str) -> Result<Value, Failure> {
+    let mut wire = connect(server).await?;
+    let subject = format!("$JS.API.STREAM.{verb}.{NAME}");
+    publish(&subject, body.as_bytes(), &mut wire.output);
+    let mut answer = Value::Null;
+    while answer.is_null() {
+        wire.flush().await?;
+        wire.fill().await?;
+        replies(&mut wire, |reply| {
+            answer = serde_json::from_slice(reply)?;
+            Ok(())
+        })?;
+    }
+    match answer.get("error") {
+        Some(error) => Err(format!("{subject}: {error}").into()),
+        None => Ok(answer),
+    }
+}
+
+pub(super) async fn connect(server: SocketAddr) -> Result<Wire, Failure> {
+    let mut wire = Wire::open(server).await?;
+    wire.output = format!("CONNECT {{\"verbose\":false}}\r\nSUB {INBOX} 1\r\n").into();
+    wire.flush().await?;
+    Ok(wire)
+}
+
+/// Appends a message that asks for a reply.
+pub(super) fn publish(subject: &str, payload: &[u8], output: &mut Vec<u8>) {
+    let _ = write!(output, "PUB {subject} {INBOX} {}\r\n", payload.len());
+    output.extend_from_slice(payload);
+    output.extend_from_slice(b"\r\n");
+}
+
+/// Passes each complete reply of the input to `handle`. Replies are JSON objects on one line, below their `MSG` line.
+pub(super) fn replies(
+    wire: &mut Wire,
+    mut handle: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let end = wire.input.iter().rposition(|byte| *byte == b'\n');
+    let end = end.map_or(0, |last| last + 1);
+    for line in wire.input[..end].split(|byte| *byte == b'\n') {
+        match line {
+            [b'{', ..] => handle(line)?,
+            b"PING\r" => wire.output.extend_from_slice(b"PONG\r\n"),
+            [b'-', ..] => return Err(format!("nats-server: {}", line.escape_ascii()).into()),
+            _ => {}
+        }
+    }
+    wire.input.drain(..end);
+    Ok(())
+}
+
+/// A refusal begins with the field `error`.
+pub(super) fn check_acknowledgement(reply: &[u8]) -> Result<(), Failure> {
+    match reply.starts_with(b"{\"stream\"") {
+        true => Ok(()),
+        false => Err(format!("JetStream refused a message: {}", reply.escape_ascii()).into()),
+    }
+}
