@@ -18,7 +18,7 @@ use super::{Environment, Refusal};
 pub(super) use nodes::without_the_word_node;
 use raftmq_api::SessionExpiry;
 use raftmq_api::client::{Address, Client, ClientError};
-use raftmq_tools::ctl::{AccountOrder, Command, Consent, Detail, Format, Parameters, Plan};
+use raftmq_tools::ctl::{AccountOrder, Command, Consent, Detail, Format, Parameters, Plan, StreamCommand};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:6060";
 /// Environment variables that can replace flags. They are not node settings.
@@ -104,6 +104,9 @@ enum CtlCommand {
     },
     /// Remove a subscription of a client, also while it is offline
     Unsubscribe(cleanup::SubscriptionArgs),
+    /// Add, list, change and read streams: the history of topics on disk
+    #[command(subcommand, alias = "streams")]
+    Stream(StreamCommand),
     #[command(flatten)]
     Accounts(AccountOrder),
     /// List the bans
@@ -239,6 +242,7 @@ impl CtlCommand {
             Self::Purge(command) => command.command(),
             Self::Subscribe { subscription, qos } => subscription.command(Some(qos)),
             Self::Unsubscribe(subscription) => subscription.command(None),
+            Self::Stream(command) => Command::Stream(Box::new(command)),
             Self::Accounts(order) => Command::Accounts(Box::new(order)),
             Self::Bans(list) => list.bans(),
             Self::Ban(args) => args.command(),

@@ -134,6 +134,16 @@ fn publish_arguments_become_a_publication() {
 }
 
 #[test]
+fn a_start_in_the_past_is_not_taken_for_an_option() {
+    for (apart, joined) in [
+        ("stream read s --from -2h --until -1h", "stream read s --from=-2h --until=-1h"),
+        ("stream seek s --group g --to -2h", "stream seek s --group g --to=-2h"),
+    ] {
+        assert_eq!(command(apart), command(joined));
+    }
+}
+
+#[test]
 fn wrong_usage_is_refused() {
     for arguments in [
         "",
@@ -145,6 +155,14 @@ fn wrong_usage_is_refused() {
         "top --interval 0",
         "clients --limit 1 --all",
         "clients --connected maybe",
+        "stream add s",
+        "stream add s --topic a/#/b",
+        "stream add s --topic a --max-age 7",
+        "stream change s",
+        "stream read s --from yesterday",
+        "stream read s --follow --until 5",
+        "stream seek s --to earliest",
+        "stream forget s --group g --client c",
     ] {
         let refused = plan(arguments, &[]);
         assert!(

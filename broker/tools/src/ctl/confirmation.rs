@@ -8,6 +8,23 @@ use super::{
 };
 use serde_json::Value;
 
+/// Whether a command asks before it changes something.
+#[derive(Debug, PartialEq, clap::Args)]
+pub struct Yes {
+    /// Do not ask for confirmation. Without a terminal there is no question
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Yes {
+    pub(super) fn asks(&self) -> bool {
+        is_sought(match self.yes {
+            true => Consent::Given,
+            false => Consent::Asked,
+        })
+    }
+}
+
 /// The expected effect of a change, and the confirmation prompt.
 pub struct Forecast {
     pub sentences: Vec<String>,

@@ -5,6 +5,7 @@ use super::{
     confirmation::{self, Forecast},
     output::{Page, count, generic::cell, name, nodes, print},
     request::{Server, Verb, json},
+    streams,
 };
 use raftmq_api::client::Reply;
 use serde_json::{Value, json as object};
@@ -32,7 +33,7 @@ pub async fn join(
         (true, MemberWish::Change(_)) => MemberWish::Change(Consent::Given),
         _ => wish,
     };
-    let change = async || server.put(&path, &body).await;
+    let change = async || streams::with_copy_progress(server, node, server.put(&path, &body)).await;
     carry_out(server, &forecast, forecast_text, wish, change).await
 }
 

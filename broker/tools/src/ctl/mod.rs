@@ -6,6 +6,7 @@
 //! - `plan`: the commands. `choice`: the node to ask. `request`, `encoding`: one request and its response.
 //! - `output`: the terminal. `service`: whether the cluster serves. `confirmation`: confirmation before changes.
 //! - `accounts/`: users, groups, roles, tokens and their import, with their arguments.
+//! - `streams/`: the commands for streams, with their arguments. `event_source`: server-sent events.
 //! - Each other file has one command, or two related ones.
 
 mod accounts;
@@ -19,6 +20,7 @@ mod confirmation;
 mod doctor;
 mod drain;
 mod encoding;
+mod event_source;
 mod explain;
 mod failure;
 mod kick;
@@ -33,6 +35,7 @@ mod publish;
 mod request;
 mod routes;
 mod service;
+mod streams;
 mod tail;
 mod top;
 
@@ -42,6 +45,7 @@ pub use plan::{
     Ban, Banned, Command, Consent, Detail, DrainWish, Extent, Format, Frames, LogAction,
     MemberWish, Parameters, Plan, PluginAction, PluginOrder, Publication, Stored, Watch,
 };
+pub use streams::StreamCommand;
 
 use request::Server;
 use std::io;
@@ -55,7 +59,7 @@ pub fn run(plan: Plan) -> Result<(), Failure> {
         .enable_all()
         .build()?;
     let ended = runtime.block_on(async {
-        let server = Server::new(choice::choose(plan.clients).await?, plan.format);
+        let server = Server::choose(plan.clients, plan.format).await?;
         service::warn_of_outage(&server, &plan.command).await?;
         perform(&server, plan.command).await
     });
@@ -75,6 +79,7 @@ fn unless_reader_left(failure: Failure) -> Result<(), Failure> {
 async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
     match command {
         Command::Accounts(order) => Box::pin(accounts::perform(server, *order)).await,
+        Command::Stream(command) => Box::pin(streams::perform(server, *command)).await,
         Command::Export(file) => backup::export(server, &file).await,
         Command::Import(file, expiry) => backup::import(server, &file, expiry).await,
         Command::Nodes => nodes::nodes(server).await,

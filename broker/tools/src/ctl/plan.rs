@@ -103,6 +103,8 @@ pub enum Command {
     },
     /// Shows or changes users, groups, roles or tokens.
     Accounts(Box<super::AccountOrder>),
+    /// Shows, changes or reads streams.
+    Stream(Box<super::StreamCommand>),
     /// Lists the bans.
     Bans(Parameters, Extent),
     /// Bans a client, a user, an address or a network.

@@ -1,7 +1,7 @@
 //! HTTP requests to a node: errors with their remedy, warnings about incomplete responses, and pagination.
 
 use super::{
-    Extent, Failure, Format, Parameters,
+    Extent, Failure, Format, Parameters, choice,
     encoding::{pairs, query},
     missing_nodes,
     output::{json_line, print, printable, warn},
@@ -17,8 +17,11 @@ const IGNORED_PARAMETERS: &str = "x-ignored-parameters";
 const TOTAL_COUNT: &str = "x-total-count";
 
 /// The target node and the output format.
+#[derive(Clone)]
 pub struct Server {
     client: Client,
+    /// All nodes that `--url` names.
+    candidates: Vec<Client>,
     format: Format,
 }
 
@@ -31,8 +34,18 @@ pub enum Verb {
 }
 
 impl Server {
-    pub fn new(client: Client, format: Format) -> Server {
-        Server { client, format }
+    /// The first of the nodes that is ready, or else the first that answers.
+    pub async fn choose(candidates: Vec<Client>, format: Format) -> Result<Server, Failure> {
+        Ok(Server {
+            client: choice::choose(candidates.clone()).await?,
+            candidates,
+            format,
+        })
+    }
+
+    /// Chooses among the same nodes again, after this one has failed.
+    pub async fn choose_again(&self) -> Result<Server, Failure> {
+        Server::choose(self.candidates.clone(), self.format).await
     }
 
     pub fn format(&self) -> Format {
@@ -47,6 +60,11 @@ impl Server {
     /// GET of a path outside of `/api/v1`, whatever its status. Needs no token.
     pub async fn probe(&self, path: &str) -> Result<Reply, Failure> {
         Ok(self.client.get(path).await?)
+    }
+
+    /// GET of a path below `/api/v1`, whatever its status.
+    pub async fn try_get(&self, path: &str) -> Result<Reply, Failure> {
+        self.probe(&format!("{BASE}{path}")).await
     }
 
     /// GET, DELETE or PUT without a body, of a path below `/api/v1`.
@@ -140,7 +158,8 @@ impl Server {
         }
     }
 
-    fn refusal(&self, reply: &Reply) -> Failure {
+    /// Explains an answer whose status is not a success.
+    pub fn refusal(&self, reply: &Reply) -> Failure {
         let location = reply.header("location");
         match (reply.status, self.client.has_token()) {
             (401, false) => Failure::Refused(TOKEN_MISSING.to_owned()),

@@ -4,6 +4,7 @@ use super::{
     Failure, Format, Parameters,
     clients::time,
     encoding::{pairs, query},
+    event_source::EventSource,
     missing_nodes::reason,
     output::{generic::cell, json, note, print, printable, warn},
     request::Server,
@@ -18,15 +19,11 @@ const EVENT_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub async fn follow(server: &Server, parameters: &Parameters) -> Result<(), Failure> {
     let path = format!("/tail{}", query(pairs(parameters)));
     let mut incoming = server.follow(&path).await?;
-    let mut lines = Lines::default();
+    let mut events = EventSource::new(EVENT_BYTES_MAX);
     let mut silent = Silent::default();
     while let Some(chunk) = incoming.chunk().await? {
-        lines.waiting.extend_from_slice(&chunk);
-        while let Some(data) = lines.next_data() {
-            tell(server.format(), &data, &mut silent)?;
-        }
-        if lines.waiting.len() > EVENT_BYTES_MAX {
-            return Err(Failure::Unreadable("an event is too long".to_owned()));
+        for event in events.feed(&chunk)? {
+            tell(server.format(), &event.data, &mut silent)?;
         }
     }
     Err(Failure::Refused(format!(
@@ -92,43 +89,10 @@ fn line(event: &Value) -> String {
     printable(&text)
 }
 
-/// The `data` lines of an event stream (WHATWG HTML §9.2.6). This server writes one for each event.
-#[derive(Default)]
-struct Lines {
-    waiting: Vec<u8>,
-}
-
-impl Lines {
-    fn next_data(&mut self) -> Option<String> {
-        while let Some(end) = self.waiting.iter().position(|byte| *byte == b'\n') {
-            let line: Vec<u8> = self.waiting.drain(..=end).collect();
-            let line = String::from_utf8_lossy(&line);
-            if let Some(data) = line.strip_prefix("data:") {
-                return Some(data.trim().to_owned());
-            }
-        }
-        None
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn events_are_parsed_wherever_the_stream_is_split() {
-        let stream = b": nothing happened\n\nevent: a\ndata: {\"x\":1}\n\nevent: b\ndata: 2\n\n";
-        for cut in 0..stream.len() {
-            let mut lines = Lines::default();
-            let mut found = Vec::new();
-            for part in [&stream[..cut], &stream[cut..]] {
-                lines.waiting.extend_from_slice(part);
-                found.extend(std::iter::from_fn(|| lines.next_data()));
-            }
-            assert_eq!(found, ["{\"x\":1}", "2"], "cut at {cut}");
-        }
-    }
 
     #[test]
     fn the_loss_and_return_of_a_node_are_reported() {

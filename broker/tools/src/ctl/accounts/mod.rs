@@ -8,10 +8,10 @@ mod tokens;
 mod users;
 
 use super::{
-    Consent, Extent, Failure, Format, Parameters,
-    confirmation::{self, Forecast},
+    Extent, Failure, Format, Parameters,
+    confirmation::{self, Forecast, Yes},
     encoding::segment,
-    output::{generic::cell, json_line, name, note, print, printable},
+    output::{facts, generic::cell, json_line, name, note, print},
     request::{Server, Verb},
 };
 use clap::{Args, Subcommand};
@@ -73,23 +73,6 @@ impl Listing {
         };
         let rows = server.rows(path, &conditions, extent).await?;
         server.show_rows(rows, table)
-    }
-}
-
-/// Whether a command asks before it changes something.
-#[derive(Debug, PartialEq, Args)]
-pub struct Yes {
-    /// Do not ask for confirmation. Without a terminal there is no question
-    #[arg(short, long)]
-    yes: bool,
-}
-
-impl Yes {
-    fn asks(&self) -> bool {
-        confirmation::is_sought(match self.yes {
-            true => Consent::Given,
-            false => Consent::Asked,
-        })
     }
 }
 
@@ -265,15 +248,6 @@ fn changes(object: Value) -> Result<Value, Failure> {
     Some(given(object))
         .filter(|body| *body != json!({}))
         .ok_or_else(|| Failure::refused("nothing to change: --help lists the options"))
-}
-
-/// One line for each fact that has a value.
-fn facts(lines: &[(&str, String)]) -> String {
-    let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let lines = lines.iter().filter(|(_, value)| !value.is_empty());
-    lines
-        .map(|(name, value)| format!("{name:width$}  {}\n", printable(value)))
-        .collect()
 }
 
 #[cfg(test)]

@@ -33,6 +33,15 @@ pub fn note(text: &str) {
     eprintln!("raftmq: {}", printable(text));
 }
 
+/// One line for each fact that has a value.
+pub fn facts(lines: &[(&str, String)]) -> String {
+    let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    let lines = lines.iter().filter(|(_, value)| !value.is_empty());
+    lines
+        .map(|(name, value)| format!("{name:width$}  {}\n", printable(value)))
+        .collect()
+}
+
 /// `1 client`, `2 clients`.
 pub fn count(number: u64, one: &str, many: &str) -> String {
     match number {

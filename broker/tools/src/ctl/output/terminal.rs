@@ -3,6 +3,7 @@
 use super::{super::Failure, print};
 use rustix::termios::{isatty, tcgetwinsize};
 use std::io;
+use tokio::io::{Interest, unix::AsyncFd};
 
 /// Width of standard output, or `None` if it is not a terminal.
 pub fn columns() -> Option<usize> {
@@ -20,6 +21,17 @@ pub fn has_colours() -> bool {
 /// Whether a person can answer a prompt. Scripts that redirect standard input or output are never prompted.
 pub fn is_interactive() -> bool {
     isatty(io::stdin()) && isatty(io::stdout())
+}
+
+/// Returns when standard output is a pipe whose reader has left. Without it, only the next write would notice.
+pub async fn output_closed() {
+    // A file cannot be watched, and has no reader that could leave.
+    if let Ok(output) = AsyncFd::with_interest(io::stdout(), Interest::ERROR)
+        && output.ready(Interest::ERROR).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
 }
 
 /// Asks a question. Every answer but "y" or "yes" means no.

@@ -1,0 +1,143 @@
+//! `stream`: the commands for streams. Each file has the arguments of its commands, and runs them.
+
+mod copying;
+mod definition;
+mod measures;
+mod read;
+mod readers;
+mod status;
+
+pub(super) use copying::with_copy_progress;
+
+use super::{Failure, encoding::segment, request::Server};
+use clap::{Args, Subcommand};
+use raftmq_mqtt::{stream_filter::Start, topic};
+use serde::Deserialize;
+use serde_json::Value;
+
+const STREAMS: &str = "/streams";
+/// Asks for an answer that includes every acknowledged change. It needs a leader.
+const FRESH: &str = "?_consistency=leader";
+
+/// The commands for streams.
+#[derive(Debug, PartialEq, Subcommand)]
+pub enum StreamCommand {
+    /// Add a stream. From now on it keeps every message that matches one of its filters
+    #[command(
+        alias = "create",
+        after_help = "Every node keeps the whole stream on its disk.\n\nExamples:\n  \
+        raftmq ctl stream add telemetry --topic 'sensors/#' --max-age 7d --max-bytes 50GiB\n  \
+        raftmq ctl stream add orders --topic 'shop/+/order' --max-age none --when-full refuse"
+    )]
+    Add(definition::Add),
+    /// List the streams with their size and age
+    List,
+    /// Show the limits, size, age and readers of a stream
+    Show(One),
+    /// Change the filters or limits of a stream. Lower limits drop messages at once
+    #[command(
+        alias = "set",
+        after_help = "Example:\n  raftmq ctl stream change telemetry --max-age 36h --max-bytes 10GiB"
+    )]
+    Change(definition::Change),
+    /// Delete all messages of a stream. The stream and its readers stay
+    #[command(alias = "purge")]
+    Empty(definition::Removal),
+    /// Delete a stream with its messages and the positions of its readers
+    #[command(alias = "remove")]
+    Delete(definition::Removal),
+    /// List the persistent sessions and the groups that read a stream, with their lag
+    Readers(One),
+    /// Move a reader to another message, or add a group
+    #[command(after_help = "Examples:\n  \
+        raftmq ctl stream seek telemetry --group workers --to earliest\n  \
+        raftmq ctl stream seek telemetry --client archiver --to -2h")]
+    Seek(readers::Seek),
+    /// Remove the position of a reader
+    #[command(after_help = "Example:\n  raftmq ctl stream forget telemetry --group workers")]
+    Forget(readers::Forget),
+    /// Print messages as JSON, one on each line
+    #[command(after_help = "Warnings, such as of messages that the stream has dropped, go to standard error.\n\n\
+        Examples:\n  \
+        raftmq ctl stream read telemetry --from -2h --topic 'sensors/+/temperature'\n  \
+        raftmq ctl stream read telemetry --from 1000 --limit 10\n  \
+        raftmq ctl stream read telemetry --from latest --follow")]
+    Read(read::Read),
+}
+
+/// One stream.
+#[derive(Debug, PartialEq, Args)]
+pub struct One {
+    /// Name of the stream
+    name: String,
+}
+
+pub(super) async fn perform(server: &Server, command: StreamCommand) -> Result<(), Failure> {
+    match command {
+        StreamCommand::Add(add) => add.run(server).await,
+        StreamCommand::List => status::list(server).await,
+        StreamCommand::Show(one) => status::show(server, &one.name).await,
+        StreamCommand::Change(change) => change.run(server).await,
+        StreamCommand::Empty(removal) => removal.empty(server).await,
+        StreamCommand::Delete(removal) => removal.delete(server).await,
+        StreamCommand::Readers(one) => readers::list(server, &one.name).await,
+        StreamCommand::Seek(seek) => seek.run(server).await,
+        StreamCommand::Forget(forget) => forget.run(server).await,
+        StreamCommand::Read(read) => read.run(server).await,
+    }
+}
+
+/// A list of the API.
+#[derive(Deserialize)]
+struct Items<T> {
+    items: Vec<T>,
+}
+
+fn path(name: &str) -> String {
+    format!("{STREAMS}/{}", segment(name))
+}
+
+fn typed<'a, T: Deserialize<'a>>(answer: &'a Value) -> Result<T, Failure> {
+    T::deserialize(answer).map_err(|error| Failure::Unreadable(error.to_string()))
+}
+
+fn filter(text: &str) -> Result<String, String> {
+    topic::validate_filter(text).map_err(|error| error.to_string())?;
+    Ok(text.to_owned())
+}
+
+/// Checks a place in a stream. The node resolves it, by its own clock.
+fn place(text: &str) -> Result<String, String> {
+    if Start::parse(text).is_ok() {
+        return Ok(text.to_owned());
+    }
+    let guesses = [format!("-{text}"), format!("{text}Z"), format!("{text}T00:00:00Z")];
+    Err(match guesses.iter().find(|guess| Start::parse(guess).is_ok()) {
+        Some(ago) if ago.starts_with('-') => format!("a time in the past has a minus sign: {ago}"),
+        Some(time) => format!("a date needs a time and a zone, such as {time} for UTC"),
+        None => "write earliest, latest, a sequence number, a time such as 2026-12-24T18:00:00Z, or a time ago such \
+                 as -90m, -2h or -7d"
+            .to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_that_is_almost_right_is_refused_with_its_correction() {
+        for good in ["earliest", "17", "-2h", "2026-12-24T18:00:00+01:00"] {
+            assert_eq!(place(good).as_deref(), Ok(good));
+        }
+        for (wrong, hint) in [
+            ("2h", "minus sign: -2h"),
+            ("2026-12-24", "2026-12-24T00:00:00Z"),
+            ("2026-12-24T18:00:00", "2026-12-24T18:00:00Z"),
+            ("yesterday", "write earliest"),
+        ] {
+            let why = place(wrong).expect_err(wrong);
+            assert!(why.contains(hint), "{wrong}: {why}");
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! `stream readers`, `seek` and `forget`: the readers whose positions the cluster keeps.
+
+use super::{FRESH, Items, measures::shown_age, path, place, typed};
+use crate::ctl::{
+    Failure,
+    confirmation::{self, Forecast, Yes},
+    encoding::query,
+    output::{count, list as listed, name, table::Table, warn},
+    request::{Server, Verb},
+};
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json as object};
+
+/// A reader, as the API shows it.
+#[derive(Deserialize)]
+pub struct Reader {
+    kind: String,
+    name: String,
+    filter: String,
+    position: u64,
+    lag: u64,
+    lag_seconds: u64,
+    missed: u64,
+    in_flight: u64,
+    connected: bool,
+    at_risk: bool,
+}
+
+impl Reader {
+    fn state(&self) -> String {
+        let lag = count(self.lag, "message", "messages");
+        format!("It is at number {}, {lag} behind the end.", self.position)
+    }
+}
+
+fn readers_path(stream: &str) -> String {
+    format!("{}/readers", path(stream))
+}
+
+/// The server's answer, and the readers in it. Without a limit, the node sends as many as its settings allow.
+pub async fn slowest(server: &Server, stream: &str, limit: Option<u32>) -> Result<(Value, Vec<Reader>), Failure> {
+    let limit = limit.map(|limit| format!("?limit={limit}")).unwrap_or_default();
+    let answer = server.get(&(readers_path(stream) + &limit)).await?;
+    let readers = typed::<Items<Reader>>(&answer)?.items;
+    if answer["has_more"] == true {
+        warn(&format!("these are the {} slowest of {} readers", readers.len(), answer["count"]));
+    }
+    Ok((answer, readers))
+}
+
+pub async fn list(server: &Server, stream: &str) -> Result<(), Failure> {
+    let (answer, readers) = slowest(server, stream, None).await?;
+    server.show(&answer, |_| table(&readers))
+}
+
+pub fn table(readers: &[Reader]) -> String {
+    let heading = ["kind", "name", "state", "position", "lag", "behind", "in flight", "missed", "filter"];
+    let mut table = Table::new(heading).of_names();
+    for reader in readers {
+        let state = if reader.connected { "connected" } else { "offline" };
+        let risk = if reader.at_risk { ", at risk" } else { "" };
+        table.row(vec![
+            reader.kind.clone(),
+            reader.name.clone(),
+            format!("{state}{risk}"),
+            reader.position.to_string(),
+            reader.lag.to_string(),
+            shown_age(reader.lag_seconds),
+            reader.in_flight.to_string(),
+            reader.missed.to_string(),
+            reader.filter.clone(),
+        ]);
+    }
+    table.render()
+}
+
+/// A group or a persistent session.
+#[derive(Debug, PartialEq, Args)]
+#[group(required = true, multiple = false)]
+struct Owner {
+    /// The share group with this name
+    #[arg(long, value_name = "GROUP")]
+    group: Option<String>,
+    /// The persistent session of this client
+    #[arg(long, value_name = "CLIENTID")]
+    client: Option<String>,
+}
+
+/// One reader of one stream.
+#[derive(Debug, PartialEq, Args)]
+struct Choice {
+    /// Name of the stream
+    #[arg(value_name = "NAME")]
+    stream: String,
+    #[command(flatten)]
+    owner: Owner,
+    /// The reader's filter as 'stream readers' prints it, if the group or client has several
+    #[arg(long, value_name = "FILTER")]
+    filter: Option<String>,
+}
+
+impl Choice {
+    /// The API's kind and name.
+    fn key(&self) -> (&'static str, &str) {
+        match &self.owner.group {
+            Some(group) => ("group", group),
+            None => ("session", self.owner.client.as_deref().unwrap_or_default()),
+        }
+    }
+
+    /// `group workers`, `client archiver`.
+    fn title(&self) -> String {
+        match self.key() {
+            ("group", group) => format!("group {}", name(group)),
+            (_, client) => format!("client {}", name(client)),
+        }
+    }
+
+    /// The reader, and whether the node has listed all readers.
+    async fn find(&self, server: &Server) -> Result<(Option<Reader>, bool), Failure> {
+        let answer = server.get(&(readers_path(&self.stream) + FRESH)).await?;
+        let found = self.among(typed::<Items<Reader>>(&answer)?.items)?;
+        Ok((found, answer["has_more"] != true))
+    }
+
+    /// The reader that the command line means, if there is one.
+    fn among(&self, mut readers: Vec<Reader>) -> Result<Option<Reader>, Failure> {
+        readers.retain(|reader| (&*reader.kind, &*reader.name) == self.key());
+        readers.retain(|reader| self.filter.as_ref().is_none_or(|filter| *filter == reader.filter));
+        if readers.len() < 2 {
+            return Ok(readers.pop());
+        }
+        let filters: Vec<_> = readers.iter().map(|reader| format!("'{}'", reader.filter)).collect();
+        let (title, filters) = (self.title(), listed(&filters));
+        Err(Failure::refused(&format!("{title} reads with the filters {filters}: choose one with --filter")))
+    }
+
+    /// The filter that names the reader in a request.
+    fn filter<'a>(&'a self, found: Option<&'a Reader>) -> Option<&'a str> {
+        found.map(|reader| &*reader.filter).or(self.filter.as_deref())
+    }
+}
+
+/// A reader and its new position.
+#[derive(Debug, PartialEq, Args)]
+pub struct Seek {
+    #[command(flatten)]
+    reader: Choice,
+    /// Its next message: earliest, latest, a sequence number, an RFC 3339 time, or a time ago such as -2h
+    #[arg(long, alias = "from", value_name = "START", value_parser = place, allow_hyphen_values = true)]
+    to: String,
+    #[command(flatten)]
+    consent: Yes,
+}
+
+impl Seek {
+    pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let (choice, title) = (&self.reader, self.reader.title());
+        let (found, is_complete) = choice.find(server).await?;
+        let is_new = found.is_none() && is_complete;
+        if self.consent.asks() && !is_new {
+            let effect = format!("The reader skips or repeats the messages between its position and {}.", self.to);
+            confirmation::ask(&Forecast {
+                sentences: [effect].into_iter().chain(found.as_ref().map(Reader::state)).collect(),
+                question: format!("Move {title}?"),
+            })?;
+        }
+        let (kind, name) = choice.key();
+        let body = object!({"kind": kind, "name": name, "filter": choice.filter(found.as_ref()), "from": self.to});
+        let reply = server.put(&readers_path(&choice.stream), &body).await?;
+        let verb = if is_new { "Added" } else { "Moved" };
+        server.show_text(&reply, &format!("{verb} {title}. It reads from {}.", self.to))
+    }
+}
+
+/// The reader to remove.
+#[derive(Debug, PartialEq, Args)]
+pub struct Forget {
+    #[command(flatten)]
+    reader: Choice,
+    #[command(flatten)]
+    consent: Yes,
+}
+
+impl Forget {
+    pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let (choice, title) = (&self.reader, self.reader.title());
+        let (found, is_complete) = choice.find(server).await?;
+        if self.consent.asks() && (found.is_some() || !is_complete) {
+            let effect = "The reader loses its position.".to_owned();
+            confirmation::ask(&Forecast {
+                sentences: [effect].into_iter().chain(found.as_ref().map(Reader::state)).collect(),
+                question: format!("Forget {title}?"),
+            })?;
+        }
+        let (kind, name) = choice.key();
+        let filter = choice.filter(found.as_ref()).map(|filter| ("filter", filter));
+        let query = query([("kind", kind), ("name", name)].into_iter().chain(filter));
+        let path = readers_path(&choice.stream) + &query;
+        let reply = server.ask(Verb::Delete, &path).await?;
+        server.show_text(&reply, &format!("Removed the position of {title}."))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(group: &str, filter: Option<&str>) -> Result<Option<String>, String> {
+        let reader = |(kind, name, filter): (&str, &str, &str)| {
+            let answer = object!({
+                "kind": kind, "name": name, "filter": filter, "position": 1, "lag": 0, "lag_seconds": 0,
+                "missed": 0, "in_flight": 0,
+                "connected": false, "at_risk": false,
+            });
+            typed::<Reader>(&answer).expect("a reader")
+        };
+        let readers = [("group", "one", "a/#"), ("session", "one", "x"), ("group", "two", ""), ("group", "two", "b")];
+        let choice = Choice {
+            stream: "s".to_owned(),
+            owner: Owner { group: Some(group.to_owned()), client: None },
+            filter: filter.map(str::to_owned),
+        };
+        let found = choice.among(readers.map(reader).into());
+        Ok(found.map_err(|failure| failure.to_string())?.map(|reader| reader.filter))
+    }
+
+    #[test]
+    fn the_filter_is_needed_only_to_choose_among_several_readers() {
+        assert_eq!(chosen("one", None), Ok(Some("a/#".to_owned())));
+        assert_eq!(chosen("two", Some("")), Ok(Some(String::new())));
+        assert_eq!(chosen("three", None), Ok(None));
+        let why = chosen("two", None).expect_err("two readers");
+        assert!(why.contains("'' and 'b': choose one with --filter"), "{why}");
+    }
+}
