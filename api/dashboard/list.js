@@ -12,7 +12,7 @@ const PAGE_ROWS = 50;
 
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {Record<string, any>} Values The parameters of a search. */
-/** @typedef {{ rows: any[], next: any, total: number | null, unreachable: number[] }} Page `next`: where the next page begins, or `null`. */
+/** @typedef {{ rows: any[], next: any, total: number | null, unreachable: number[], gap?: number }} Page `next`: where the next page begins, or `null`. */
 /** @typedef {(values: Values, place: any) => Promise<Page>} Read */
 
 /**
@@ -46,7 +46,7 @@ export class List {
    * @param {string} list.label
    * @param {Read} list.read
    * @param {(page: Page, remark: import("./table.js").Remark | null) => Child} list.draw
-   * @param {(isFiltered: boolean) => Child} list.empty The content of an empty list.
+   * @param {(isFiltered: boolean, page: Page) => Child} list.empty The content of an empty list.
    * @param {string} [list.lost] Describes the data that is missing while a node does not answer.
    */
   constructor({ label, read, draw, empty, lost = "Some rows can be missing." }) {
@@ -120,7 +120,7 @@ export class List {
   async content() {
     try {
       const page = await this.read(this.values, this.places.at(-1));
-      if (!page.rows.length && this.places.length > 1) {
+      if (!page.rows.length && page.next === null && this.places.length > 1) {
         // The last row of this page is gone.
         this.places.pop();
         return await this.content();
@@ -135,7 +135,7 @@ export class List {
   rows(page) {
     if (page.rows.length) return this.draw(page, this.remark);
     const isFiltered = Object.entries(this.values).some(([name, value]) => value && name !== "_sort");
-    return [this.remark && h("p", { class: "said notice idle", tabindex: "-1" }, this.remark.text), h("div", { class: "panel empty" }, this.empty(isFiltered))];
+    return [this.remark && h("p", { class: "said notice idle", tabindex: "-1" }, this.remark.text), h("div", { class: "panel empty" }, this.empty(isFiltered, page))];
   }
 
   /** @param {Page} page */

@@ -24,6 +24,7 @@ import * as rates from "./rates.js";
 import * as retained from "./retained.js";
 import * as roles from "./roles.js";
 import * as routes from "./routes.js";
+import * as streams from "./streams.js";
 import * as subscriptions from "./subscriptions.js";
 import * as tokens from "./tokens.js";
 import * as users from "./users.js";
@@ -44,6 +45,7 @@ const VIEWS = new Map([
   ["publish", { title: "Publish", open: publish.open }],
   ["retained", { title: "Retained", open: retained.open }],
   ["delayed", { title: "Delayed", open: delayed.open }],
+  ["streams", { title: "Streams", open: streams.open }],
   ["users", { title: "Users", open: users.open }],
   ["groups", { title: "Groups", open: groups.open }],
   ["roles", { title: "Roles", open: roles.open }],

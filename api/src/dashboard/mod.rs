@@ -51,7 +51,7 @@ macro_rules! files {
 }
 
 /// All files; the first is the page itself.
-const FILES: [File; 52] = files![
+const FILES: [File; 56] = files![
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "content.css": "text/css; charset=utf-8",
@@ -98,6 +98,10 @@ const FILES: [File; 52] = files![
     "search.js": JAVASCRIPT,
     "service.js": JAVASCRIPT,
     "stream.js": JAVASCRIPT,
+    "stream_forms.js": JAVASCRIPT,
+    "stream_messages.js": JAVASCRIPT,
+    "stream_readers.js": JAVASCRIPT,
+    "streams.js": JAVASCRIPT,
     "subscribe.js": JAVASCRIPT,
     "subscriptions.js": JAVASCRIPT,
     "table.js": JAVASCRIPT,

@@ -48,7 +48,13 @@ mod tests {
             let Ok(Job::Print(text)) = parse(words, Vec::new()) else {
                 panic!("{shell}");
             };
-            for word in ["doctor", "min-queue", "print-default", "unrequire", "when-full"] {
+            for word in [
+                "doctor",
+                "min-queue",
+                "print-default",
+                "unrequire",
+                "when-full",
+            ] {
                 assert!(text.contains(word), "{shell}: {word}");
             }
         }

@@ -8,6 +8,7 @@ mod buttons;
 mod cleanup;
 mod non_member;
 mod outage;
+mod streams;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -18,7 +18,9 @@ use super::{Environment, Refusal};
 pub(super) use nodes::without_the_word_node;
 use raftmq_api::SessionExpiry;
 use raftmq_api::client::{Address, Client, ClientError};
-use raftmq_tools::ctl::{AccountOrder, Command, Consent, Detail, Format, Parameters, Plan, StreamCommand};
+use raftmq_tools::ctl::{
+    AccountOrder, Command, Consent, Detail, Format, Parameters, Plan, StreamCommand,
+};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:6060";
 /// Environment variables that can replace flags. They are not node settings.

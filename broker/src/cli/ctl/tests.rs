@@ -136,8 +136,14 @@ fn publish_arguments_become_a_publication() {
 #[test]
 fn a_start_in_the_past_is_not_taken_for_an_option() {
     for (apart, joined) in [
-        ("stream read s --from -2h --until -1h", "stream read s --from=-2h --until=-1h"),
-        ("stream seek s --group g --to -2h", "stream seek s --group g --to=-2h"),
+        (
+            "stream read s --from -2h --until -1h",
+            "stream read s --from=-2h --until=-1h",
+        ),
+        (
+            "stream seek s --group g --to -2h",
+            "stream seek s --group g --to=-2h",
+        ),
     ] {
         assert_eq!(command(apart), command(joined));
     }

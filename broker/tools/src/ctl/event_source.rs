@@ -67,7 +67,10 @@ mod tests {
             let mut source = EventSource::new(100);
             let mut found = source.feed(&stream[..cut]).expect("short lines");
             found.extend(source.feed(&stream[cut..]).expect("short lines"));
-            let found: Vec<_> = found.iter().map(|event| (&*event.name, &*event.data)).collect();
+            let found: Vec<_> = found
+                .iter()
+                .map(|event| (&*event.name, &*event.data))
+                .collect();
             assert_eq!(found, [("a", "{\"x\":1}"), ("", "2")], "cut at {cut}");
         }
     }

@@ -25,7 +25,10 @@ impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (done, total) = (shown_size(self.done_bytes), shown_size(self.total_bytes));
         let (node, share) = (self.node_id, percent(self.done_bytes, self.total_bytes));
-        write!(f, "Node {node} is copying the streams: {done} of {total} ({share} %).")
+        write!(
+            f,
+            "Node {node} is copying the streams: {done} of {total} ({share} %)."
+        )
     }
 }
 

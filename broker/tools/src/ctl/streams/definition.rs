@@ -87,25 +87,39 @@ impl Change {
             let sentences = self.losses(&Stream::get(server, &self.name).await?);
             let question = format!("Change stream {}?", name(&self.name));
             if !sentences.is_empty() {
-                confirmation::ask(&Forecast { sentences, question })?;
+                confirmation::ask(&Forecast {
+                    sentences,
+                    question,
+                })?;
             }
         }
-        let reply = server.put(&path(&self.name), &object!(self.settings)).await?;
+        let reply = server
+            .put(&path(&self.name), &object!(self.settings))
+            .await?;
         show_definition(server, "Changed", &reply)
     }
 
     /// A sentence for each change that costs messages.
     fn losses(&self, stream: &Stream) -> Vec<String> {
-        let Settings { topics, max_age_seconds, max_bytes, .. } = &self.settings;
+        let Settings {
+            topics,
+            max_age_seconds,
+            max_bytes,
+            ..
+        } = &self.settings;
         let mut sentences = Vec::new();
         if let Some(limit) = max_bytes.filter(|limit| *limit < stream.bytes) {
             let (content, limit) = (stream.content(), shown_size(limit));
-            sentences.push(format!("The stream holds {content}. It can lose the oldest ones, down to {limit}."));
+            sentences.push(format!(
+                "The stream holds {content}. It can lose the oldest ones, down to {limit}."
+            ));
         }
         let oldest = stream.age_seconds().unwrap_or(0);
         if let Some(limit) = max_age_seconds.filter(|limit| (1..oldest).contains(limit)) {
             let (oldest, limit) = (shown_age(oldest), shown_age(limit));
-            sentences.push(format!("The oldest message is {oldest} old. Those older than {limit} are dropped."));
+            sentences.push(format!(
+                "The oldest message is {oldest} old. Those older than {limit} are dropped."
+            ));
         }
         let is_left_out = |filter: &&String| !topics.is_empty() && !topics.contains(filter);
         let left_out: Vec<_> = stream.topics.iter().filter(is_left_out).collect();
@@ -129,7 +143,10 @@ fn show_definition(server: &Server, verb: &str, reply: &Reply) -> Result<(), Fai
     let (topics, size) = (list(&stream.topics), shown_size(stream.max_bytes));
     let sentences = [
         format!("{verb} stream {}.", name(&stream.name)),
-        format!("It keeps {topics} {age}. At {size} it {}.", stream.when_full()),
+        format!(
+            "It keeps {topics} {age}. At {size} it {}.",
+            stream.when_full()
+        ),
     ];
     server.show(&answer, |_| Page::of_terminal().sentences(&sentences))
 }
@@ -153,12 +170,18 @@ impl Removal {
     }
 
     pub(super) async fn delete(self, server: &Server) -> Result<(), Failure> {
-        self.confirm(server, "Delete", "lose their positions").await?;
+        self.confirm(server, "Delete", "lose their positions")
+            .await?;
         let reply = server.ask(Verb::Delete, &path(&self.name)).await?;
         server.show_text(&reply, &format!("Deleted stream {}.", name(&self.name)))
     }
 
-    async fn confirm(&self, server: &Server, verb: &str, effect_on_readers: &str) -> Result<(), Failure> {
+    async fn confirm(
+        &self,
+        server: &Server,
+        verb: &str,
+        effect_on_readers: &str,
+    ) -> Result<(), Failure> {
         if !self.consent.asks() {
             return Ok(());
         }
@@ -166,9 +189,14 @@ impl Removal {
         let mut sentences = vec![format!("All nodes delete {} for good.", stream.content())];
         if stream.readers > 0 {
             let readers = count(stream.readers, "reader", "readers");
-            sentences.push(format!("The stream has {readers}. Readers {effect_on_readers}."));
+            sentences.push(format!(
+                "The stream has {readers}. Readers {effect_on_readers}."
+            ));
         }
         let question = format!("{verb} stream {}?", name(&self.name));
-        confirmation::ask(&Forecast { sentences, question })
+        confirmation::ask(&Forecast {
+            sentences,
+            question,
+        })
     }
 }

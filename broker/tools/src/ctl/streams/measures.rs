@@ -1,7 +1,8 @@
 //! Sizes and ages, as people type and read them.
 
 const SIZE_FORMS: &str = "sizes are written as 500MB, 1.5GiB, 50g or 2TiB";
-const AGE_FORMS: &str = "ages are written as 90s, 30m, 36h, 7d, 2w, 1y or 1d12h; 'none' is no limit";
+const AGE_FORMS: &str =
+    "ages are written as 90s, 30m, 36h, 7d, 2w, 1y or 1d12h; 'none' is no limit";
 
 /// In seconds, from the longest to the shortest. The first name is the one to print.
 const AGE_UNITS: [(&[&str], u64); 6] = [
@@ -60,7 +61,9 @@ fn age_unit(unit: &str) -> Result<u64, String> {
     let found = AGE_UNITS.iter().find(|(names, _)| names.contains(&&*lower));
     match (unit, found) {
         // Six months that are taken for six minutes would drop the whole history.
-        ("M", _) => Err("'M' could be minutes or months: write 30m for minutes, or 30d for a month".to_owned()),
+        ("M", _) => Err(
+            "'M' could be minutes or months: write 30m for minutes, or 30d for a month".to_owned(),
+        ),
         (_, Some((_, seconds))) => Ok(*seconds),
         ("", None) => Err(format!("the unit is missing: {AGE_FORMS}")),
         (_, None) => Err(format!("'{unit}' is not a unit: {AGE_FORMS}")),
@@ -96,7 +99,9 @@ pub fn shown_size(bytes: u64) -> String {
 
 /// The largest unit of an age, from days down, and the next unit: `7d`, `1d12h`, `5m3s`.
 pub fn shown_age(seconds: u64) -> String {
-    let units = AGE_UNITS[2..].iter().skip_while(|(_, scale)| seconds.max(1) < *scale);
+    let units = AGE_UNITS[2..]
+        .iter()
+        .skip_while(|(_, scale)| seconds.max(1) < *scale);
     let (mut text, mut rest) = (String::new(), seconds);
     for (names, scale) in units.take(2) {
         if text.is_empty() || rest >= *scale {

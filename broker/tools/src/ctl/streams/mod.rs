@@ -57,11 +57,13 @@ pub enum StreamCommand {
     #[command(after_help = "Example:\n  raftmq ctl stream forget telemetry --group workers")]
     Forget(readers::Forget),
     /// Print messages as JSON, one on each line
-    #[command(after_help = "Warnings, such as of messages that the stream has dropped, go to standard error.\n\n\
+    #[command(
+        after_help = "Warnings, such as of messages that the stream has dropped, go to standard error.\n\n\
         Examples:\n  \
         raftmq ctl stream read telemetry --from -2h --topic 'sensors/+/temperature'\n  \
         raftmq ctl stream read telemetry --from 1000 --limit 10\n  \
-        raftmq ctl stream read telemetry --from latest --follow")]
+        raftmq ctl stream read telemetry --from latest --follow"
+    )]
     Read(read::Read),
 }
 
@@ -111,7 +113,11 @@ fn place(text: &str) -> Result<String, String> {
     if Start::parse(text).is_ok() {
         return Ok(text.to_owned());
     }
-    let guesses = [format!("-{text}"), format!("{text}Z"), format!("{text}T00:00:00Z")];
+    let guesses = [
+        format!("-{text}"),
+        format!("{text}Z"),
+        format!("{text}T00:00:00Z"),
+    ];
     Err(match guesses.iter().find(|guess| Start::parse(guess).is_ok()) {
         Some(ago) if ago.starts_with('-') => format!("a time in the past has a minus sign: {ago}"),
         Some(time) => format!("a date needs a time and a zone, such as {time} for UTC"),

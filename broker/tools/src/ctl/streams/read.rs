@@ -132,9 +132,9 @@ impl Reading {
         let last = self.stream.last_sequence;
         match (self.pages(last).await, self.next) {
             (Ok(()), _) => Ok(()),
-            (Err(Stop::ForNow(failure)), Some(next)) => {
-                Err(Failure::Refused(format!("{failure}\n'--from {next}' reads the rest.")))
-            }
+            (Err(Stop::ForNow(failure)), Some(next)) => Err(Failure::Refused(format!(
+                "{failure}\n'--from {next}' reads the rest."
+            ))),
             (Err(Stop::ForNow(failure) | Stop::ForGood(failure)), _) => Err(failure),
         }
     }
@@ -181,7 +181,11 @@ impl Reading {
             let reply = self.get(&self.address("messages", Some(&limit))).await?;
             let page: Page = parsed(&reply.body)?;
             report_gap(page.gap);
-            let lines: String = page.items.iter().map(|item| json(item.get()) + "\n").collect();
+            let lines: String = page
+                .items
+                .iter()
+                .map(|item| json(item.get()) + "\n")
+                .collect();
             print(&lines)?;
             self.next = Some(page.next);
             self.remaining = self.remaining.saturating_sub(page.items.len() as u64);
@@ -196,14 +200,18 @@ impl Reading {
         let lost = |what: &str| Stop::ForNow(Failure::Refused(format!("{url} {what}")));
         let opened = timeout(SILENCE_MAX, self.server.follow(&address)).await;
         // If the refusal is final, the next attempt gets it for the stream or for a page, too.
-        let mut incoming = opened.map_err(|_| lost("does not answer"))?.map_err(Stop::ForNow)?;
+        let mut incoming = opened
+            .map_err(|_| lost("does not answer"))?
+            .map_err(Stop::ForNow)?;
         if std::mem::take(&mut self.is_interrupted) {
             note(&format!("reading goes on at {url}"));
         }
         let mut source = EventSource::new(EVENT_BYTES_MAX);
         loop {
             let chunk = timeout(SILENCE_MAX, incoming.chunk()).await;
-            let chunk = chunk.map_err(|_| lost("does not answer"))?.map_err(Failure::from)?;
+            let chunk = chunk
+                .map_err(|_| lost("does not answer"))?
+                .map_err(Failure::from)?;
             let chunk = chunk.ok_or_else(|| lost("has ended the connection"))?;
             for event in source.feed(&chunk)? {
                 self.take(&event)?;
@@ -238,14 +246,18 @@ impl Reading {
 
     /// The path and query that read on from the current position.
     fn address(&self, resource: &str, limit: Option<&str>) -> String {
-        let from = self.next.map_or_else(|| self.wish.from.clone(), |next| next.to_string());
+        let from = self
+            .next
+            .map_or_else(|| self.wish.from.clone(), |next| next.to_string());
         let parameters = [
             ("from", Some(&*from)),
             ("until", self.wish.until.as_deref()),
             ("topic", self.wish.topic.as_deref()),
             ("limit", limit),
         ];
-        let given = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        let given = parameters
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)));
         format!("{}/{resource}{}", path(&self.wish.name), query(given))
     }
 
@@ -262,7 +274,9 @@ impl Reading {
 fn report_gap(dropped: u64) {
     if dropped > 0 {
         let messages = count(dropped, "message", "messages");
-        warn(&format!("the stream has dropped {messages} that this command has not read"));
+        warn(&format!(
+            "the stream has dropped {messages} that this command has not read"
+        ));
     }
 }
 

@@ -39,12 +39,22 @@ fn readers_path(stream: &str) -> String {
 }
 
 /// The server's answer, and the readers in it. Without a limit, the node sends as many as its settings allow.
-pub async fn slowest(server: &Server, stream: &str, limit: Option<u32>) -> Result<(Value, Vec<Reader>), Failure> {
-    let limit = limit.map(|limit| format!("?limit={limit}")).unwrap_or_default();
+pub async fn slowest(
+    server: &Server,
+    stream: &str,
+    limit: Option<u32>,
+) -> Result<(Value, Vec<Reader>), Failure> {
+    let limit = limit
+        .map(|limit| format!("?limit={limit}"))
+        .unwrap_or_default();
     let answer = server.get(&(readers_path(stream) + &limit)).await?;
     let readers = typed::<Items<Reader>>(&answer)?.items;
     if answer["has_more"] == true {
-        warn(&format!("these are the {} slowest of {} readers", readers.len(), answer["count"]));
+        warn(&format!(
+            "these are the {} slowest of {} readers",
+            readers.len(),
+            answer["count"]
+        ));
     }
     Ok((answer, readers))
 }
@@ -55,10 +65,24 @@ pub async fn list(server: &Server, stream: &str) -> Result<(), Failure> {
 }
 
 pub fn table(readers: &[Reader]) -> String {
-    let heading = ["kind", "name", "state", "position", "lag", "behind", "in flight", "missed", "filter"];
+    let heading = [
+        "kind",
+        "name",
+        "state",
+        "position",
+        "lag",
+        "behind",
+        "in flight",
+        "missed",
+        "filter",
+    ];
     let mut table = Table::new(heading).of_names();
     for reader in readers {
-        let state = if reader.connected { "connected" } else { "offline" };
+        let state = if reader.connected {
+            "connected"
+        } else {
+            "offline"
+        };
         let risk = if reader.at_risk { ", at risk" } else { "" };
         table.row(vec![
             reader.kind.clone(),
@@ -127,18 +151,29 @@ impl Choice {
     /// The reader that the command line means, if there is one.
     fn among(&self, mut readers: Vec<Reader>) -> Result<Option<Reader>, Failure> {
         readers.retain(|reader| (&*reader.kind, &*reader.name) == self.key());
-        readers.retain(|reader| self.filter.as_ref().is_none_or(|filter| *filter == reader.filter));
+        readers.retain(|reader| {
+            self.filter
+                .as_ref()
+                .is_none_or(|filter| *filter == reader.filter)
+        });
         if readers.len() < 2 {
             return Ok(readers.pop());
         }
-        let filters: Vec<_> = readers.iter().map(|reader| format!("'{}'", reader.filter)).collect();
+        let filters: Vec<_> = readers
+            .iter()
+            .map(|reader| format!("'{}'", reader.filter))
+            .collect();
         let (title, filters) = (self.title(), listed(&filters));
-        Err(Failure::refused(&format!("{title} reads with the filters {filters}: choose one with --filter")))
+        Err(Failure::refused(&format!(
+            "{title} reads with the filters {filters}: choose one with --filter"
+        )))
     }
 
     /// The filter that names the reader in a request.
     fn filter<'a>(&'a self, found: Option<&'a Reader>) -> Option<&'a str> {
-        found.map(|reader| &*reader.filter).or(self.filter.as_deref())
+        found
+            .map(|reader| &*reader.filter)
+            .or(self.filter.as_deref())
     }
 }
 
@@ -160,9 +195,15 @@ impl Seek {
         let (found, is_complete) = choice.find(server).await?;
         let is_new = found.is_none() && is_complete;
         if self.consent.asks() && !is_new {
-            let effect = format!("The reader skips or repeats the messages between its position and {}.", self.to);
+            let effect = format!(
+                "The reader skips or repeats the messages between its position and {}.",
+                self.to
+            );
             confirmation::ask(&Forecast {
-                sentences: [effect].into_iter().chain(found.as_ref().map(Reader::state)).collect(),
+                sentences: [effect]
+                    .into_iter()
+                    .chain(found.as_ref().map(Reader::state))
+                    .collect(),
                 question: format!("Move {title}?"),
             })?;
         }
@@ -170,7 +211,10 @@ impl Seek {
         let body = object!({"kind": kind, "name": name, "filter": choice.filter(found.as_ref()), "from": self.to});
         let reply = server.put(&readers_path(&choice.stream), &body).await?;
         let verb = if is_new { "Added" } else { "Moved" };
-        server.show_text(&reply, &format!("{verb} {title}. It reads from {}.", self.to))
+        server.show_text(
+            &reply,
+            &format!("{verb} {title}. It reads from {}.", self.to),
+        )
     }
 }
 
@@ -190,12 +234,17 @@ impl Forget {
         if self.consent.asks() && (found.is_some() || !is_complete) {
             let effect = "The reader loses its position.".to_owned();
             confirmation::ask(&Forecast {
-                sentences: [effect].into_iter().chain(found.as_ref().map(Reader::state)).collect(),
+                sentences: [effect]
+                    .into_iter()
+                    .chain(found.as_ref().map(Reader::state))
+                    .collect(),
                 question: format!("Forget {title}?"),
             })?;
         }
         let (kind, name) = choice.key();
-        let filter = choice.filter(found.as_ref()).map(|filter| ("filter", filter));
+        let filter = choice
+            .filter(found.as_ref())
+            .map(|filter| ("filter", filter));
         let query = query([("kind", kind), ("name", name)].into_iter().chain(filter));
         let path = readers_path(&choice.stream) + &query;
         let reply = server.ask(Verb::Delete, &path).await?;
@@ -216,14 +265,24 @@ mod tests {
             });
             typed::<Reader>(&answer).expect("a reader")
         };
-        let readers = [("group", "one", "a/#"), ("session", "one", "x"), ("group", "two", ""), ("group", "two", "b")];
+        let readers = [
+            ("group", "one", "a/#"),
+            ("session", "one", "x"),
+            ("group", "two", ""),
+            ("group", "two", "b"),
+        ];
         let choice = Choice {
             stream: "s".to_owned(),
-            owner: Owner { group: Some(group.to_owned()), client: None },
+            owner: Owner {
+                group: Some(group.to_owned()),
+                client: None,
+            },
             filter: filter.map(str::to_owned),
         };
         let found = choice.among(readers.map(reader).into());
-        Ok(found.map_err(|failure| failure.to_string())?.map(|reader| reader.filter))
+        Ok(found
+            .map_err(|failure| failure.to_string())?
+            .map(|reader| reader.filter))
     }
 
     #[test]
@@ -232,6 +291,9 @@ mod tests {
         assert_eq!(chosen("two", Some("")), Ok(Some(String::new())));
         assert_eq!(chosen("three", None), Ok(None));
         let why = chosen("two", None).expect_err("two readers");
-        assert!(why.contains("'' and 'b': choose one with --filter"), "{why}");
+        assert!(
+            why.contains("'' and 'b': choose one with --filter"),
+            "{why}"
+        );
     }
 }

@@ -76,7 +76,10 @@ impl Stream {
         let time = |text: Option<&str>| text.and_then(shown_rfc3339).unwrap_or_default();
         let numbers = match self.messages {
             0 => String::new(),
-            _ => format!(", numbers {} to {}", self.first_sequence, self.last_sequence),
+            _ => format!(
+                ", numbers {} to {}",
+                self.first_sequence, self.last_sequence
+            ),
         };
         let (size, max_size) = (shown_size(self.bytes), shown_size(self.max_bytes));
         let age = self.age_seconds().map_or("-".to_owned(), shown_age);
@@ -88,7 +91,13 @@ impl Stream {
             ("name", self.name.clone()),
             ("topics", self.topics.join(", ")),
             ("messages", format!("{}{numbers}", self.messages)),
-            ("size", format!("{size} of {max_size} ({} %)", percent(self.bytes, self.max_bytes))),
+            (
+                "size",
+                format!(
+                    "{size} of {max_size} ({} %)",
+                    percent(self.bytes, self.max_bytes)
+                ),
+            ),
             ("age", format!("{age} (limit: {})", self.max_age())),
             ("oldest", time(self.oldest_at.as_deref())),
             ("newest", time(self.newest_at.as_deref())),
@@ -105,7 +114,9 @@ pub async fn list(server: &Server) -> Result<(), Failure> {
     // A warning about the sum of all limits comes with each stream.
     let warnings: BTreeSet<_> = streams.iter().flat_map(|stream| &stream.warnings).collect();
     for warning in warnings {
-        let concerned = streams.iter().filter(|stream| stream.warnings.contains(warning));
+        let concerned = streams
+            .iter()
+            .filter(|stream| stream.warnings.contains(warning));
         let names: Vec<_> = concerned.map(|stream| &*stream.name).collect();
         warn(&format!("{}: {warning}", names.join(", ")));
     }
@@ -113,7 +124,9 @@ pub async fn list(server: &Server) -> Result<(), Failure> {
 }
 
 fn table(streams: &[Stream]) -> String {
-    let heading = ["name", "messages", "size", "max size", "age", "max age", "readers", "max lag", "topics"];
+    let heading = [
+        "name", "messages", "size", "max size", "age", "max age", "readers", "max lag", "topics",
+    ];
     let mut table = Table::new(heading).of_names();
     for stream in streams {
         table.row(vec![
@@ -174,7 +187,13 @@ mod tests {
     #[test]
     fn a_stream_is_shown_against_its_limits_and_with_its_losses() {
         let text = stream("s").facts();
-        for part in ["a/\\u{1b}[2J", "3, numbers 5 to 7", "1 KiB of 4 KiB (25 %)", "limit: none", "4 messages, dropped"] {
+        for part in [
+            "a/\\u{1b}[2J",
+            "3, numbers 5 to 7",
+            "1 KiB of 4 KiB (25 %)",
+            "limit: none",
+            "4 messages, dropped",
+        ] {
             assert!(text.contains(part), "{part}: {text}");
         }
     }
@@ -182,6 +201,9 @@ mod tests {
     #[test]
     fn a_copy_is_named_once_for_all_streams() {
         let text = copies(&[stream("a"), stream("b")]);
-        assert_eq!(text, "\nNode 4 is copying the streams: 512 B of 2 KiB (25 %).\n");
+        assert_eq!(
+            text,
+            "\nNode 4 is copying the streams: 512 B of 2 KiB (25 %).\n"
+        );
     }
 }

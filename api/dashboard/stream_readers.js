@@ -1,0 +1,58 @@
+// @ts-check
+// The persistent sessions and the groups that read a stream.
+
+import { badge, h } from "./dom.js";
+import { ask } from "./api.js";
+import { named } from "./accounts.js";
+import { count } from "./format.js";
+import { List } from "./list.js";
+import { pathOf } from "./stream_forms.js";
+import { table } from "./table.js";
+import { span } from "./time.js";
+
+/**
+ * @typedef {{ kind: "session" | "group", name: string, filter: string, position: number, lag: number,
+ *   lag_seconds: number, missed: number, in_flight: number, connected: boolean, at_risk: boolean }} Reader
+ */
+
+const PAGE_ROWS = 20;
+
+/** @param {Reader} reader */
+function stateOf({ connected, at_risk: isAtRisk }) {
+  if (isAtRisk) return badge("bad", connected ? "At risk" : "Offline, at risk");
+  return connected ? badge("ok", "Connected") : badge("idle", "Offline");
+}
+
+/** @type {import("./table.js").Column<Reader>[]} */
+const COLUMNS = [
+  { title: "Reader", phone: "lead", cell: (row) => [h("strong", {}, named(row.name)), h("span", { class: "about" }, row.filter)] },
+  { title: "Kind", kind: "fixed", phone: "bare", cell: (row) => (row.kind === "group" ? "Group" : "Session") },
+  { title: "State", kind: "fixed", phone: "side", cell: stateOf },
+  { title: "Position", kind: "number", phone: "hidden", cell: (row) => String(row.position) },
+  { title: "Lag", kind: "number", cell: (row) => count(row.lag) },
+  { title: "Behind", kind: "number", cell: (row) => span(row.lag_seconds * 1_000) },
+  { title: "In flight", kind: "number", phone: "hidden", cell: (row) => count(row.in_flight) },
+  { title: "Missed", kind: "number", cell: (row) => (row.missed ? badge("warn", count(row.missed)) : "0") },
+];
+
+/**
+ * The readers of a stream, the one with the largest lag first.
+ * @param {string} name
+ */
+export function readerList(name) {
+  return new List({
+    label: "Readers",
+    read: async (_, place) => {
+      // The API has no cursor for readers.
+      const first = place ?? 0;
+      const { body, unreachable } = await ask(`${pathOf(name)}/readers?limit=${first + PAGE_ROWS}`);
+      const rows = body.items.slice(first);
+      return { rows, next: body.has_more && rows.length === PAGE_ROWS ? first + PAGE_ROWS : null, total: body.count, unreachable };
+    },
+    draw: ({ rows }) => [
+      table({ label: "Readers", columns: COLUMNS, rows, attributes: (row) => ({ "data-reader": row.name }) }),
+      rows.some((row) => row.at_risk) && h("p", { class: "caption" }, "At risk: the reader's unread messages have reached 80 % of a limit of the stream."),
+    ],
+    empty: () => h("p", {}, "No persistent session and no group reads this stream."),
+  });
+}
