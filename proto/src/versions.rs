@@ -113,6 +113,7 @@ pub const FIRST_WITH_RESTORE: u32 = 3;
 pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
+        Some(v1::op::Kind::SetStream(_) | v1::op::Kind::DeleteStream(_)) => WITH_STREAMS,
         Some(v1::op::Kind::ChangeAccounts(_)) => WITH_ACCOUNTS,
         Some(v1::op::Kind::ClaimSession(op)) if names_login(op) => WITH_ACCOUNTS,
         Some(v1::op::Kind::SetRetained(op)) if op.message.as_ref().is_some_and(has_owner) => {

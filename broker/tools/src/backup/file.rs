@@ -19,7 +19,7 @@ const MAGIC: [u8; 8] = *b"RAFTMQBK";
 const FORMAT_VERSION: u32 = 2;
 // The file contains frames and imported deliveries. A change of either layout needs a new format, and a reader for this
 // one. All formats of the queues have the same deliveries.
-const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 4);
+const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 5);
 const ITEM_BYTES_MAX: usize = 280 << 20;
 /// [`write()`] passes on its output at this size.
 const CHUNK_BYTES: usize = 64 << 10;

@@ -25,6 +25,8 @@ pub fn client_of(op: &Op) -> Option<&str> {
         | Kind::SetBan(_)
         | Kind::LiftBan(_)
         | Kind::ChangeAccounts(_)
+        | Kind::SetStream(_)
+        | Kind::DeleteStream(_)
         | Kind::EndDelayed(_)
         | Kind::DeleteDelayed(_)
         | Kind::Part(_)

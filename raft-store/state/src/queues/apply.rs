@@ -131,6 +131,7 @@ impl Queues {
             Record::Expired { claim, numbers } => self.expire(claim, numbers, effects),
             Record::Denied { claim, numbers } => self.deny(claim, numbers, effects),
             Record::Quota { session, quota } => self.set_quota(session, quota, effects),
+            Record::Stream(record) => self.apply_to_streams(record, effects)?,
             Record::Moved {
                 claim,
                 at_ms,
@@ -222,6 +223,7 @@ impl Queues {
 
     /// Messages of share groups go to other members, except QoS 2 messages that the client may have [MQTT-4.8.2-5].
     fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
+        self.streams.end_session(session);
         let Some(mut queue) = self.sessions.remove(&session).map(Arc::unwrap_or_clone) else {
             return;
         };

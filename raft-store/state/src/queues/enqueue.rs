@@ -7,6 +7,7 @@ use super::messages::Slot;
 use super::quota::weight_of;
 use super::reader::Malformed;
 use super::room::STEPS_MAX;
+use super::streams::StreamId;
 use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, Target};
 
 /// The fate of a share group's job whose member is full.
@@ -76,6 +77,7 @@ impl Queues {
                     self.enqueue(slot, target, overflow, effects);
                 }
                 Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
+                Path::Stream(user) => self.capture(StreamId(target.session.0), user, slot, effects),
             }
         }
         Ok(())
@@ -164,7 +166,7 @@ impl Queues {
                 false => qos > 0 && policy == DropPolicy::Oldest,
             };
             return gives_way
-                && before >= needed
+                && before - queue.fed().bytes >= needed
                 && self
                     .shrink(session, wanted, loss, effects)
                     .is_some_and(|left| before - left >= needed);

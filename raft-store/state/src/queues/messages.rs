@@ -72,6 +72,7 @@ pub struct Delivery {
     pub stage: Stage,
     pub(super) qos: u8,
     pub(super) slot: Slot,
+    pub(super) is_fed: bool,
     retain: bool,
     only_id: Option<[u8; 4]>,
     rare: Option<Arc<RareOptions>>,
@@ -83,7 +84,14 @@ struct RareOptions {
     group: Box<str>,
 }
 
+const _: () = assert!(size_of::<Delivery>() as u64 <= DELIVERY_BYTES);
+
 impl Delivery {
+    /// Whether it comes from a stream: see [`Fed`](super::Fed).
+    pub fn is_fed(&self) -> bool {
+        self.is_fed
+    }
+
     /// The options of the delivery.
     pub fn options(&self) -> Options<'_> {
         let (packed_ids, group) = match &self.rare {
@@ -234,6 +242,7 @@ impl Messages {
             stage: Stage::Waiting,
             qos: options.qos,
             slot,
+            is_fed: false,
             retain: options.retain,
             only_id: options.packed_ids.first().copied(),
             rare: is_rare.then(|| self.rare(options)),

@@ -12,6 +12,7 @@
 //! | `quota` | the memory of the queues of one user |
 //! | `removal` | records that take waiting deliveries out of a queue |
 //! | `queue`, `limits` | one session: its claim, its limit, and the deliveries that its client may have seen |
+//! | [`streams`], `fed` | sequence numbers, segments and readers; the deliveries that a queue has from streams |
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
@@ -23,6 +24,7 @@ mod backup;
 mod batches;
 mod counts;
 mod enqueue;
+mod fed;
 mod frame;
 mod limits;
 mod messages;
@@ -36,6 +38,7 @@ mod records;
 mod removal;
 mod room;
 mod snapshot;
+pub mod streams;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -48,6 +51,7 @@ use rustc_hash::FxHashMap;
 pub use self::batches::{BatchId, Batches};
 pub use self::counts::Counts;
 use self::counts::Sums;
+pub use self::fed::Fed;
 pub use self::frame::Frame;
 pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
@@ -62,6 +66,8 @@ pub use self::records::Records;
 use self::room::Pressure;
 pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 pub use self::snapshot::QUEUES_FORMAT;
+pub use self::streams::StreamRecord;
+use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
 pub use crate::table::SessionId;
 
@@ -86,6 +92,7 @@ pub struct Queues {
     pressure: Option<Pressure>,
     /// See [`Queues::may_refuse`].
     has_refusing: bool,
+    streams: Streams,
 }
 
 /// Why a queue lost a message.
@@ -119,6 +126,22 @@ pub trait Effects {
     fn passed(&mut self, _target: Target<'_>, _message: &Message) {}
     /// A delivery was added to [`Queues::orphans`].
     fn orphaned(&mut self) {}
+    /// A stream has a new [`Entry`](streams::Entry). It belongs at `offset` in the segment that begins with the number
+    /// `segment_first`, and has the time of `message`.
+    fn stream_appended(
+        &mut self,
+        _stream: StreamId,
+        _segment_first: u64,
+        _offset: u64,
+        _sequence: u64,
+        _user: &str,
+        _message: &Message,
+    ) {
+    }
+    /// A stream has no messages below `before` any more. `u64::MAX`: the stream has ended.
+    fn stream_dropped(&mut self, _stream: StreamId, _before: u64) {}
+    /// Leases were granted or returned, or a reader was created, moved or removed.
+    fn group_changed(&mut self, _stream: StreamId) {}
 }
 
 impl Effects for () {}
@@ -168,7 +191,9 @@ impl Queues {
         let claims = self.iter().map(|(id, queue)| id.0.max(queue.epoch()));
         let generations = self.publishers.generations.iter();
         let publishers = generations.flat_map(|generation| generation.values().copied());
-        claims.chain(publishers).max().unwrap_or(0)
+        claims
+            .chain(publishers)
+            .fold(self.streams.highest_epoch(), u64::max)
     }
 
     /// `false` if no queue has [`DropPolicy::Refuse`]. `true` is only a hint, and can differ between nodes.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::messages::Messages;
 use super::packet_ids::IdCounter;
 use super::quota::StoredQuota;
-use super::{Delivery, DropPolicy, Growth, IdSpace, Owner, QueueLimits, Stage};
+use super::{Delivery, DropPolicy, Fed, Growth, IdSpace, Owner, QueueLimits, Stage};
 
 /// The queue of a client that keeps up may grow to this multiple of its limit. Messages arrive by the commit, and those
 /// of a whole election arrive at once.
@@ -48,6 +48,8 @@ pub struct Queue {
     epoch: u64,
     pub(super) limits: QueueLimits,
     pub(super) quota: Option<Box<StoredQuota>>,
+    /// `None` until the first delivery from a stream.
+    pub(super) fed: Option<Box<Fed>>,
     pub(super) presence: Presence,
     pub(super) unreleased: BTreeSet<u16>,
     /// By ascending number. While the client is offline, those with `Stage::Waiting` come last.
@@ -72,6 +74,7 @@ impl Queue {
                 growth: Growth::Unstated,
             },
             quota: None,
+            fed: None,
             presence: Presence::Offline,
             unreleased: BTreeSet::new(),
             deliveries: VecDeque::new(),
@@ -237,24 +240,32 @@ impl Queue {
             && !self.deliveries.is_empty()
             && self.is_up_to_date(now_ms, messages);
         let most = self.limits.waiting_max as usize + self.in_flight();
-        (most * if keeps_up { BURST_FACTOR } else { 1 }).saturating_sub(self.deliveries.len())
+        let limited = self.deliveries.len() - self.fed().count;
+        (most * if keeps_up { BURST_FACTOR } else { 1 }).saturating_sub(limited)
     }
 
     /// Whether the client is connected, and no message has waited long for it.
     pub(super) fn is_up_to_date(&self, now_ms: u64, messages: &Messages) -> bool {
         let is_recent = |d: &Delivery| now_ms.saturating_sub(messages.get(d.slot).at_ms) < BURST_MS;
-        self.is_connected() && self.deliveries.front().is_none_or(is_recent)
+        // A message from a stream is old when it enters the queue.
+        self.is_connected()
+            && self
+                .deliveries
+                .iter()
+                .find(|d| !d.is_fed)
+                .is_none_or(is_recent)
     }
 
+    /// Whether there is a QoS 0 delivery that may be dropped.
     pub(super) fn has_qos_0(&self) -> bool {
-        self.qos_0_count > 0
+        self.qos_0_count > self.fed().qos_0_count
     }
 
     /// The ascending positions of at least one delivery, and of about `bytes`, that give way when memory is short: QoS
     /// 0 first, then as the policy says.
     pub(super) fn victims(&self, bytes: u64, messages: &Messages) -> Vec<usize> {
         let (reach, len) = (self.lazy_reach(), self.deliveries.len());
-        let is_removable = |at: &usize| self.is_removable(*at, &reach);
+        let is_removable = |at: &usize| self.is_droppable(*at, &reach);
         let enough = |all: &mut dyn Iterator<Item = usize>| {
             let (mut positions, mut freed) = (Vec::new(), 0);
             while freed < bytes.max(1)
@@ -267,7 +278,11 @@ impl Queue {
             positions
         };
         if self.has_qos_0() {
-            return enough(&mut (0..len).rev().filter(|at| self.deliveries[*at].qos == 0));
+            return enough(
+                &mut (0..len)
+                    .rev()
+                    .filter(|at| is_droppable_qos_0(&self.deliveries[*at])),
+            );
         }
         let waiting = match self.limits.policy {
             DropPolicy::Oldest => self.in_flight().min(len),
@@ -283,7 +298,7 @@ impl Queue {
     /// Removes the delivery that gives way to a new one with this QoS. `None`: the new one is dropped.
     pub(super) fn displace(&mut self, qos: u8, messages: &Messages) -> Option<Delivery> {
         let at = match self.limits.policy {
-            _ if qos > 0 && self.qos_0_count > 0 => self.deliveries.iter().position(|d| d.qos == 0),
+            _ if qos > 0 && self.has_qos_0() => self.deliveries.iter().position(is_droppable_qos_0),
             DropPolicy::Newest | DropPolicy::Refuse => None,
             DropPolicy::Oldest => self
                 .oldest()
@@ -332,6 +347,10 @@ impl Queue {
         delivery.qos < 2 || (delivery.stage == Stage::Waiting && is_unsent())
     }
 
+    fn is_droppable(&self, at: usize, reach: &LazyCell<usize, impl FnOnce() -> usize>) -> bool {
+        !self.deliveries[at].is_fed && self.is_removable(at, reach)
+    }
+
     /// Removes the deliveries at these ascending positions, in one pass.
     pub(super) fn extract(&mut self, positions: &[usize], messages: &Messages) -> Vec<Delivery> {
         let (Some(&first), Some(&last)) = (positions.first(), positions.last()) else {
@@ -346,6 +365,9 @@ impl Queue {
         }
         let mut removed: Vec<_> = self.deliveries.drain(kept..=last).collect();
         removed.sort_unstable_by_key(|delivery| delivery.number);
+        if let Some(fed) = &mut self.fed {
+            fed.subtract(&removed, messages);
+        }
         for delivery in &removed {
             self.qos_0_count -= usize::from(delivery.qos == 0);
             self.bytes -= messages.weight(delivery);
@@ -369,7 +391,7 @@ impl Queue {
     /// The position of the oldest delivery that may be dropped.
     fn oldest(&self) -> Option<usize> {
         let reach = self.lazy_reach();
-        (self.in_flight()..self.deliveries.len()).find(|at| self.is_removable(*at, &reach))
+        (self.in_flight()..self.deliveries.len()).find(|at| self.is_droppable(*at, &reach))
     }
 
     /// Appends a delivery under the next number.
@@ -383,11 +405,17 @@ impl Queue {
     pub(super) fn restore(&mut self, delivery: Delivery, messages: &Messages) {
         self.bytes += messages.weight(&delivery);
         self.qos_0_count += usize::from(delivery.qos == 0);
+        if delivery.is_fed {
+            Fed::add(&mut self.fed, &delivery, messages);
+        }
         self.deliveries.push_back(delivery);
     }
 
     pub(super) fn take_all(&mut self) -> VecDeque<Delivery> {
         (self.qos_0_count, self.bytes) = (0, 0);
+        if let Some(fed) = &mut self.fed {
+            **fed = Fed::none_after(fed.last_number);
+        }
         std::mem::take(&mut self.deliveries)
     }
 
@@ -411,6 +439,9 @@ impl Queue {
     pub(super) fn done(&mut self, first: u64, last: u64, messages: &mut Messages) {
         let end = self.count_upto(last);
         let start = self.count_upto(first.saturating_sub(1)).min(end);
+        if let Some(fed) = &mut self.fed {
+            fed.subtract(self.deliveries.range(start..end), messages);
+        }
         for delivery in self.deliveries.drain(start..end) {
             self.qos_0_count -= usize::from(delivery.qos == 0);
             self.bytes -= messages.finish(delivery);
@@ -423,6 +454,10 @@ impl Queue {
             self.free_spare_capacity();
         }
     }
+}
+
+fn is_droppable_qos_0(delivery: &Delivery) -> bool {
+    delivery.qos == 0 && !delivery.is_fed
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The changes of the queues. Each is a tag byte and its fields in order, and is applied from its encoding in place.
 
 use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
-use super::{Options, QueueLimits, Quota, Room, SessionId, Stage};
+use super::{Options, QueueLimits, Quota, Room, SessionId, Stage, StreamRecord};
 
 /// One connection's right to a session. A later claim invalidates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -131,6 +131,8 @@ pub enum Record<'a> {
         session: SessionId,
         quota: Option<Quota<'a>>,
     },
+    /// A change of the streams. Protocol version 10.
+    Stream(StreamRecord<'a>),
 }
 
 /// A delivery in [`Record::Imported`].
@@ -164,6 +166,7 @@ const MOVED: u8 = 13;
 const ENDING: u8 = 14;
 const DENIED: u8 = 15;
 const QUOTA: u8 = 16;
+const STREAM: u8 = 17;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -263,6 +266,10 @@ impl<'a> Record<'a> {
                 put_u64(out, session.0);
                 Quota::append(quota, out);
             }
+            Record::Stream(record) => {
+                out.push(STREAM);
+                record.append_to(out);
+            }
         }
     }
 
@@ -331,18 +338,19 @@ impl<'a> Record<'a> {
                 session: SessionId(from.u64()?),
                 quota: Quota::read(from)?,
             },
+            STREAM => Record::Stream(StreamRecord::read(from)?),
             _ => return Err(Malformed),
         })
     }
 }
 
 impl Claim {
-    fn append_to(self, out: &mut Vec<u8>) {
+    pub(super) fn append_to(self, out: &mut Vec<u8>) {
         put_u64(out, self.session.0);
         put_u64(out, self.epoch);
     }
 
-    fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Claim {
             session: SessionId(from.u64()?),
             epoch: from.u64()?,

@@ -164,15 +164,16 @@ impl Queues {
 
     /// The memory that counts against the room. Equal on all nodes.
     ///
-    /// The queues themselves count for at most half of it. Only the table can refuse a session, and sessions alone must
-    /// not stop all messages.
+    /// The queues themselves and the readers of streams count for at most half of it. Only the table can refuse a
+    /// session, and sessions alone must not stop all messages.
     #[inline]
     pub fn bytes(&self) -> u64 {
         let most = self
             .pressure
             .as_ref()
             .map_or(0, |pressure| pressure.room.bytes / 2);
-        self.messages.bytes() + most.min(QUEUE_BYTES * self.sessions.len() as u64)
+        self.messages.bytes()
+            + most.min(QUEUE_BYTES * self.sessions.len() as u64 + self.streams.readers_bytes)
     }
 
     /// Whether the queues are beyond the mark. Another [`Record::Room`](super::Record::Room) then drops what has become

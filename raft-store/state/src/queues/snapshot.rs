@@ -1,7 +1,7 @@
 //! The queues as a stream of items, each a 32-bit length, a tag byte and fields.
 //!
 //! Equal states give equal bytes, so a hash of the stream compares replicas. A message stands once, before its first
-//! delivery. The orphans come before the first queue, and the publishers before the orphans.
+//! delivery. The orphans come before the first queue, and the publishers and streams before the orphans.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -15,12 +15,14 @@ use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
 use super::recent::GENERATION_MAX;
 use super::room::Pressure;
 use super::{
-    Claim, Delivery, DropPolicy, Growth, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId,
-    Stage,
+    Claim, Delivery, DropPolicy, Fed, Growth, IdSpace, Options, Owner, Queue, Queues, Quota,
+    SessionId, Stage,
 };
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 4;
+pub const QUEUES_FORMAT: u16 = 5;
+/// The format of a state that never had a stream. Nodes of protocol version 9 read and hash only this one and lower ones.
+const WITHOUT_STREAMS: u16 = 4;
 /// The format of a state without a quota. Nodes of protocol versions 7 and 8 read and hash only this one and lower ones.
 const WITHOUT_QUOTAS: u16 = 3;
 /// The format of a state without anything of protocol version 7. Nodes of version 6 read and hash only this one and 1.
@@ -36,6 +38,9 @@ const END: u8 = 5;
 const PUBLISHERS: u8 = 6;
 const PRESSURE: u8 = 7;
 const QUOTA: u8 = 8;
+const STREAMS: u8 = 9;
+const LAST_FED: u8 = 10;
+const FED_DELIVERY: u8 = 11;
 
 fn is_known(format: u16) -> bool {
     (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
@@ -59,7 +64,8 @@ impl Queues {
         };
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
         let format = match self.publishers.is_empty() {
-            _ if self.iter().any(|(_, queue)| queue.quota().is_some()) => QUEUES_FORMAT,
+            _ if self.streams.is_used() => QUEUES_FORMAT,
+            _ if self.iter().any(|(_, queue)| queue.quota().is_some()) => WITHOUT_STREAMS,
             _ if self.pressure.is_some() || self.iter().any(states_growth) => WITHOUT_QUOTAS,
             true => WITHOUT_PUBLISHERS,
             false => WITHOUT_ROOM,
@@ -92,6 +98,10 @@ impl Queues {
                 }
             })?;
         }
+        if self.streams.is_used() {
+            self.streams
+                .write_items(|item| writer.item(STREAMS, |out| out.extend_from_slice(item)))?;
+        }
         self.orphans()
             .try_for_each(|orphan| writer.delivery(self, orphan))?;
         let mut sessions: Vec<_> = self.iter().collect();
@@ -100,6 +110,9 @@ impl Queues {
             writer.item(QUEUE, |out| put_queue(out, session, queue))?;
             if queue.quota().is_some() {
                 writer.item(QUOTA, |out| Quota::append(queue.quota(), out))?;
+            }
+            if let Some(fed) = &queue.fed {
+                writer.item(LAST_FED, |out| put_u64(out, fed.last_number))?;
             }
             queue
                 .after(0)
@@ -155,7 +168,12 @@ impl<W: Write> Writer<'_, W> {
                 put_bytes(out, &message.frame);
             })?;
         }
-        self.item(DELIVERY, |out| {
+        let tag = if delivery.is_fed {
+            FED_DELIVERY
+        } else {
+            DELIVERY
+        };
+        self.item(tag, |out| {
             out.extend_from_slice(&position.to_le_bytes());
             delivery.options().append_to(out);
             put_u64(out, delivery.number);
@@ -231,12 +249,22 @@ impl Loader {
                 let (_, queue) = self.queues.last_mut().ok_or(Malformed)?;
                 queue.set_quota(Quota::read(from)?);
             }
+            STREAMS => self.state.streams.read_item(from)?,
+            LAST_FED => {
+                let (_, queue) = self
+                    .queues
+                    .last_mut()
+                    .filter(|(_, queue)| queue.fed.is_none())
+                    .ok_or(Malformed)?;
+                queue.fed = Some(Box::new(Fed::none_after(from.u64()?)));
+            }
             MESSAGE => {
                 let at_ms = from.u64()?;
                 self.slots
                     .push(self.state.messages.insert(from.bytes()?, at_ms));
             }
-            DELIVERY => self.delivery(from)?,
+            DELIVERY => self.delivery(DELIVERY, from)?,
+            FED_DELIVERY if !self.queues.is_empty() => self.delivery(FED_DELIVERY, from)?,
             _ => return Err(Malformed),
         }
         if from.is_empty() {
@@ -269,9 +297,10 @@ impl Loader {
         Ok(())
     }
 
-    fn delivery(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+    fn delivery(&mut self, tag: u8, from: &mut Reader<'_>) -> Result<(), Malformed> {
         let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
         let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
+        delivery.is_fed = tag == FED_DELIVERY;
         delivery.number = from.u64()?;
         delivery.packet_id = from.u16()?;
         delivery.stage = Stage::read(from)?;

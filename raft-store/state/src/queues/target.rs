@@ -2,8 +2,9 @@
 
 use super::SessionId;
 use super::reader::{Malformed, Reader, put_bytes, put_u64};
+use super::streams::StreamId;
 
-/// A session that gets a message.
+/// A session or a stream that gets a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target<'a> {
     /// The session.
@@ -23,6 +24,9 @@ pub enum Path<'a> {
     InheritedQueue(&'a str),
     /// Not stored. The client's node delivers the message when it applies the record.
     Direct(&'a str),
+    /// Into the stream whose id stands in the place of the session. The text is the publisher's user name. Protocol
+    /// version 10.
+    Stream(&'a str),
 }
 
 /// The options with which one session receives a message.
@@ -85,6 +89,15 @@ impl<'a> Options<'a> {
 }
 
 impl<'a> Target<'a> {
+    /// The target that captures a message of this user in a stream.
+    pub fn stream(id: StreamId, user: &'a str) -> Self {
+        Target {
+            session: SessionId(id.0),
+            path: Path::Stream(user),
+            options: Options::default(),
+        }
+    }
+
     /// Appends the target to the `targets` of a record.
     pub fn append_to(&self, out: &mut Vec<u8>) {
         put_u64(out, self.session.0);
@@ -92,6 +105,7 @@ impl<'a> Target<'a> {
             Path::Queue => (0, None),
             Path::InheritedQueue(client_id) => (1, Some(client_id)),
             Path::Direct(client_id) => (2, Some(client_id)),
+            Path::Stream(user) => (3, Some(user)),
         };
         out.push(tag);
         if let Some(client_id) = client_id {
@@ -109,6 +123,7 @@ impl<'a> Target<'a> {
                 0 => Path::Queue,
                 1 => Path::InheritedQueue(from.text()?),
                 2 => Path::Direct(from.text()?),
+                3 => Path::Stream(from.text()?),
                 _ => return Err(Malformed),
             },
             options: Options::read(&mut from)?,

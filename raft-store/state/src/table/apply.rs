@@ -8,6 +8,7 @@ mod parts;
 mod queues;
 mod restore;
 mod retained;
+mod streams;
 mod subscriptions;
 mod users;
 mod wills;
@@ -136,6 +137,8 @@ impl Run<'_> {
             Some(Kind::SetBan(op)) => self.set_ban(op),
             Some(Kind::LiftBan(op)) => self.lift_ban(op),
             Some(Kind::ChangeAccounts(op)) => self.change_accounts(epoch, op),
+            Some(Kind::SetStream(op)) => self.set_stream(epoch, op),
+            Some(Kind::DeleteStream(op)) => self.delete_stream(epoch, op),
             Some(Kind::DelayPublish(op)) => self.delay_publish(epoch, op),
             Some(Kind::EndDelayed(op)) => self.end_delayed(proposer, op),
             Some(Kind::DeleteDelayed(op)) => self.delete_delayed(op),

@@ -7,6 +7,7 @@
 //! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
 //! | [`accounts`], `user_sessions` | users, groups, roles and tokens; the sessions of each user |
 //! | `share_groups`, `sorted` | the groups of a filter; the list that holds them, their members, and subscriptions |
+//! | `streams` | the definitions of the streams |
 //! | `parts` | large commands that are not complete |
 //! | `attributes` | compact client attributes |
 //! | `persistence` | which sessions have replicated queues, and since when |
@@ -50,6 +51,7 @@ mod shared;
 mod snapshot;
 mod snapshot_format;
 mod sorted;
+mod streams;
 mod subscribers;
 mod targets;
 mod user_sessions;
@@ -138,6 +140,8 @@ pub struct Table {
     /// Shared with frozen tables until it is changed.
     bans: Arc<bans::Bans>,
     accounts: accounts::Accounts,
+    /// Shared with frozen tables until it is changed.
+    streams: Arc<streams::Streams>,
     delayed: delayed::Delayed,
     parts: parts::Parts,
     queues_formed: Option<QueuesFormed>,

@@ -4,6 +4,7 @@ use raftmq_proto::v1::{ClientAttributes, Message};
 
 use super::accounts::{AccountRefusal, Concerned};
 use super::{DueWill, Epoch, NodeId, Session, SessionId};
+use crate::streams::StreamId;
 
 /// The results of applying one log entry.
 #[derive(Debug, Default)]
@@ -81,6 +82,10 @@ pub enum Outcome {
         /// The reason.
         refusal: AccountRefusal,
     },
+    /// The stream is added or changed.
+    StreamSet(StreamId),
+    /// The stream is removed.
+    StreamDeleted(StreamId),
     /// The message is kept until it is due.
     Delayed,
     /// Per delayed message, whether it existed and was assigned to the proposer.
@@ -165,7 +170,11 @@ pub enum Refusal {
     TooManyConnections,
     /// The retained message exceeds the limit of its owner. Unlike other refusals, this deletes the topic's earlier message.
     RetainedQuota,
-    /// The limit on bans, delayed messages or restored accounts is reached.
+    /// A stream has this name already.
+    StreamExists,
+    /// There is no such stream.
+    NoStream,
+    /// The limit on bans, streams, delayed messages or restored accounts is reached.
     TooMany,
     /// A topic name or filter is not valid.
     InvalidTopic,
@@ -249,6 +258,8 @@ pub enum TableEvent {
     WillDue(DueWill),
     /// Accounts have changed. Follows the events of the sessions and connections that the change has ended.
     AccountsChanged(Concerned),
+    /// A stream was added, changed or removed.
+    StreamsChanged,
     /// Delayed messages are to be published, by the nodes that the table names.
     DelayedDue,
     /// The entry added messages to the outbox. Always its last event.

@@ -1,9 +1,11 @@
 //! Turns the table of a lost cluster into the first table of its successor.
 
+use std::sync::Arc;
+
 use raftmq_proto::v1::{self, op::Kind};
 
 use super::outbox::Outbox;
-use super::{NodeEntry, NodeId, Table};
+use super::{Epoch, NodeEntry, NodeId, Table};
 
 /// The facts about a recovery that are not in the table.
 pub struct Recovery {
@@ -38,6 +40,10 @@ impl Table {
             .chain(recovery.members.iter().copied())
             .collect();
         self.apply(recovery.index, &entry);
+        // Queues that are ahead of the table would take its definitions for outdated ones.
+        if self.streams.version != 0 {
+            Arc::make_mut(&mut self.streams).version = Epoch::last_of(recovery.index).0;
+        }
         self.nodes.clear();
         self.removed.extend(old.into_iter().filter(|id| *id != 0));
         self.removed.remove(&recovery.raft_id);

@@ -31,7 +31,10 @@ use super::{
     outbox::Outbox,
     parts::Parts,
     sessions::SessionWill,
-    snapshot_format::{self, FORMAT_VERSION, WITHOUT_ACCOUNTS, read_section, section},
+    snapshot_format::{
+        self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_STREAMS, read_section, section,
+    },
+    streams::Streams,
 };
 
 const FIRST_FORMAT_WITH_OUTBOX: u32 = 3;
@@ -50,6 +53,7 @@ mod kind {
     pub const PARTS: u8 = 12;
     pub const OUTBOX: u8 = 13;
     pub const ACCOUNTS: u8 = 14;
+    pub const STREAMS: u8 = 15;
 }
 
 /// A point-in-time view of a table. It shares unchanged data with the live table.
@@ -62,6 +66,7 @@ pub struct Frozen {
     pub(super) retained: Vec<Arc<FxHashMap<Arc<str>, Arc<Message>>>>,
     pub(super) bans: Arc<Bans>,
     pub(super) accounts: Accounts,
+    pub(super) streams: Arc<Streams>,
     pub(super) delayed: Vec<Arc<FxHashMap<u64, Arc<DelayedMessage>>>>,
     parts: Parts,
     queues_formed: Option<QueuesFormed>,
@@ -105,6 +110,7 @@ impl Table {
             retained: self.retained.shards(),
             bans: self.bans.clone(),
             accounts: self.accounts.clone(),
+            streams: self.streams.clone(),
             delayed: self.delayed.shards(),
             parts: self.parts.clone(),
             queues_formed: self.queues_formed.clone(),
@@ -124,14 +130,15 @@ impl Table {
             let mut kind = [0];
             input.read_exact(&mut kind)?;
             // No checksum covers the version.
-            if kind[0] == kind::OUTBOX && version < FIRST_FORMAT_WITH_OUTBOX {
+            let lacking = match kind[0] {
+                kind::OUTBOX if version < FIRST_FORMAT_WITH_OUTBOX => Some("outbox"),
+                kind::ACCOUNTS if version <= WITHOUT_ACCOUNTS => Some("accounts"),
+                kind::STREAMS if version <= WITHOUT_STREAMS => Some("streams"),
+                _ => None,
+            };
+            if let Some(part) = lacking {
                 return Err(RestoreError::Record(format!(
-                    "format {version} has no outbox"
-                )));
-            }
-            if kind[0] == kind::ACCOUNTS && version <= WITHOUT_ACCOUNTS {
-                return Err(RestoreError::Record(format!(
-                    "format {version} has no accounts"
+                    "format {version} has no {part}"
                 )));
             }
             read_section(kind[0], input, |record| table.restore(kind[0], record))?;
@@ -187,6 +194,11 @@ impl Table {
                 let restored = self.accounts.restore(stored);
                 restored.map_err(|why| RestoreError::Record(format!("an account: {why}")))?;
             }
+            kind::STREAMS => {
+                let stored = v1::TableStream::decode(record).map_err(damaged)?;
+                let restored = Arc::make_mut(&mut self.streams).restore(stored);
+                restored.map_err(|why| RestoreError::Record(format!("a stream: {why}")))?;
+            }
             other => return Err(RestoreError::Record(format!("unknown section {other}"))),
         }
         Ok(())
@@ -195,6 +207,7 @@ impl Table {
     fn restore_head(&mut self, head: TableHead) {
         self.applied_index = head.applied_index;
         self.protocol_in_use = head.protocol_in_use;
+        Arc::make_mut(&mut self.streams).version = head.streams_version;
         self.removed = head.removed_raft_ids.into_iter().collect();
         self.outbox = Outbox::empty_after(head.outbox_forgotten);
         self.queues_formed = head.queues_epoch.map(|epoch| QueuesFormed {
@@ -261,6 +274,7 @@ impl Frozen {
             queues_epoch: formed.map(|formed| formed.epoch.0),
             queues_membership: formed.map(|f| f.membership.clone()).unwrap_or_default(),
             outbox_forgotten: self.outbox_forgotten,
+            streams_version: self.streams.version,
         }
     }
 
@@ -292,6 +306,9 @@ impl Frozen {
         for record in self.accounts.records() {
             visit(kind::ACCOUNTS, &record.encode_to_vec());
         }
+        for stream in self.streams.stored() {
+            visit(kind::STREAMS, &stream.encode_to_vec());
+        }
         for part in self.parts() {
             visit(kind::PARTS, &part.encode_to_vec());
         }
@@ -311,7 +328,8 @@ impl Frozen {
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
-            true => FORMAT_VERSION,
+            _ if self.streams.version != 0 => FORMAT_VERSION,
+            true => WITHOUT_STREAMS,
             false => WITHOUT_ACCOUNTS,
         };
         snapshot_format::write(out, format)?;
@@ -336,6 +354,9 @@ impl Frozen {
         section(out, kind::OUTBOX, self.outbox.iter().map(Outgoing::stored))?;
         if format > WITHOUT_ACCOUNTS {
             section(out, kind::ACCOUNTS, self.accounts.records())?;
+        }
+        if format > WITHOUT_STREAMS {
+            section(out, kind::STREAMS, self.streams.stored())?;
         }
         section(out, kind::END, std::iter::empty::<TableHead>())
     }

@@ -1,0 +1,92 @@
+//! Streams in the state of group 1: sequence numbers, segments and durable readers. The messages are in files.
+//!
+//! The state decides the number, the time and the place of each message, so the files are equal on all nodes.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `definition` | the rules for a definition, and the limits that follow from it |
+//! | `entry` | one message in a segment file |
+//! | `stream` | one stream: appending, and dropping segments |
+//! | `reader`, `readers` | one position with its leases; all positions of a stream |
+//! | `record`, `apply` | the records, and the effect of each |
+//! | `snapshot` | the streams as items of the snapshot |
+
+mod apply;
+mod definition;
+mod entry;
+mod reader;
+mod readers;
+mod record;
+mod snapshot;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+pub use self::definition::{
+    DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, FILTER_BYTES_MAX, FILTERS_MAX, Limits,
+    MAX_BYTES_MIN, SEGMENT_BYTES_MAX, STREAMS_MAX, check, check_name, encode_limits,
+};
+pub use self::entry::Entry;
+pub use self::reader::{Lease, Reader, ReaderKey};
+pub use self::readers::{GROUPS_MAX, READERS_BYTES_MAX};
+pub use self::record::{StreamRecord, When};
+pub use self::stream::{Segment, Stream};
+pub use super::Malformed;
+use super::Queues;
+
+/// The highest sequence number that input from outside may set. Counting on from it cannot overflow.
+pub const SEQUENCE_MAX: u64 = u64::MAX / 4;
+
+/// Identifies a stream for its whole life: the epoch of the command that created it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StreamId(pub u64);
+
+impl fmt::Display for StreamId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// All streams of the state.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Streams {
+    /// The version of the latest [`StreamRecord::Defined`].
+    version: u64,
+    all: BTreeMap<StreamId, Stream>,
+    /// The sum of [`Stream::readers_bytes`].
+    pub readers_bytes: u64,
+}
+
+impl Streams {
+    /// Whether there is or was a stream.
+    pub fn is_used(&self) -> bool {
+        self.version != 0 || !self.all.is_empty()
+    }
+
+    /// The latest position of the table's log that the streams name.
+    pub fn highest_epoch(&self) -> u64 {
+        let groups = self.all.values().flat_map(Stream::groups);
+        let leases = groups.flat_map(|(_, reader)| reader.leases());
+        let ids = self.all.keys().map(|id| id.0);
+        let epochs = leases.map(|lease| lease.claim.epoch).chain(ids);
+        epochs.fold(self.version, u64::max)
+    }
+}
+
+impl Queues {
+    /// A stream. `None`: it has ended, or no record has named it yet.
+    pub fn stream(&self, id: StreamId) -> Option<&Stream> {
+        self.streams.all.get(&id)
+    }
+
+    /// All streams, by ascending id.
+    pub fn streams(&self) -> impl ExactSizeIterator<Item = (StreamId, &Stream)> {
+        self.streams.all.iter().map(|(id, stream)| (*id, stream))
+    }
+
+    /// The version of the table's definitions that the state has; 0: none.
+    pub fn streams_version(&self) -> u64 {
+        self.streams.version
+    }
+}

@@ -1,0 +1,335 @@
+//! One durable reader: its position, and the numbers above it that members of a group have leased.
+//!
+//! Dropping a segment visits no reader. So a position can lie below [`Stream::first`] until the reader moves on.
+
+use std::ops::Range;
+
+use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
+use super::super::{Claim, SessionId};
+use super::{READERS_BYTES_MAX, Stream};
+
+/// The memory of a reader beside its texts: itself, its allocations, and its entries in the indexes.
+const READER_BYTES: u64 = 224;
+/// The memory of a [`Span`], with the spare capacity of its list.
+const SPAN_BYTES: u64 = 80;
+/// A group with this many spans leases no new numbers. It bounds the time of a record, too.
+const SPANS_MAX: usize = 8192;
+/// The same limit while the readers of the stream have all the memory that they may have.
+const SPANS_MAX_WHEN_SHORT: usize = 64;
+
+/// Names a durable reader within its stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ReaderKey<'a> {
+    /// One subscription of a persistent session.
+    Session {
+        /// The session.
+        session: SessionId,
+        /// The whole subscribed filter.
+        filter: &'a str,
+    },
+    /// A share group.
+    Group {
+        /// The share name.
+        name: &'a str,
+        /// The filter behind the stream's name; may be empty.
+        filter: &'a str,
+    },
+}
+
+impl<'a> ReaderKey<'a> {
+    pub(super) fn append_to(self, out: &mut Vec<u8>) {
+        match self {
+            ReaderKey::Session { session, filter } => {
+                out.push(0);
+                put_u64(out, session.0);
+                put_bytes(out, filter.as_bytes());
+            }
+            ReaderKey::Group { name, filter } => {
+                out.push(1);
+                put_bytes(out, name.as_bytes());
+                put_bytes(out, filter.as_bytes());
+            }
+        }
+    }
+
+    pub(super) fn read(from: &mut Fields<'a>) -> Result<Self, Malformed> {
+        Ok(match from.u8()? {
+            0 => ReaderKey::Session {
+                session: SessionId(from.u64()?),
+                filter: from.text()?,
+            },
+            1 => ReaderKey::Group {
+                name: from.text()?,
+                filter: from.text()?,
+            },
+            _ => return Err(Malformed),
+        })
+    }
+}
+
+/// Consecutive sequence numbers that one connection has taken and not finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lease {
+    /// The connection. An ordinary session's claim has its epoch as the session.
+    pub claim: Claim,
+    /// The lowest number.
+    pub first: u64,
+    /// The highest number.
+    pub last: u64,
+}
+
+/// Consecutive unfinished numbers: a lease, or returned numbers that wait for a new holder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Span {
+    holder: Option<Claim>,
+    first: u64,
+    /// The number behind the last one.
+    end: u64,
+}
+
+/// The position of a persistent session or of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reader {
+    /// `None` for a group.
+    session: Option<SessionId>,
+    name: Box<str>,
+    filter: Box<str>,
+    pub(super) start: Box<str>,
+    next: u64,
+    missed: u64,
+    /// Ascending, disjoint, and below `next`.
+    spans: Vec<Span>,
+}
+
+impl Reader {
+    pub(super) fn new(key: ReaderKey<'_>, next: u64, start: &str) -> Reader {
+        let (session, name, filter) = match key {
+            ReaderKey::Session { session, filter } => (Some(session), "", filter),
+            ReaderKey::Group { name, filter } => (None, name, filter),
+        };
+        Reader {
+            session,
+            name: name.into(),
+            filter: filter.into(),
+            start: start.into(),
+            next,
+            missed: 0,
+            spans: Vec::new(),
+        }
+    }
+
+    /// Its key.
+    pub fn key(&self) -> ReaderKey<'_> {
+        let (name, filter) = (&*self.name, &*self.filter);
+        match self.session {
+            Some(session) => ReaderKey::Session { session, filter },
+            None => ReaderKey::Group { name, filter },
+        }
+    }
+
+    /// The start that its subscription named last; empty: none.
+    pub fn start(&self) -> &str {
+        &self.start
+    }
+
+    /// The lowest unfinished number. The stream may have dropped it.
+    pub fn position(&self) -> u64 {
+        self.spans.first().map_or(self.next, |span| span.first)
+    }
+
+    /// The lowest number that was never handed out.
+    pub fn next(&self) -> u64 {
+        self.next
+    }
+
+    /// The number of dropped messages that the reader has skipped. See also [`Reader::missed_in`].
+    pub fn missed(&self) -> u64 {
+        self.missed
+    }
+
+    /// [`Reader::missed`], and the dropped messages that the reader has yet to skip.
+    pub fn missed_in(&self, stream: &Stream) -> u64 {
+        self.missed
+            .saturating_add(self.unleased_below(stream.first()))
+    }
+
+    /// The leases, ascending.
+    pub fn leases(&self) -> impl Iterator<Item = Lease> {
+        self.spans.iter().filter_map(|span| {
+            Some(Lease {
+                claim: span.holder?,
+                first: span.first,
+                last: span.end - 1,
+            })
+        })
+    }
+
+    /// Whether a [`StreamRecord::Taken`](super::StreamRecord::Taken) would lease a number.
+    pub fn has_work(&self, stream: &Stream) -> bool {
+        let first = stream.first();
+        let kept = |span: &&Span| span.holder.is_some() || span.end > first;
+        let has_new = self.next.max(first) < stream.next();
+        self.returned().any(|span| span.end > first)
+            || (has_new && self.spans.iter().filter(kept).count() < spans_max(stream))
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        let texts = self.name.len() + self.filter.len() + self.start.len();
+        READER_BYTES + texts as u64 + SPAN_BYTES * self.spans.len() as u64
+    }
+
+    fn returned(&self) -> impl Iterator<Item = &Span> {
+        self.spans.iter().filter(|span| span.holder.is_none())
+    }
+
+    fn unleased_below(&self, first: u64) -> u64 {
+        let returned = self
+            .returned()
+            .map(|span| span.end.min(first).saturating_sub(span.first));
+        returned.sum::<u64>() + first.saturating_sub(self.next)
+    }
+
+    /// Ends all leases.
+    pub(super) fn move_to(&mut self, next: u64) {
+        (self.next, self.spans) = (next, Vec::new());
+    }
+
+    /// Moves on behind `delivered` messages. They may have been read before the stream dropped them.
+    pub(super) fn feed(&mut self, next: u64, delivered: u64, stream_first: u64) {
+        let dropped = next.min(stream_first).saturating_sub(self.next);
+        let undelivered = (next - self.next).saturating_sub(delivered);
+        self.missed = self.missed.saturating_add(dropped.min(undelivered));
+        self.next = next;
+    }
+
+    /// Skips the dropped numbers that nobody holds.
+    fn skip_to(&mut self, first: u64) {
+        self.missed = self.missed.saturating_add(self.unleased_below(first));
+        self.next = self.next.max(first);
+        self.spans.retain_mut(|span| {
+            if span.holder.is_none() {
+                span.first = span.first.max(first);
+            }
+            span.first < span.end
+        });
+    }
+
+    /// Leases up to `count` of the `available` numbers. Returns whether there were any.
+    pub(super) fn take(
+        &mut self,
+        claim: Claim,
+        count: u64,
+        available: Range<u64>,
+        spans_max: usize,
+    ) -> bool {
+        self.skip_to(available.start);
+        let (holder, mut wanted, mut at) = (Some(claim), count, 0);
+        while wanted > 0
+            && let Some(&span) = self.spans.get(at)
+        {
+            if span.holder.is_none() {
+                let end = match self.spans.len() < 2 * spans_max {
+                    true => span.end.min(span.first.saturating_add(wanted)),
+                    false => span.end,
+                };
+                self.spans[at] = Span {
+                    holder,
+                    end,
+                    ..span
+                };
+                if end < span.end {
+                    self.spans.insert(at + 1, Span { first: end, ..span });
+                }
+                wanted = wanted.saturating_sub(end - span.first);
+            }
+            at += 1;
+        }
+        let (first, end) = (
+            self.next,
+            available.end.min(self.next.saturating_add(wanted)),
+        );
+        let takes_new = first < end && self.spans.len() < spans_max;
+        if takes_new {
+            self.spans.push(Span { holder, first, end });
+            self.next = end;
+        }
+        takes_new || wanted < count
+    }
+
+    /// Finishes the numbers `first` to `last`. Returns whether members may find work that they did not find before.
+    pub(super) fn finish(&mut self, first: u64, last: u64, spans_max: usize) -> bool {
+        let (end, count) = (last.saturating_add(1), self.spans.len());
+        let from = self.spans.partition_point(|span| span.end <= first);
+        let to = self.spans.partition_point(|span| span.first < end);
+        if first > last || from >= to {
+            return false;
+        }
+        let (lowest, highest) = (self.spans[from], self.spans[to - 1]);
+        let below = (lowest.first < first).then_some(Span {
+            end: first,
+            ..lowest
+        });
+        let above = (end < highest.end).then_some(Span {
+            first: end,
+            ..highest
+        });
+        if from + 1 == to && below.is_some() && above.is_some() && count >= 2 * spans_max {
+            // There is no room to note the hole. Delivering the span again loses nothing, and blocks nothing.
+            self.spans[from].holder = None;
+            return true;
+        }
+        self.spans.splice(from..to, below.into_iter().chain(above));
+        if self.spans.capacity() > 2 * self.spans.len() + 4 {
+            self.spans.shrink_to_fit();
+        }
+        count >= spans_max && self.spans.len() < count
+    }
+
+    /// Ends the leases of a connection. Returns whether it had any.
+    pub(super) fn give_back(&mut self, claim: Claim) -> bool {
+        let held = self
+            .spans
+            .iter_mut()
+            .filter(|span| span.holder == Some(claim));
+        held.map(|span| span.holder = None).count() > 0
+    }
+
+    pub(super) fn append_to(&self, out: &mut Vec<u8>) {
+        self.key().append_to(out);
+        put_u64(out, self.next);
+        put_bytes(out, self.start.as_bytes());
+        put_u64(out, self.missed);
+        for span in &self.spans {
+            put_u64(out, span.first);
+            put_u64(out, span.end);
+            out.push(span.holder.is_some().into());
+            if let Some(claim) = span.holder {
+                claim.append_to(out);
+            }
+        }
+    }
+
+    /// Reads all that is left of `from`.
+    pub(super) fn read(from: &mut Fields<'_>) -> Result<Reader, Malformed> {
+        let mut reader = Reader::new(ReaderKey::read(from)?, from.u64()?, from.text()?);
+        reader.missed = from.u64()?;
+        while !from.is_empty() {
+            let (first, end) = (from.u64()?, from.u64()?);
+            let holder = (from.u8()? != 0).then(|| Claim::read(from)).transpose()?;
+            let lowest = reader.spans.last().map_or(1, |previous| previous.end);
+            if first < lowest || first >= end || end > reader.next {
+                return Err(Malformed);
+            }
+            reader.spans.push(Span { holder, first, end });
+        }
+        Ok(reader)
+    }
+}
+
+/// The number of spans from which a reader of this stream leases no new numbers. Holes may double it.
+pub(super) fn spans_max(stream: &Stream) -> usize {
+    match stream.readers_bytes() < READERS_BYTES_MAX {
+        true => SPANS_MAX,
+        false => SPANS_MAX_WHEN_SHORT,
+    }
+}

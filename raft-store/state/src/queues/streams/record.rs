@@ -1,0 +1,250 @@
+//! The records that change streams and their readers. All need protocol version 10.
+
+use super::super::Claim;
+use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
+use super::{ReaderKey, StreamId};
+
+/// Whether a [`StreamRecord::ReaderSet`] moves a reader that exists. It always creates a missing one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum When {
+    /// Never.
+    New = 0,
+    /// If the record has a start, and that differs from the reader's.
+    StartDiffers = 1,
+    /// Always. The reader keeps its start, so a repeated SUBSCRIBE does not undo an operator's move.
+    Always = 2,
+}
+
+/// One change of the streams. A message enters a stream as a [`Target`](crate::queues::Target).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
+pub enum StreamRecord<'a> {
+    /// The table's streams at `version`, from [`encode_limits`](super::encode_limits). Counts unless the state has a
+    /// later version. Ends all other streams with an id up to `version`.
+    ///
+    /// A record for a stream with a higher id creates it. One for an unknown stream with a lower id is ignored.
+    Defined { version: u64, streams: &'a [u8] },
+    /// Drops the segments that lie wholly below `before`, also the open one.
+    Trimmed { stream: StreamId, before: u64 },
+    /// Drops all messages. The numbers go on.
+    Emptied { stream: StreamId },
+    /// Puts a reader at `next`, or at the end of the stream if that is lower, and ends its leases. `start` is the text
+    /// that the subscription named. Ignored for a session without a queue, and if the stream has no
+    /// [room](super::Stream::has_room_for).
+    ReaderSet {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        next: u64,
+        start: &'a str,
+        when: When,
+    },
+    /// Removes a reader. [`Record::Ended`](crate::queues::Record::Ended) removes all readers of a session.
+    ReaderEnded {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+    },
+    /// Appends encoded [`ImportedDelivery`](crate::queues::ImportedDelivery)s to the session's own queue, and moves its
+    /// reader to `next`. Counts if the claim is the latest, and the reader is at `from`.
+    ///
+    /// No limit drops such a delivery, so the proposer must bound [`Queue::fed`](crate::queues::Queue::fed).
+    Fed {
+        claim: Claim,
+        stream: StreamId,
+        filter: &'a str,
+        from: u64,
+        next: u64,
+        deliveries: &'a [u8],
+    },
+    /// Leases up to `count` numbers: returned ones first, then new ones. Dropped numbers are skipped and counted.
+    /// Ignored if a persistent session has a later claim.
+    Taken {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        claim: Claim,
+        count: u64,
+    },
+    /// The numbers `first` to `last` need no further delivery.
+    Finished {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        first: u64,
+        last: u64,
+    },
+    /// Ends all leases of the claim. Their numbers go to the next taker.
+    Returned {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        claim: Claim,
+    },
+    /// Appends encoded [`Entry`](super::Entry)s of a backup under their own numbers, and then continues at `next` or
+    /// above. Skips the numbers that the stream has used. A jump to a higher number drops all earlier messages.
+    Restored {
+        stream: StreamId,
+        next: u64,
+        entries: &'a [u8],
+    },
+}
+
+const DEFINED: u8 = 1;
+const TRIMMED: u8 = 2;
+const EMPTIED: u8 = 3;
+const READER_SET: u8 = 4;
+const READER_ENDED: u8 = 5;
+const FED: u8 = 6;
+const TAKEN: u8 = 7;
+const FINISHED: u8 = 8;
+const RETURNED: u8 = 9;
+const RESTORED: u8 = 10;
+
+/// Each record begins with its tag, and with its stream or version.
+fn begin(out: &mut Vec<u8>, tag: u8, number: u64) {
+    out.push(tag);
+    put_u64(out, number);
+}
+
+impl<'a> StreamRecord<'a> {
+    pub(in crate::queues) fn append_to(&self, out: &mut Vec<u8>) {
+        match *self {
+            Self::Defined { version, streams } => {
+                begin(out, DEFINED, version);
+                put_bytes(out, streams);
+            }
+            Self::Trimmed { stream, before } => {
+                begin(out, TRIMMED, stream.0);
+                put_u64(out, before);
+            }
+            Self::Emptied { stream } => begin(out, EMPTIED, stream.0),
+            Self::ReaderSet {
+                stream,
+                reader,
+                next,
+                start,
+                when,
+            } => {
+                begin(out, READER_SET, stream.0);
+                reader.append_to(out);
+                put_u64(out, next);
+                put_bytes(out, start.as_bytes());
+                out.push(when as u8);
+            }
+            Self::ReaderEnded { stream, reader } => {
+                begin(out, READER_ENDED, stream.0);
+                reader.append_to(out);
+            }
+            Self::Fed {
+                claim,
+                stream,
+                filter,
+                from,
+                next,
+                deliveries,
+            } => {
+                begin(out, FED, stream.0);
+                claim.append_to(out);
+                put_bytes(out, filter.as_bytes());
+                put_u64(out, from);
+                put_u64(out, next);
+                put_bytes(out, deliveries);
+            }
+            Self::Taken {
+                stream,
+                reader,
+                claim,
+                count,
+            } => {
+                begin(out, TAKEN, stream.0);
+                reader.append_to(out);
+                claim.append_to(out);
+                put_u64(out, count);
+            }
+            Self::Finished {
+                stream,
+                reader,
+                first,
+                last,
+            } => {
+                begin(out, FINISHED, stream.0);
+                reader.append_to(out);
+                put_u64(out, first);
+                put_u64(out, last);
+            }
+            Self::Returned {
+                stream,
+                reader,
+                claim,
+            } => {
+                begin(out, RETURNED, stream.0);
+                reader.append_to(out);
+                claim.append_to(out);
+            }
+            Self::Restored {
+                stream,
+                next,
+                entries,
+            } => {
+                begin(out, RESTORED, stream.0);
+                put_u64(out, next);
+                put_bytes(out, entries);
+            }
+        }
+    }
+
+    #[inline(never)]
+    pub(in crate::queues) fn read(from: &mut Fields<'a>) -> Result<Self, Malformed> {
+        let (tag, stream) = (from.u8()?, StreamId(from.u64()?));
+        let whens = [When::New, When::StartDiffers, When::Always];
+        Ok(match tag {
+            DEFINED => Self::Defined {
+                version: stream.0,
+                streams: from.bytes()?,
+            },
+            TRIMMED => Self::Trimmed {
+                stream,
+                before: from.u64()?,
+            },
+            EMPTIED => Self::Emptied { stream },
+            READER_SET => Self::ReaderSet {
+                stream,
+                reader: ReaderKey::read(from)?,
+                next: from.u64()?,
+                start: from.text()?,
+                when: *whens.get(usize::from(from.u8()?)).ok_or(Malformed)?,
+            },
+            READER_ENDED => Self::ReaderEnded {
+                stream,
+                reader: ReaderKey::read(from)?,
+            },
+            FED => Self::Fed {
+                stream,
+                claim: Claim::read(from)?,
+                filter: from.text()?,
+                from: from.u64()?,
+                next: from.u64()?,
+                deliveries: from.bytes()?,
+            },
+            TAKEN => Self::Taken {
+                stream,
+                reader: ReaderKey::read(from)?,
+                claim: Claim::read(from)?,
+                count: from.u64()?,
+            },
+            FINISHED => Self::Finished {
+                stream,
+                reader: ReaderKey::read(from)?,
+                first: from.u64()?,
+                last: from.u64()?,
+            },
+            RETURNED => Self::Returned {
+                stream,
+                reader: ReaderKey::read(from)?,
+                claim: Claim::read(from)?,
+            },
+            RESTORED => Self::Restored {
+                stream,
+                next: from.u64()?,
+                entries: from.bytes()?,
+            },
+            _ => return Err(Malformed),
+        })
+    }
+}

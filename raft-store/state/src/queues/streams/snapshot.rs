@@ -1,0 +1,127 @@
+//! The streams as items of the snapshot: their version, then each stream, followed by its readers.
+
+use std::io;
+
+use super::super::reader::{Malformed, Reader as Fields, put_u64};
+use super::{Limits, Reader, Segment, Stream, StreamId, Streams};
+
+const VERSION: u8 = 1;
+const STREAM: u8 = 2;
+const READER: u8 = 3;
+
+impl Streams {
+    /// Passes each item to `write`.
+    pub(in crate::queues) fn write_items(
+        &self,
+        mut write: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        let mut item = |tag: u8, fill: &dyn Fn(&mut Vec<u8>)| {
+            bytes.clear();
+            bytes.push(tag);
+            fill(&mut bytes);
+            write(&bytes)
+        };
+        item(VERSION, &|out| put_u64(out, self.version))?;
+        for (id, stream) in &self.all {
+            item(STREAM, &|out| put_stream(out, *id, stream))?;
+            for reader in stream.readers.iter() {
+                item(READER, &|out| reader.append_to(out))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::queues) fn read_item(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
+        match from.u8()? {
+            VERSION => self.version = from.u64()?,
+            STREAM => {
+                let id = StreamId(from.u64()?);
+                if self
+                    .all
+                    .last_key_value()
+                    .is_some_and(|(previous, _)| *previous >= id)
+                {
+                    return Err(Malformed);
+                }
+                self.all.insert(id, read_stream(from)?);
+            }
+            READER => {
+                let stream = self.all.values_mut().next_back().ok_or(Malformed)?;
+                let reader = Reader::read(from)?;
+                self.readers_bytes += reader.bytes();
+                if !(1..=stream.next).contains(&reader.next()) || !stream.readers.insert(reader) {
+                    return Err(Malformed);
+                }
+            }
+            _ => return Err(Malformed),
+        }
+        Ok(())
+    }
+}
+
+fn put_stream(out: &mut Vec<u8>, id: StreamId, stream: &Stream) {
+    put_u64(out, id.0);
+    stream.limits.append_to(out);
+    for number in [stream.first(), stream.last_ms, stream.lost_unread] {
+        put_u64(out, number);
+    }
+    for segment in &stream.segments {
+        for number in [
+            segment.count,
+            segment.bytes,
+            segment.first_ms,
+            segment.last_ms,
+        ] {
+            put_u64(out, number);
+        }
+    }
+}
+
+/// Refuses zero, and a sum so high that counting on could overflow.
+fn add(sum: u64, more: u64) -> Result<u64, Malformed> {
+    let sum = sum
+        .checked_add(more)
+        .filter(|sum| more > 0 && *sum <= u64::MAX / 2);
+    sum.ok_or(Malformed)
+}
+
+fn read_stream(from: &mut Fields<'_>) -> Result<Stream, Malformed> {
+    let mut stream = Stream {
+        limits: Limits::read(from)?,
+        next: add(0, from.u64()?)?,
+        last_ms: from.u64()?,
+        lost_unread: from.u64()?,
+        ..Stream::default()
+    };
+    if stream.lost_unread >= stream.next {
+        return Err(Malformed);
+    }
+    while !from.is_empty() {
+        let segment = Segment {
+            first: stream.next,
+            count: from.u64()?,
+            bytes: from.u64()?,
+            first_ms: from.u64()?,
+            last_ms: from.u64()?,
+        };
+        let previous_ms = stream
+            .segments
+            .back()
+            .map_or(0, |previous| previous.last_ms);
+        if ![
+            previous_ms,
+            segment.first_ms,
+            segment.last_ms,
+            stream.last_ms,
+        ]
+        .is_sorted()
+        {
+            return Err(Malformed);
+        }
+        stream.next = add(stream.next, segment.count)?;
+        stream.bytes = add(stream.bytes, segment.bytes)?;
+        stream.segments.push_back(segment);
+    }
+    Ok(stream)
+}

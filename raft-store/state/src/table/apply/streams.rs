@@ -1,0 +1,31 @@
+//! Commands that define streams.
+
+use std::sync::Arc;
+
+use raftmq_proto::v1;
+
+use super::super::{Epoch, Outcome, TableEvent};
+use super::Run;
+
+impl Run<'_> {
+    pub(super) fn set_stream(&mut self, epoch: Epoch, op: &v1::SetStream) -> Outcome {
+        match Arc::make_mut(&mut self.table.streams).set(epoch, op) {
+            Ok(id) => self.streams_changed(epoch, Outcome::StreamSet(id)),
+            Err(refusal) => Outcome::Refused(refusal),
+        }
+    }
+
+    pub(super) fn delete_stream(&mut self, epoch: Epoch, op: &v1::DeleteStream) -> Outcome {
+        match Arc::make_mut(&mut self.table.streams).remove(&op.name) {
+            Ok((id, _)) => self.streams_changed(epoch, Outcome::StreamDeleted(id)),
+            Err(refusal) => Outcome::Refused(refusal),
+        }
+    }
+
+    fn streams_changed(&mut self, epoch: Epoch, outcome: Outcome) -> Outcome {
+        Arc::make_mut(&mut self.table.streams).version = epoch.0;
+        self.applied.changed.everything = true;
+        self.applied.events.push(TableEvent::StreamsChanged);
+        outcome
+    }
+}

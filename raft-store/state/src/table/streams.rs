@@ -1,0 +1,147 @@
+//! The definitions of the streams, with an index of their topic filters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use raftmq_mqtt::topic::FilterTree;
+use raftmq_proto::v1;
+
+use super::{Epoch, Frozen, Refusal, Table, bytes};
+use crate::streams::{self, STREAMS_MAX, StreamId};
+
+#[derive(Clone, Default)]
+pub(super) struct Streams {
+    /// The epoch of the last change; 0: there never was a stream.
+    pub version: u64,
+    by_id: BTreeMap<StreamId, v1::Stream>,
+    by_name: BTreeMap<Box<str>, StreamId>,
+    by_filter: FilterTree<Arc<str>, Vec<StreamId>>,
+    pub bytes: u64,
+}
+
+fn bytes_of(stream: &v1::Stream) -> u64 {
+    let filters = stream
+        .filters
+        .iter()
+        .map(|filter| bytes::of_item(3 * filter.len()));
+    bytes::of_item(2 * stream.name.len()) + filters.sum::<u64>()
+}
+
+impl Streams {
+    /// Adds a stream, or replaces the one of this name, which keeps its id and its time of creation.
+    pub fn set(&mut self, epoch: Epoch, op: &v1::SetStream) -> Result<StreamId, Refusal> {
+        let mut stream = op.stream.clone().ok_or(Refusal::Malformed)?;
+        streams::check(&stream).map_err(|_| Refusal::Malformed)?;
+        let id = match (op.is_new, self.by_name.contains_key(&*stream.name)) {
+            (true, true) => return Err(Refusal::StreamExists),
+            (true, false) if self.by_id.len() >= STREAMS_MAX => return Err(Refusal::TooMany),
+            (true, false) => StreamId(epoch.0),
+            (false, _) => {
+                let (id, earlier) = self.remove(&stream.name)?;
+                stream.created_at_ms = earlier.created_at_ms;
+                id
+            }
+        };
+        self.insert(id, stream);
+        Ok(id)
+    }
+
+    fn insert(&mut self, id: StreamId, stream: v1::Stream) {
+        for filter in &stream.filters {
+            let new = || (filter.as_str().into(), Vec::new());
+            if let Ok((_, ids)) = self.by_filter.get_or_insert_with(filter, new) {
+                ids.push(id);
+            }
+        }
+        self.bytes += bytes_of(&stream);
+        self.by_name.insert(stream.name.as_str().into(), id);
+        self.by_id.insert(id, stream);
+    }
+
+    pub fn remove(&mut self, name: &str) -> Result<(StreamId, v1::Stream), Refusal> {
+        let id = self.by_name.remove(name).ok_or(Refusal::NoStream)?;
+        let stream = self.by_id.remove(&id).ok_or(Refusal::NoStream)?;
+        for filter in &stream.filters {
+            let is_unused = self.by_filter.get_mut(filter).is_some_and(|ids| {
+                ids.retain(|other| *other != id);
+                ids.is_empty()
+            });
+            if is_unused {
+                self.by_filter.remove(filter);
+            }
+        }
+        self.bytes -= bytes_of(&stream);
+        Ok((id, stream))
+    }
+
+    fn iter(&self) -> impl ExactSizeIterator<Item = (StreamId, &v1::Stream)> {
+        self.by_id.iter().map(|(id, stream)| (*id, stream))
+    }
+
+    /// The records of a snapshot.
+    pub fn stored(&self) -> impl Iterator<Item = v1::TableStream> {
+        self.iter().map(|(id, stream)| v1::TableStream {
+            id: id.0,
+            stream: Some(stream.clone()),
+        })
+    }
+
+    pub fn restore(&mut self, stored: v1::TableStream) -> Result<(), String> {
+        let (id, stream) = (StreamId(stored.id), stored.stream.unwrap_or_default());
+        streams::check(&stream)?;
+        if self.by_id.contains_key(&id) || self.by_name.contains_key(&*stream.name) {
+            return Err(format!("{} is defined twice", stream.name));
+        }
+        self.insert(id, stream);
+        Ok(())
+    }
+}
+
+impl Table {
+    /// All streams, by ascending id.
+    pub fn streams(&self) -> impl ExactSizeIterator<Item = (StreamId, &v1::Stream)> {
+        self.streams.iter()
+    }
+
+    /// The stream of this name.
+    pub fn stream(&self, name: &str) -> Option<(StreamId, &v1::Stream)> {
+        let id = *self.streams.by_name.get(name)?;
+        Some((id, self.stream_by_id(id)?))
+    }
+
+    /// The stream with this id.
+    pub fn stream_by_id(&self, id: StreamId) -> Option<&v1::Stream> {
+        self.streams.by_id.get(&id)
+    }
+
+    /// The streams that capture a topic, each once, by ascending id.
+    pub fn streams_matching(&self, topic: &str) -> impl ExactSizeIterator<Item = StreamId> + use<> {
+        let mut found: Vec<StreamId> = Vec::new();
+        if self.has_streams() {
+            self.streams
+                .by_filter
+                .for_each_match(topic, |_, ids| found.extend(ids));
+            found.sort_unstable();
+            found.dedup();
+        }
+        found.into_iter()
+    }
+
+    /// Whether there is a stream.
+    #[inline]
+    pub fn has_streams(&self) -> bool {
+        !self.streams.by_id.is_empty()
+    }
+
+    /// The epoch of the last change of the streams; 0: there never was one.
+    pub fn streams_version(&self) -> u64 {
+        self.streams.version
+    }
+}
+
+impl Frozen {
+    /// All streams, by ascending id.
+    pub fn streams(&self) -> impl ExactSizeIterator<Item = (StreamId, &v1::Stream)> {
+        self.streams.iter()
+    }
+}
