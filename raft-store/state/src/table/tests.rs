@@ -24,6 +24,7 @@ mod persistence;
 mod restore;
 mod room;
 mod snapshots;
+mod streams;
 mod successors;
 mod users;
 mod wills;

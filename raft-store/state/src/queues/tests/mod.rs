@@ -10,6 +10,7 @@ mod quotas;
 mod removal;
 mod room;
 mod sessions;
+mod streams;
 
 use super::*;
 
