@@ -14,6 +14,7 @@ mod mqtt;
 mod plugins;
 mod security;
 mod sessions;
+mod streams;
 mod tools;
 mod transports;
 mod upgrade;
