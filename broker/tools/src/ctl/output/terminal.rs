@@ -24,6 +24,10 @@ pub fn is_interactive() -> bool {
 }
 
 /// Returns when standard output is a pipe whose reader has left. Without it, only the next write would notice.
+#[allow(
+    deprecated,
+    reason = "the successor is unsafe; standard output stays open, as both require"
+)]
 pub async fn output_closed() {
     // A file cannot be watched, and has no reader that could leave.
     if let Ok(output) = AsyncFd::with_interest(io::stdout(), Interest::ERROR)
