@@ -28,6 +28,7 @@ mod status;
 mod stopped;
 mod storage;
 mod store;
+pub mod stream_files;
 
 pub use commands::applied::{Observer, Phase};
 pub use commands::batcher::{Proposal, Proposals, client_of};
@@ -53,3 +54,4 @@ pub use storage::log::{FlushTimes, LogOpenError, is_panic_handled};
 pub use storage::reserve::free_bytes;
 pub use storage::segments;
 pub use store::Store;
+pub use stream_files::{Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError};

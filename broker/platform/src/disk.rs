@@ -55,3 +55,11 @@ pub fn free_bytes(dir: &Path) -> u64 {
         .filter(|disk| disk.f_blocks > 0);
     disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
 }
+
+/// The size of the disk that holds `dir`. `u64::MAX` if it is unknown, as in a simulation.
+pub fn total_bytes(dir: &Path) -> u64 {
+    let disk = rustix::fs::statvfs(dir)
+        .ok()
+        .filter(|disk| disk.f_blocks > 0 && SIMULATION.get().is_none());
+    disk.map_or(u64::MAX, |disk| disk.f_blocks.saturating_mul(disk.f_frsize))
+}

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -35,6 +35,8 @@ pub(crate) struct Health {
     /// When this node began to send its present batch.
     uncommitted_since: Mutex<Option<Moment>>,
     is_behind: AtomicBool,
+    /// The part of the allowance that messages for streams leave to the queues.
+    stream_margin_bytes: AtomicI64,
     reports: Mutex<Reports>,
     disk_warnings: LogLimit,
 }
@@ -67,6 +69,7 @@ impl Health {
             budget,
             age_max: REPORT_AGE_MAX.max(timing.lease * 2),
             is_behind: AtomicBool::new(true),
+            stream_margin_bytes: AtomicI64::new(0),
             reports: Mutex::default(),
             disk_warnings: LogLimit::new(1),
         };
@@ -113,7 +116,31 @@ impl Health {
             );
         }
         self.judge_lag(&mut reports, now);
+        self.judge_streams(own, &reports);
         own
+    }
+
+    fn judge_streams(&self, own_bytes: i64, reports: &Reports) {
+        let (streams, voters) = (&self.replica.streams, self.voters());
+        let majority_bytes = match voters {
+            1 => Some(own_bytes),
+            _ => reports
+                .majority_spare_bytes
+                .filter(|_| !reports.applied.is_empty()),
+        };
+        let space = streams.space();
+        space.judge(self.replica.snapshot_bytes(), own_bytes, majority_bytes);
+        let margin = space
+            .margin_bytes()
+            .saturating_add_unsigned(streams.backlog_bytes());
+        self.stream_margin_bytes
+            .store(margin / (2 * voters as i64), Ordering::Relaxed);
+    }
+
+    pub(super) fn lacks_space_for_streams(&self) -> bool {
+        let margin = self.stream_margin_bytes.load(Ordering::Relaxed);
+        self.replica.proposals.allows_less_than(margin)
+            || self.replica.streams.space().is_writer_stuck()
     }
 
     /// This node's memory for the table and the queues.

@@ -37,6 +37,7 @@ use crate::raft::groups::Group;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::raft::read_index::Scope;
 use crate::raft::types::QUEUES_GROUP;
+use crate::stream_files::StreamFiles;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -61,6 +62,8 @@ pub struct QueuesStatus {
 #[derive(Clone)]
 pub struct QueueLog {
     pub(crate) group: Group,
+    /// The link to the leader of the table, which also leads this group.
+    pub(crate) table: LeaderLink,
     pub(crate) replica: Arc<Replica>,
     pub(crate) health: Arc<Health>,
     pub(crate) is_leader: Arc<AtomicBool>,
@@ -103,6 +106,28 @@ impl QueueLog {
     /// Whether new messages must be refused, because this node or a majority has no space for them.
     pub fn lacks_disk_space(&self) -> bool {
         self.replica.proposals.exceeds_allowance()
+    }
+
+    /// Whether new messages for streams must be refused. Streams stop earlier than the queues, and leave them space.
+    pub fn lacks_disk_space_for_streams(&self) -> bool {
+        self.health.lacks_space_for_streams()
+    }
+
+    /// The messages of the streams on this node. They are never behind [`QueueLog::read`].
+    pub fn streams(&self) -> &StreamFiles {
+        &self.replica.streams
+    }
+
+    /// Waits until this node has applied all that was acknowledged before the call. It needs a majority, so the caller
+    /// sets a deadline.
+    pub async fn caught_up(&self) {
+        loop {
+            match self.group.read_index.ask(Scope::Cluster).await {
+                Ok(index) if index <= self.replica.applied_index() => return,
+                _ if self.catch_up(&self.table).await => return,
+                _ => tokio::time::sleep(PROBE_TIMEOUT / 4).await,
+            }
+        }
     }
 
     /// [`Queues::bytes`], without the lock.
@@ -168,6 +193,9 @@ impl QueueLog {
         };
         let reached = tokio::time::timeout(catch_up::ROUND, self.replica.reached(index)).await;
         self.health.leader_has_applied(index);
+        if reached.is_ok() {
+            self.replica.streams.settle();
+        }
         reached.is_ok()
     }
 

@@ -271,6 +271,11 @@ impl Proposals {
         self.allowance_bytes.load(Ordering::Relaxed) < 0
     }
 
+    /// Whether less than `bytes` of the allowance are left.
+    pub(super) fn allows_less_than(&self, bytes: i64) -> bool {
+        self.allowance_bytes.load(Ordering::Relaxed) < bytes
+    }
+
     /// Waits until a proposal has at least this urgency. Only one task may call it.
     pub(super) async fn wait_for(&self, least: Urgency) {
         loop {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use prost::Message;
 use raftmq_proto::v1::QueueEntry;
@@ -20,6 +21,7 @@ use crate::liveness::lease::Lease;
 use crate::membership::local::LocalNode;
 use crate::queues::{BatchId, Claim, Effects, IdSpace, Queues};
 use crate::raft::replicated::Replicated;
+use crate::stream_files::StreamFiles;
 
 /// The estimated size of an empty queue in a snapshot.
 const QUEUE_BYTES: u64 = 128;
@@ -42,6 +44,7 @@ struct PendingEffects {
 
 pub(crate) struct Replica {
     pub(crate) proposals: Arc<Proposals>,
+    pub(crate) streams: StreamFiles,
     pub(super) observer: Mutex<Option<Box<dyn QueueObserver>>>,
     pub(super) checkpoints: Checkpoints,
     local: Arc<LocalNode>,
@@ -56,8 +59,9 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(table: &Followers, packet_ids: IdSpace) -> Self {
+    pub(crate) fn new(table: &Followers, packet_ids: IdSpace, streams: StreamFiles) -> Self {
         Self {
+            streams,
             proposals: Arc::clone(&table.queue_proposals),
             observer: Mutex::default(),
             checkpoints: Checkpoints::default(),
@@ -71,6 +75,11 @@ impl Replica {
             may_refuse: AtomicBool::new(false),
             frozen_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// Makes the files of the streams match the loaded snapshot, before the log is replayed. Blocks.
+    pub(crate) fn start_streams(&self) -> io::Result<()> {
+        self.streams.start_at(&self.queues())
     }
 
     pub(super) fn queues(&self) -> MappedRwLockReadGuard<'_, Queues> {
@@ -125,8 +134,8 @@ impl Replicated for Replica {
         for batch in batches {
             let id = id_of(&batch);
             let applied = match observer.as_deref_mut() {
-                Some(observer) => state.apply(batch, observer),
-                None => state.apply(batch, &mut ()),
+                Some(observer) => state.apply(batch, &mut self.streams.capture(observer)),
+                None => state.apply(batch, &mut self.streams.capture(&mut ())),
             };
             if let Some(stale) = applied.map_err(io::Error::other)?
                 && id.node == self.local.node_id
@@ -135,6 +144,7 @@ impl Replicated for Replica {
             }
         }
         self.measure(&state.queues);
+        self.streams.follow(&state.queues);
         drop(state);
         if is_checkpoint && is_up {
             let frozen = self.state.read().clone();
@@ -145,6 +155,7 @@ impl Replicated for Replica {
 
     fn applied_up_to(&self, index: u64) {
         let PendingEffects { has_effects, own } = std::mem::take(&mut *self.pending.lock());
+        self.streams.announce();
         if has_effects && let Some(observer) = &mut *self.observer.lock() {
             observer.applied();
         }
@@ -152,6 +163,15 @@ impl Replicated for Replica {
             self.proposals.applied(id, index, stale);
         }
         self.applied.send_replace(index);
+    }
+
+    fn pause(&self) -> Option<BoxFuture<'_, ()>> {
+        let is_full = self.streams.is_backlog_full();
+        is_full.then(|| Box::pin(self.streams.backlog_has_room()) as _)
+    }
+
+    fn flush(&self) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(self.streams.flush())
     }
 
     fn freeze(&self) -> State {
@@ -186,6 +206,9 @@ impl Replicated for Replica {
             );
             self.local.give_up(incarnation);
             self.lease.revoke();
+        }
+        if !is_start {
+            self.streams.reset_to(&state.queues);
         }
         let outdated = std::mem::replace(&mut *current, state);
         drop(current);

@@ -6,6 +6,7 @@
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 /// A deterministic state machine with concurrent readers. Mutating calls come one at a time, in log order.
 pub(crate) trait Replicated: Send + Sync + 'static {
@@ -21,6 +22,16 @@ pub(crate) trait Replicated: Send + Sync + 'static {
     /// Called when all entries up to `index` have been applied, including entries without a command. It follows each
     /// series of calls of `apply`, before any other call.
     fn applied_up_to(&self, index: u64);
+
+    /// A wait that must end before the next entry is applied, because earlier ones have left too much work.
+    fn pause(&self) -> Option<BoxFuture<'_, ()>> {
+        None
+    }
+
+    /// Makes the files durable that the state names. A snapshot that was frozen earlier counts only after this.
+    fn flush(&self) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
 
     fn freeze(&self) -> Self::Frozen;
 

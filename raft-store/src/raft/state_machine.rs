@@ -173,6 +173,10 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
                 tokio::task::yield_now().await;
                 working_since = Instant::now();
             }
+            if let Some(pause) = self.state.pause() {
+                self.report_applied();
+                pause.await;
+            }
             self.apply_entry(entry)?;
             answers.push(());
         }
@@ -186,6 +190,7 @@ impl<M: Replicated> RaftStateMachine<TypeConfig> for StateMachine<M> {
             applied: self.applied,
             membership: self.membership.clone(),
             frozen: Some(self.state.freeze()),
+            state: Arc::clone(&self.state),
             failure: self.failure.clone(),
         }
     }
@@ -233,6 +238,7 @@ pub(crate) struct SnapshotBuilder<M: Replicated> {
     applied: Option<LogId>,
     membership: StoredMembership,
     frozen: Option<M::Frozen>,
+    state: Arc<M>,
     failure: Failure,
 }
 
@@ -255,6 +261,8 @@ impl<M: Replicated> RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder<M> {
         };
         let used = std::io::Error::other("this builder has built its snapshot");
         let frozen = self.frozen.take().ok_or_else(|| self.fatal(&used))?;
+        let flushed = self.state.flush().await;
+        flushed.map_err(|error| self.fatal(&error))?;
         let (dir, described) = (self.place.dir.clone(), meta.clone());
         let write = move || snapshot::write::<M>(&dir, &described, &frozen);
         let written = raftmq_platform::spawn_blocking(write).await;

@@ -27,6 +27,10 @@ impl Reserve {
         }
     }
 
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     fn free_bytes(&self) -> u64 {
         free_bytes(&self.data_dir)
     }

@@ -31,6 +31,7 @@ use crate::storage::log::{self, LogConfig, LogStore};
 use crate::storage::reserve::Reserve;
 use crate::storage::segments::Owner;
 use crate::storage::snapshot::DurableSnapshot;
+use crate::stream_files::StreamFiles;
 use crate::table::SharedTable;
 
 /// A data directory, opened and checked.
@@ -135,7 +136,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         observer: Mutex::new(observer),
         replaying: AtomicBool::new(true),
     });
-    let replica = Arc::new(Replica::new(&followers, config.limits.packet_ids));
+    let replica = new_replica(config, &followers, &failure)?;
     let [table, queues] = groups;
     let table = open_group(config, table, table_log, Arc::clone(&followers), &failure)?;
     let in_use = followers.table.read().protocol_in_use();
@@ -143,13 +144,35 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         .peer_versions
         .understands(in_use)
         .map_err(OpenError::Config)?;
+    let queues = open_group(config, queues, queue_log, replica, &failure)?;
+    queues
+        .state
+        .start_streams()
+        .map_err(|source| OpenError::Io {
+            path: queues.state.streams.folder().to_owned(),
+            source,
+        })?;
     Ok(Opened {
         local,
         table,
-        queues: open_group(config, queues, queue_log, replica, &failure)?,
+        queues,
         failure,
         is_reachable: true,
     })
+}
+
+fn new_replica(
+    config: &StoreConfig,
+    table: &Followers,
+    failure: &Failure,
+) -> Result<Arc<Replica>, OpenError> {
+    let (dir, limits) = (&config.data_dir, &config.limits);
+    let streams = StreamFiles::new(dir, reserve(config), &limits.budget, failure.clone());
+    let streams = streams.map_err(|source| OpenError::Io {
+        path: dir.clone(),
+        source,
+    })?;
+    Ok(Arc::new(Replica::new(table, limits.packet_ids, streams)))
 }
 
 fn check_origin(config: &StoreConfig, local: &LocalNode) -> Result<(), OpenError> {

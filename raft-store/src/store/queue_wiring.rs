@@ -59,6 +59,7 @@ pub(super) async fn start(
     );
     Ok(QueueLog {
         group,
+        table: table.leader.clone(),
         replica,
         health: Arc::new(health),
         is_leader: Arc::default(),

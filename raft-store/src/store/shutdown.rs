@@ -45,6 +45,8 @@ impl Store {
         }
         inner.followers.in_flight.fail(&ProposeError::Stopped);
         inner.followers.fence.fail(&ProposeError::Stopped);
+        let streams = inner.queues.streams().clone();
+        let _ = raftmq_platform::spawn_blocking(move || streams.close()).await;
         let log = inner.log.clone();
         let _ = raftmq_platform::spawn_blocking(move || log.close()).await;
         inner.local.release();

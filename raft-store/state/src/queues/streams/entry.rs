@@ -72,13 +72,19 @@ impl Entry<'_> {
         if from.u32()? != checksum(stream, from.0) {
             return Err(Malformed);
         }
-        let entry = Entry {
+        Ok(Some((Self::of_verified(whole)?, whole.len())))
+    }
+
+    /// The entry that fills `whole`, for a caller that has encoded or parsed it before. Skips the checksum.
+    #[inline]
+    pub fn of_verified(whole: &[u8]) -> Result<Entry<'_>, Malformed> {
+        let mut from = Fields(whole.get(HEAD_BYTES..).ok_or(Malformed)?);
+        Ok(Entry {
             sequence: from.u64()?,
             at_ms: from.u64()?,
             user: from.text()?,
             frame: from.0,
-        };
-        Ok(Some((entry, whole.len())))
+        })
     }
 }
 

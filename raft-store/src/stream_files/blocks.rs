@@ -1,0 +1,114 @@
+//! Reads a segment file block by block, and verifies the checksum and the sequence number of each entry.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
+
+use rustix::io::Errno;
+
+use super::SegmentKey;
+use super::chunk::{CHUNK_BYTES, Chunk, Mark};
+use crate::streams::Entry;
+
+/// The blocks of a file. A fault follows the intact entries before it, and is the last item.
+pub(super) struct Blocks {
+    file: File,
+    key: SegmentKey,
+    next: Mark,
+    end_offset: u64,
+    fault: Option<io::Error>,
+}
+
+impl Blocks {
+    /// Reads from `start` up to `end_offset`, where an entry must end.
+    pub(super) fn open(
+        path: &Path,
+        key: SegmentKey,
+        start: Mark,
+        end_offset: u64,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            file: File::open(path)?,
+            key,
+            next: start,
+            end_offset,
+            fault: None,
+        })
+    }
+
+    /// Reads until `bytes` has `size` bytes, or the file ends.
+    fn fill(&self, bytes: &mut Vec<u8>, size: usize) -> io::Result<()> {
+        let offset = self.next.offset + bytes.len() as u64;
+        let more = ((size - bytes.len()) as u64).min(self.end_offset - offset);
+        bytes.reserve_exact(more as usize);
+        (&self.file).seek(SeekFrom::Start(offset))?;
+        (&self.file).take(more).read_to_end(bytes).map(drop)
+    }
+
+    /// Fills the chunk with a block of whole entries. It has at least one, unless the result is an error.
+    fn read_into(&self, chunk: &mut Chunk<Vec<u8>>) -> io::Result<()> {
+        self.fill(&mut chunk.bytes, CHUNK_BYTES)?;
+        while chunk.end.offset < self.end_offset {
+            let (rest, at) = (&chunk.bytes[chunk.size() as usize..], chunk.end);
+            let damaged = || {
+                let text = format!(
+                    "message {} is not intact at byte {}",
+                    at.sequence, at.offset
+                );
+                io::Error::new(io::ErrorKind::InvalidData, text)
+            };
+            match Entry::parse(self.key.stream, rest).map_err(|_| damaged())? {
+                Some((entry, size)) if entry.sequence == at.sequence => {
+                    let at_ms = entry.at_ms;
+                    chunk.accept(size as u64, at_ms);
+                }
+                Some(_) => return Err(damaged()),
+                None if chunk.size() > 0 => break,
+                None => {
+                    // The first entry is larger than a block.
+                    let had = rest.len();
+                    let size = Entry::stated_bytes(rest)
+                        .ok()
+                        .flatten()
+                        .ok_or_else(damaged)?;
+                    self.fill(&mut chunk.bytes, size)?;
+                    if chunk.bytes.len() == had {
+                        return Err(damaged());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Iterator for Blocks {
+    type Item = io::Result<Chunk>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.next.offset < self.end_offset {
+            let mut chunk = Chunk::new(self.key, self.next, Vec::new());
+            self.fault = self.read_into(&mut chunk).err();
+            self.next = chunk.end;
+            if self.fault.is_some() {
+                self.end_offset = 0;
+            }
+            if chunk.size() > 0 {
+                return Some(Ok(chunk.seal()));
+            }
+        }
+        self.fault.take().map(Err)
+    }
+}
+
+/// Whether an error of a read blames the file, and not a lack of descriptors or memory.
+pub(super) fn is_damage(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    !errno.is_some_and(|it| [Errno::MFILE, Errno::NFILE, Errno::NOMEM].contains(&it))
+}
+
+/// Checks that the first `bytes` of a file are whole, intact entries of this segment. Blocks.
+#[allow(dead_code, reason = "for copying between nodes")]
+pub(crate) fn verify(path: &Path, key: SegmentKey, bytes: u64) -> io::Result<()> {
+    Blocks::open(path, key, Mark::start_of(key), bytes)?.try_for_each(|block| block.map(drop))
+}

@@ -1,0 +1,120 @@
+//! The segments whose files are missing, incomplete or damaged on this node.
+
+use std::collections::BTreeMap;
+
+use super::SegmentKey;
+use super::folder::Sizes;
+
+/// A segment that needs repair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DamagedSegment {
+    pub(crate) key: SegmentKey,
+    /// A copy of this many bytes from the start of the file repairs it. They end with a whole entry.
+    pub(crate) bytes: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Damages {
+    all: BTreeMap<SegmentKey, Damage>,
+    /// Whether the node has caught up since it loaded a snapshot. Until then, the log may still drop a missing segment.
+    is_settled: bool,
+    /// The number of segments that were reported.
+    found: u64,
+}
+
+struct Damage {
+    bytes: u64,
+    reason: String,
+    is_reported: bool,
+    /// Whether the missing messages may be in no node's files. No snapshot may then replace the log.
+    needs_log: bool,
+}
+
+impl Damages {
+    pub(super) fn note(&mut self, key: SegmentKey, bytes: u64, reason: &str) {
+        let damage = self.all.entry(key).or_insert_with(|| Damage {
+            bytes,
+            reason: reason.to_owned(),
+            is_reported: false,
+            needs_log: false,
+        });
+        damage.bytes = damage.bytes.max(bytes);
+        if self.is_settled {
+            self.found += damage.report(key);
+        }
+    }
+
+    /// Keeps the log for a segment that is noted.
+    pub(super) fn keep_log_for(&mut self, key: SegmentKey) {
+        self.all.entry(key).and_modify(|it| it.needs_log = true);
+    }
+
+    pub(super) fn release_log(&mut self) {
+        self.all.values_mut().for_each(|it| it.needs_log = false);
+    }
+
+    pub(super) fn needs_log(&self) -> bool {
+        self.all.values().any(|it| it.needs_log)
+    }
+
+    pub(super) fn forget(&mut self, key: SegmentKey) {
+        self.all.remove(&key);
+    }
+
+    /// Notes that the first `bytes` of the file are intact. Returns whether the whole file is.
+    pub(super) fn repaired(&mut self, key: SegmentKey, bytes: u64) -> bool {
+        let is_whole = self.all.get(&key).is_none_or(|it| it.bytes <= bytes);
+        if is_whole {
+            self.forget(key);
+        }
+        is_whole
+    }
+
+    pub(super) fn contains(&self, key: SegmentKey) -> bool {
+        self.all.contains_key(&key)
+    }
+
+    /// A snapshot with these segments replaces the state and the log.
+    pub(super) fn reset(&mut self, named: &Sizes) {
+        self.all.retain(|key, _| named.contains_key(key));
+        self.release_log();
+        self.is_settled = false;
+    }
+
+    pub(super) fn settle(&mut self) {
+        if !std::mem::replace(&mut self.is_settled, true) {
+            let reported = self.all.iter_mut().map(|(key, it)| it.report(*key));
+            self.found += reported.sum::<u64>();
+        }
+    }
+
+    /// Also those that are not reported yet.
+    pub(super) fn keys(&self) -> Vec<SegmentKey> {
+        self.all.keys().copied().collect()
+    }
+
+    pub(super) fn reported(&self) -> Vec<DamagedSegment> {
+        let reported = self.all.iter().filter(|(_, it)| it.is_reported);
+        let segments = reported.map(|(&key, &Damage { bytes, .. })| DamagedSegment { key, bytes });
+        segments.collect()
+    }
+
+    pub(super) fn found(&self) -> u64 {
+        self.found
+    }
+}
+
+impl Damage {
+    /// Returns the number of new reports.
+    fn report(&mut self, key: SegmentKey) -> u64 {
+        if std::mem::replace(&mut self.is_reported, true) {
+            return 0;
+        }
+        tracing::error!(
+            file = key.file_name(),
+            reason = self.reason,
+            "a segment of a stream is damaged or missing; this node fetches it from another node that has it"
+        );
+        1
+    }
+}
