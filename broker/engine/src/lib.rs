@@ -31,6 +31,7 @@ mod router;
 mod runner;
 mod scheduler;
 mod shard;
+pub mod streams;
 mod table_observer;
 pub mod upgrade;
 

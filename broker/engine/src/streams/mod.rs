@@ -1,0 +1,32 @@
+//! Streams, as operators and readers see them.
+//!
+//! | module | concern |
+//! | --- | --- |
+//! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
+//! | `error` | why an operation failed |
+//! | `message` | a stored message, decoded |
+//!
+//! Messages enter a stream in `shard/publish`, and `queues/` has the leader's duties.
+
+mod error;
+mod message;
+mod operations;
+
+pub use error::StreamError;
+pub use message::StreamMessage;
+pub use operations::Streams;
+
+use raftmq_store::{
+    queues::{Record, Records},
+    streams::{Limits, StreamRecord, encode_limits},
+    table::Table,
+};
+
+/// Appends the record that gives the table's streams to the group of the queues.
+pub(crate) fn push_definitions(table: &Table, records: &mut Records) {
+    let limits = table.streams().map(|(id, it)| (id, Limits::from(it)));
+    records.push(&Record::Stream(StreamRecord::Defined {
+        version: table.streams_version(),
+        streams: &encode_limits(limits),
+    }));
+}

@@ -1,0 +1,263 @@
+//! The operations of operators and of backups on streams.
+
+use super::{StreamError, StreamMessage, push_definitions};
+use crate::engine::Engine;
+use raftmq_proto::{v1, versions::WITH_STREAMS};
+use raftmq_store::{
+    Readiness, Urgency,
+    queues::{Record, Records},
+    streams::{self, Entry, ReaderKey, STREAMS_MAX, StreamId, StreamRecord, When},
+    table::{Outcome, Refusal},
+};
+use raftmq_telemetry::clock::wall_clock_ms;
+use std::{sync::Arc, time::Duration};
+
+/// How long an operation waits for a record. Proposals have no timeout of their own.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Changes the streams of the cluster. Clones are handles to the same engine.
+///
+/// When an operation returns, a changed definition is in force on every serving node. A change of messages or
+/// positions is committed, and this node has applied it; another node shows it once it has caught up.
+#[derive(Clone)]
+pub struct Streams(Arc<Engine>);
+
+impl Engine {
+    /// The handle for changes of the streams.
+    pub fn streams(self: &Arc<Self>) -> Streams {
+        Streams(self.clone())
+    }
+}
+
+impl Streams {
+    /// Adds a stream. It captures every message that a node receives from now on. A `created_at_ms` of 0 becomes the
+    /// present time.
+    ///
+    /// # Errors
+    /// [`StreamError::NotUpgraded`] until the cluster can use the protocol of streams, and others.
+    pub async fn add(&self, mut stream: v1::Stream) -> Result<StreamId, StreamError> {
+        streams::check(&stream).map_err(StreamError::Invalid)?;
+        if let Err(obstacle) = self.0.store.use_protocol(WITH_STREAMS).await {
+            return Err(match self.0.store.readiness() {
+                Readiness::NotReady(why) if !self.0.lease.is_held() => {
+                    StreamError::Unavailable(format!("this node does not serve: {why}"))
+                }
+                _ => StreamError::NotUpgraded(obstacle),
+            });
+        }
+        if stream.created_at_ms == 0 {
+            stream.created_at_ms = wall_clock_ms();
+        }
+        let name = stream.name.clone();
+        let set = v1::SetStream {
+            stream: Some(stream),
+            is_new: true,
+        };
+        self.define(&name, v1::op::Kind::SetStream(set), "added")
+            .await
+    }
+
+    /// Lets `change` edit the filters and limits of a stream. Of two changes at the same time, the later one replaces
+    /// the whole definition.
+    ///
+    /// # Errors
+    /// [`StreamError`].
+    pub async fn change(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut v1::Stream),
+    ) -> Result<StreamId, StreamError> {
+        let (_, mut stream) = self.find(name).await?;
+        change(&mut stream);
+        name.clone_into(&mut stream.name);
+        streams::check(&stream).map_err(StreamError::Invalid)?;
+        let set = v1::SetStream {
+            stream: Some(stream),
+            is_new: false,
+        };
+        self.define(name, v1::op::Kind::SetStream(set), "changed")
+            .await
+    }
+
+    /// Removes a stream with its messages and readers.
+    ///
+    /// # Errors
+    /// [`StreamError`].
+    pub async fn delete(&self, name: &str) -> Result<(), StreamError> {
+        // A cluster with an earlier protocol has no stream, and must not get the command.
+        self.find(name).await?;
+        let delete = v1::DeleteStream { name: name.into() };
+        let kind = v1::op::Kind::DeleteStream(delete);
+        self.define(name, kind, "deleted").await.map(drop)
+    }
+
+    /// Drops all messages of a stream. The sequence numbers go on, and the readers stay.
+    ///
+    /// # Errors
+    /// [`StreamError`].
+    pub async fn empty(&self, name: &str) -> Result<(), StreamError> {
+        let (stream, _) = self.find(name).await?;
+        self.record(StreamRecord::Emptied { stream }).await?;
+        tracing::info!(stream = name, "stream emptied");
+        Ok(())
+    }
+
+    /// Removes the position of a durable reader.
+    ///
+    /// # Errors
+    /// [`StreamError::NoReader`], and others.
+    pub async fn forget(&self, name: &str, reader: ReaderKey<'_>) -> Result<(), StreamError> {
+        let stream = self.current(name).await?;
+        if self.position(stream, reader).is_none() {
+            return Err(StreamError::NoReader);
+        }
+        self.record(StreamRecord::ReaderEnded { stream, reader })
+            .await
+    }
+
+    /// Appends messages of a backup under their own numbers, which must ascend, and makes the stream continue at `next`
+    /// or above. Numbers that the stream has used are skipped, so a restore can be repeated. A jump to a higher number
+    /// drops all earlier messages. One call is one record: pass about a megabyte.
+    ///
+    /// # Errors
+    /// [`StreamError::Invalid`] if a frame is damaged, [`StreamError::Full`] if the disks are, and others.
+    pub async fn restore(
+        &self,
+        stream: StreamId,
+        entries: &[Entry<'_>],
+        next: u64,
+    ) -> Result<(), StreamError> {
+        self.check_exists(stream)?;
+        if !entries.is_empty() && self.0.store.queues().lacks_disk_space() {
+            return Err(StreamError::Full("the disks are nearly full".to_owned()));
+        }
+        let mut encoded = Vec::new();
+        for entry in entries {
+            StreamMessage::try_from(*entry).map_err(|error| {
+                StreamError::Invalid(format!("message {} is damaged: {error}", entry.sequence))
+            })?;
+            entry.append_to(stream, &mut encoded);
+        }
+        let restored = StreamRecord::Restored {
+            stream,
+            next,
+            entries: &encoded,
+        };
+        self.record(restored).await
+    }
+
+    /// Creates a durable reader of a backup at `next`, unless it exists. Call it after [`Streams::restore`], because no
+    /// position lies beyond the end. `start` is the start that the reader's subscription named.
+    ///
+    /// # Errors
+    /// [`StreamError::NoReader`] if the session has no queue, and others.
+    pub async fn restore_reader(
+        &self,
+        stream: StreamId,
+        reader: ReaderKey<'_>,
+        next: u64,
+        start: &str,
+    ) -> Result<(), StreamError> {
+        self.check_exists(stream)?;
+        self.set_reader(stream, reader, next, start, When::New)
+            .await
+    }
+
+    async fn set_reader(
+        &self,
+        stream: StreamId,
+        reader: ReaderKey<'_>,
+        next: u64,
+        start: &str,
+        when: When,
+    ) -> Result<(), StreamError> {
+        let set = StreamRecord::ReaderSet {
+            stream,
+            reader,
+            next,
+            start,
+            when,
+        };
+        self.record(set).await?;
+        match self.0.store.queues().read().stream(stream) {
+            Some(state) if state.reader(reader).is_some() => Ok(()),
+            Some(state) if !state.has_room_for(reader) => Err(StreamError::Full(
+                "the stream has as many readers as it may have".to_owned(),
+            )),
+            _ => Err(StreamError::NoReader),
+        }
+    }
+
+    fn position(&self, stream: StreamId, reader: ReaderKey<'_>) -> Option<u64> {
+        let queues = self.0.store.queues().read();
+        Some(queues.stream(stream)?.reader(reader)?.position())
+    }
+
+    fn check_exists(&self, stream: StreamId) -> Result<(), StreamError> {
+        match self.0.store.table().read().stream_by_id(stream) {
+            Some(_) => Ok(()),
+            None => Err(StreamError::NoStream(stream.to_string())),
+        }
+    }
+
+    /// The definition that the cluster has now.
+    async fn find(&self, name: &str) -> Result<(StreamId, v1::Stream), StreamError> {
+        self.0.store.read_barrier().await?;
+        let table = self.0.store.table().read();
+        let found = table.stream(name).map(|(id, stream)| (id, stream.clone()));
+        found.ok_or_else(|| StreamError::NoStream(name.to_owned()))
+    }
+
+    /// Like `find`. Afterwards this node has applied all records that were committed before the call.
+    async fn current(&self, name: &str) -> Result<StreamId, StreamError> {
+        let (id, _) = self.find(name).await?;
+        self.record_definitions().await?;
+        Ok(id)
+    }
+
+    /// Changes the table, and passes the result on without waiting for the leader's duties.
+    async fn define(
+        &self,
+        name: &str,
+        kind: v1::op::Kind,
+        verb: &str,
+    ) -> Result<StreamId, StreamError> {
+        let id = match self.0.propose(v1::Op { kind: Some(kind) }).await? {
+            Outcome::StreamSet(id) | Outcome::StreamDeleted(id) => id,
+            Outcome::Refused(Refusal::StreamExists) => {
+                return Err(StreamError::Exists(name.into()));
+            }
+            Outcome::Refused(Refusal::NoStream) => return Err(StreamError::NoStream(name.into())),
+            Outcome::Refused(Refusal::TooMany) => {
+                let why = format!("a cluster has at most {STREAMS_MAX} streams");
+                return Err(StreamError::Full(why));
+            }
+            _ => return Err(StreamError::Unavailable("this node is not up".to_owned())),
+        };
+        tracing::info!(stream = name, "stream {verb}");
+        self.record_definitions().await?;
+        Ok(id)
+    }
+
+    async fn record_definitions(&self) -> Result<(), StreamError> {
+        let mut records = Records::default();
+        push_definitions(&self.0.store.table().read(), &mut records);
+        self.propose(records).await
+    }
+
+    async fn record(&self, record: StreamRecord<'_>) -> Result<(), StreamError> {
+        let mut records = Records::default();
+        records.push(&Record::Stream(record));
+        self.propose(records).await
+    }
+
+    async fn propose(&self, records: Records) -> Result<(), StreamError> {
+        let proposer = self.0.store.queues().proposer();
+        let proposal = proposer.propose(records, Urgency::Awaited);
+        let late =
+            |_| StreamError::Unavailable("no quorum confirmed the change in time".to_owned());
+        let applied = tokio::time::timeout(RECORD_TIMEOUT, proposal).await;
+        applied.map_err(late)??;
+        Ok(())
+    }
+}
