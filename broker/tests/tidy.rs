@@ -87,7 +87,7 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     ),
 ];
 
-/// These crates may use only the modules `topic`, `share` and `budget` of the core.
+/// These crates may use only the modules `topic`, `stream_filter`, `share` and `budget` of the core.
 const TOPIC_RULES_ONLY: [&str; 3] = ["raft-store/src", "raft-store/state/src", "api/src"];
 
 /// Maximum number of lines in a source file, without its tests.
@@ -208,7 +208,7 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
     for file in TOPIC_RULES_ONLY.iter().flat_map(|place| sources_in(place)) {
         for (number, line) in code_lines(&read(&file)) {
             for used in line.split("raftmq_mqtt::").skip(1) {
-                if !["topic", "share", "budget"]
+                if !["topic", "stream_filter", "share", "budget"]
                     .iter()
                     .any(|name| used.starts_with(name))
                 {
@@ -218,7 +218,7 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
         }
     }
     report(
-        "a use of the core beyond `topic`, `share` and `budget`",
+        "a use of the core beyond `topic`, `stream_filter`, `share` and `budget`",
         &faults,
     );
 }

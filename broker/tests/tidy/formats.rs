@@ -8,7 +8,7 @@ use regex::Regex;
 use crate::tree::read;
 
 /// The key of each format, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 10] = [
+const FORMATS: [(&str, &str, &str); 11] = [
     (
         "protocol",
         "proto/src/versions.rs",
@@ -33,6 +33,11 @@ const FORMATS: [(&str, &str, &str); 10] = [
         "queues",
         "raft-store/state/src/queues/snapshot.rs",
         r"const QUEUES_FORMAT: u16 = ",
+    ),
+    (
+        "stream_segment",
+        "raft-store/src/stream_files/folder.rs",
+        r"const STREAM_SEGMENT_FORMAT: u32 = ",
     ),
     (
         "frame",

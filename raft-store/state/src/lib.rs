@@ -5,6 +5,7 @@
 //! This crate knows nothing of Raft, sockets or disks: `raftmq-store` passes in the entries and stores the snapshots.
 
 pub mod queues;
+mod stream_rules;
 pub mod table;
 
 pub use queues::streams;

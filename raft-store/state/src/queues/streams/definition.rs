@@ -1,6 +1,5 @@
-//! The rules for the definition of a stream, and the limits that group 1 takes from it.
+//! The limits that group 1 takes from the definition of a stream.
 
-use raftmq_mqtt::topic::validate_filter;
 use raftmq_proto::v1;
 
 use super::super::reader::{Malformed, Reader as Fields, put_u64};
@@ -10,68 +9,13 @@ use super::StreamId;
 pub const DEFAULT_MAX_BYTES: u64 = 1 << 30;
 /// The age at which messages go if the definition names none: 7 days.
 pub const DEFAULT_MAX_AGE_SECONDS: u64 = 7 * 24 * 3600;
-/// The lowest limit on the size of a stream. Its segments then have 4 KiB, a block of the file system.
-pub const MAX_BYTES_MIN: u64 = 64 << 10;
 /// The most streams of a cluster.
 pub const STREAMS_MAX: usize = 256;
-/// The most topic filters of a stream.
-pub const FILTERS_MAX: usize = 64;
-/// The longest topic filter. All filters of all streams then have at most 16 MiB.
-pub const FILTER_BYTES_MAX: usize = 1024;
 /// Only a segment with a single message is larger.
 pub const SEGMENT_BYTES_MAX: u64 = 64 << 20;
 
-const NAME_BYTES_MAX: usize = 64;
 /// A stream drops whole segments, so it meets its limits to within this part of them.
 const SEGMENTS_PER_LIMIT: u64 = 16;
-
-/// Checks the name of a stream. The error is a text for the operator.
-pub fn check_name(name: &str) -> Result<(), String> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
-        return Err(format!(
-            "the name of a stream has 1 to {NAME_BYTES_MAX} characters: A-Z, a-z, 0-9, '_', '.' and '-'"
-        ));
-    }
-    match name {
-        "." | ".." => Err(format!("a stream cannot have the name {name:?}")),
-        _ => Ok(()),
-    }
-}
-
-/// Checks a definition. The error is a text for the operator.
-pub fn check(stream: &v1::Stream) -> Result<(), String> {
-    check_name(&stream.name)?;
-    if !(1..=FILTERS_MAX).contains(&stream.filters.len()) {
-        let count = stream.filters.len();
-        return Err(format!(
-            "a stream has 1 to {FILTERS_MAX} topic filters, not {count}"
-        ));
-    }
-    for filter in &stream.filters {
-        if filter.len() > FILTER_BYTES_MAX {
-            return Err(format!(
-                "a topic filter of a stream has at most {FILTER_BYTES_MAX} bytes"
-            ));
-        }
-        validate_filter(filter).map_err(|why| format!("invalid topic filter {filter:?}: {why}"))?;
-        if let Some(prefix) = ["$stream/", "$share/"]
-            .iter()
-            .find(|it| filter.starts_with(**it))
-        {
-            return Err(format!(
-                "a topic filter of a stream cannot begin with {prefix}"
-            ));
-        }
-    }
-    if stream.max_bytes < MAX_BYTES_MIN {
-        let bytes = stream.max_bytes;
-        return Err(format!(
-            "max_bytes is {bytes}, but must be at least {MAX_BYTES_MIN} (64 KiB)"
-        ));
-    }
-    Ok(())
-}
 
 /// The limits of one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

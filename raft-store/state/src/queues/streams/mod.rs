@@ -4,7 +4,7 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `definition` | the rules for a definition, and the limits that follow from it |
+//! | `definition` | the limits that follow from a definition |
 //! | `entry` | one message in a segment file |
 //! | `stream` | one stream: appending, and dropping segments |
 //! | `reader`, `readers` | one position with its leases; all positions of a stream |
@@ -24,8 +24,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use self::definition::{
-    DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, FILTER_BYTES_MAX, FILTERS_MAX, Limits,
-    MAX_BYTES_MIN, SEGMENT_BYTES_MAX, STREAMS_MAX, check, check_name, encode_limits,
+    DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, Limits,
+    SEGMENT_BYTES_MAX, STREAMS_MAX, encode_limits,
 };
 pub use self::entry::Entry;
 pub use self::reader::{Lease, Reader, ReaderKey};
@@ -34,6 +34,7 @@ pub use self::record::{StreamRecord, When};
 pub use self::stream::{Segment, Stream};
 pub use super::Malformed;
 use super::Queues;
+pub use crate::stream_rules::{FILTER_BYTES_MAX, FILTERS_MAX, MAX_BYTES_MIN, check, check_name};
 
 /// The highest sequence number that input from outside may set. Counting on from it cannot overflow.
 pub const SEQUENCE_MAX: u64 = u64::MAX / 4;
