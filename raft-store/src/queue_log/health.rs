@@ -123,7 +123,8 @@ impl Health {
     fn judge_streams(&self, own_bytes: i64, reports: &Reports) {
         let (streams, voters) = (&self.replica.streams, self.voters());
         let majority_bytes = match voters {
-            1 => Some(own_bytes),
+            // No other node stores the messages.
+            1 => Some(i64::MIN),
             _ => reports
                 .majority_spare_bytes
                 .filter(|_| !reports.applied.is_empty()),
@@ -140,7 +141,7 @@ impl Health {
     pub(super) fn lacks_space_for_streams(&self) -> bool {
         let margin = self.stream_margin_bytes.load(Ordering::Relaxed);
         self.replica.proposals.allows_less_than(margin)
-            || self.replica.streams.space().is_writer_stuck()
+            || self.replica.streams.space().refuses()
     }
 
     /// This node's memory for the table and the queues.

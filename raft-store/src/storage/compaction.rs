@@ -85,7 +85,9 @@ impl Compaction {
         let grown_bytes = table
             .log
             .bytes_after(table.metrics().snapshot.map(|id| id.index));
-        let needed_bytes = table_bytes + grown_bytes + queue_bytes;
+        // A snapshot of the queues waits until the backlog of the streams is written.
+        let needed_bytes =
+            table_bytes + grown_bytes + queue_bytes + self.replica.streams.backlog_bytes();
         let spare_bytes = self.reserve.spare_bytes(needed_bytes);
         let has_space = self.reserve.allows_snapshots(spare_bytes);
         let gain_bytes = (table.log.disk_bytes() + self.replica.last_snapshot_bytes())

@@ -1,7 +1,8 @@
 //! Reads a segment file block by block, and verifies the checksum and the sequence number of each entry.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::io::Errno;
@@ -40,9 +41,19 @@ impl Blocks {
     fn fill(&self, bytes: &mut Vec<u8>, size: usize) -> io::Result<()> {
         let offset = self.next.offset + bytes.len() as u64;
         let more = ((size - bytes.len()) as u64).min(self.end_offset - offset);
+        let mut filled = bytes.len();
         bytes.reserve_exact(more as usize);
-        (&self.file).seek(SeekFrom::Start(offset))?;
-        (&self.file).take(more).read_to_end(bytes).map(drop)
+        bytes.resize(filled + more as usize, 0);
+        while filled < bytes.len() {
+            let offset = self.next.offset + filled as u64;
+            match self.file.read_at(&mut bytes[filled..], offset) {
+                Ok(0) => bytes.truncate(filled),
+                Ok(count) => filled += count,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Fills the chunk with a block of whole entries. It has at least one, unless the result is an error.

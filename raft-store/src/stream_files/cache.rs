@@ -15,8 +15,8 @@ use super::folder::Folder;
 
 /// The least distance between two marks. A full segment has at most 1,024 marks, which take 24 KiB.
 const MARK_DISTANCE_BYTES: u64 = CHUNK_BYTES as u64 / 2;
-/// So the index has at most 12 MiB.
-const INDEXED_SEGMENTS_MAX: usize = 512;
+/// The index covers one segment for this much of the limit for blocks, so it takes less memory than they do.
+const BYTES_PER_INDEXED_SEGMENT: u64 = 32 << 10;
 
 pub(super) struct Cache {
     /// By segment and first sequence number.
@@ -41,12 +41,18 @@ impl Cache {
     }
 
     pub(super) fn block(&self, key: SegmentKey, wanted: Wanted) -> Option<Arc<Chunk>> {
+        let block = self.nearest_block(key, wanted)?;
+        block.contains(wanted).then(|| Arc::clone(block))
+    }
+
+    /// The last block that does not begin behind the wanted entry.
+    fn nearest_block(&self, key: SegmentKey, wanted: Wanted) -> Option<&Arc<Chunk>> {
         let mut latest_first = self.blocks.range((key, 0)..=(key, u64::MAX)).rev();
         let (_, block) = match wanted {
             Wanted::Sequence(sequence) => self.blocks.range((key, 0)..=(key, sequence)).next_back(),
             Wanted::Time(_) => latest_first.find(|(_, block)| block.start.leads_to(wanted)),
         }?;
-        block.contains(wanted).then(|| Arc::clone(block))
+        Some(block)
     }
 
     fn keep(&mut self, block: &Arc<Chunk>) {
@@ -81,7 +87,7 @@ impl Cache {
         {
             marks.insert(place, mark);
         }
-        if self.mark_order.len() > INDEXED_SEGMENTS_MAX
+        if self.mark_order.len() as u64 > (self.bytes_max / BYTES_PER_INDEXED_SEGMENT).max(1)
             && let Some(oldest) = self.mark_order.pop_front()
         {
             self.marks.remove(&oldest);
@@ -92,7 +98,13 @@ impl Cache {
     fn start_for(&self, key: SegmentKey, wanted: Wanted) -> Mark {
         let marks = self.marks.get(&key).map_or(&[][..], Vec::as_slice);
         let before = &marks[..marks.partition_point(|mark| mark.leads_to(wanted))];
-        before.last().copied().unwrap_or(Mark::start_of(key))
+        // A reader that goes through the file continues behind its last block, and so reads no byte twice.
+        let behind_block = self.nearest_block(key, wanted).map(|block| block.end);
+        let places = before.last().copied().into_iter();
+        places
+            .chain(behind_block.filter(|end| end.leads_to(wanted)))
+            .max_by_key(|place| place.offset)
+            .unwrap_or(Mark::start_of(key))
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use raftmq_platform::disk::sync_all;
@@ -16,6 +17,8 @@ use crate::streams::StreamId;
 pub const STREAM_SEGMENT_FORMAT: u32 = 1;
 
 const MARKER: &str = "damaged";
+/// The unit of `st_blocks`.
+const STAT_BLOCK_BYTES: u64 = 512;
 
 /// Identifies a segment on all nodes. No two segments ever have the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,24 +112,32 @@ impl Folder {
         sync_all(&File::open(&self.data_dir)?)
     }
 
-    /// Removes the files of unknown segments. Files with other names stay.
-    pub(super) fn remove_strays(&self, is_known: impl Fn(SegmentKey) -> bool) -> io::Result<()> {
+    /// Removes the files of unknown segments. Files with other names stay. Returns the freed bytes.
+    pub(super) fn remove_strays(&self, is_known: impl Fn(SegmentKey) -> bool) -> io::Result<u64> {
         let mut strays = Vec::new();
         for entry in if_found(fs::read_dir(&self.path))?.into_iter().flatten() {
             let key = entry?.file_name().to_str().and_then(SegmentKey::of);
             strays.extend(key.filter(|key| !is_known(*key)));
         }
-        strays.into_iter().try_for_each(|key| self.remove(key))
+        let mut freed_bytes = 0;
+        for key in strays {
+            freed_bytes += self.stored_bytes(key)?;
+            self.remove(key)?;
+        }
+        Ok(freed_bytes)
     }
 
-    /// Removes the bytes behind the snapshot, which a power cut may have torn.
-    pub(super) fn cut_back(&self, named: &Sizes) -> io::Result<()> {
+    /// Removes the bytes behind the snapshot, which a power cut may have torn. Returns the freed bytes.
+    pub(super) fn cut_back(&self, named: &Sizes) -> io::Result<u64> {
+        let mut freed_bytes = 0;
         for (&key, &bytes) in named {
             if self.size(key)? > bytes {
+                let before = self.stored_bytes(key)?;
                 self.open_to_write(key)?.set_len(bytes)?;
+                freed_bytes += before.saturating_sub(self.stored_bytes(key)?);
             }
         }
-        Ok(())
+        Ok(freed_bytes)
     }
 
     /// The segments that are marked as damaged, or too short. Marks the latter, before a write can hide the gap.
@@ -142,6 +153,12 @@ impl Folder {
             self.flush()?;
         }
         Ok(incomplete)
+    }
+
+    /// The space that a file takes, in which a gap does not count.
+    fn stored_bytes(&self, key: SegmentKey) -> io::Result<u64> {
+        let file = if_found(fs::metadata(self.file(key)))?;
+        Ok(file.map_or(0, |file| file.len().min(file.blocks() * STAT_BLOCK_BYTES)))
     }
 
     /// 0 for a missing file.

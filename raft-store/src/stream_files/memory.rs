@@ -61,6 +61,8 @@ pub(super) struct Stream {
     /// The latest sealed chunks, without gaps.
     tail: VecDeque<Arc<Chunk>>,
     open: Option<Chunk<Vec<u8>>>,
+    /// The capacity of the next open chunk. It follows the latest ones, so that a chunk is seldom copied to grow.
+    chunk_bytes: usize,
     has_grown: bool,
     pub(super) readers: Arc<Notify>,
 }
@@ -80,6 +82,7 @@ impl Default for Stream {
             segments: VecDeque::new(),
             tail: VecDeque::new(),
             open: None,
+            chunk_bytes: 0,
             has_grown: false,
             readers: Arc::default(),
         }
@@ -131,6 +134,8 @@ impl Stream {
         let Some(chunk) = self.open.take().map(|open| Arc::new(open.seal())) else {
             return 0;
         };
+        let fitting = chunk.bytes.len().next_power_of_two();
+        self.chunk_bytes = fitting.max(self.chunk_bytes / 2).min(CHUNK_BYTES);
         self.tail.push_back(Arc::clone(&chunk));
         let overhead = chunk.memory_bytes() - chunk.size();
         backlog.push_back(chunk);
@@ -237,12 +242,9 @@ impl Memory {
     pub(super) fn append(&mut self, key: SegmentKey, offset: u64, entry: Entry<'_>) {
         let stream = self.streams.entry(key.stream).or_default();
         let size = entry.encoded_bytes();
-        let mut capacity = 0;
         if let Some(open) = &stream.open
             && (open.key != key || open.size() + size > CHUNK_BYTES as u64)
         {
-            // The next chunk of a busy stream will be as large.
-            capacity = open.bytes.len().next_power_of_two().min(CHUNK_BYTES);
             self.backlog_bytes += stream.seal(&mut self.backlog);
         }
         let last = stream
@@ -268,7 +270,8 @@ impl Memory {
             offset,
             previous_ms,
         };
-        let new = || Chunk::new(key, start, Vec::with_capacity(capacity.max(size as usize)));
+        let capacity = stream.chunk_bytes.max(size as usize);
+        let new = || Chunk::new(key, start, Vec::with_capacity(capacity));
         let open = stream.open.get_or_insert_with(new);
         entry.append_to(key.stream, &mut open.bytes);
         open.accept(size, entry.at_ms);

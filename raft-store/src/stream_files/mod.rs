@@ -127,8 +127,10 @@ impl StreamFiles {
     pub(crate) fn start_at(&self, queues: &Queues) -> io::Result<()> {
         let Shared { folder, memory, .. } = &*self.shared;
         let named = self.shared.reset(queues);
-        folder.remove_strays(|key| named.contains_key(&key))?;
-        folder.cut_back(&named)?;
+        let removed_bytes = folder.remove_strays(|key| named.contains_key(&key))?;
+        self.shared
+            .space
+            .note_cut(removed_bytes + folder.cut_back(&named)?);
         for (key, bytes) in folder.incomplete(&named)? {
             memory.lock().note_damage(key, bytes, "it is incomplete");
         }

@@ -6,10 +6,10 @@
 //! | --- | --- |
 //! | 4 R + S | the node refuses messages for streams. The queues go on, down to 2 R + S |
 //! | 3 R + S | the writer stops if the other nodes have space, because they go on filling this node's log |
-//! | 1.5 R | the writer always stops |
+//! | 1.25 R | the writer always stops, as snapshots do |
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -37,6 +37,11 @@ pub(crate) struct Space {
     reserve: Reserve,
     findings: Mutex<Findings>,
     is_writer_stuck: AtomicBool,
+    /// The writer's finding between two calls of [`Space::judge`]. A message for several streams takes more of the disk
+    /// than its proposer counts.
+    is_short: AtomicBool,
+    /// The bytes that the start has cut off, less those that were written since.
+    cut_bytes: AtomicU64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -55,6 +60,8 @@ impl Space {
             reserve,
             findings: Mutex::default(),
             is_writer_stuck: AtomicBool::new(false),
+            is_short: AtomicBool::new(false),
+            cut_bytes: AtomicU64::new(0),
         }
     }
 
@@ -70,6 +77,7 @@ impl Space {
     /// Takes the [spare bytes](Reserve::spare_bytes) of this node, and those of a majority if a recent report has them.
     pub(crate) fn judge(&self, snapshot_bytes: u64, own: i64, majority: Option<i64>) {
         let (mut findings, margin) = (self.findings.lock(), self.margin_bytes());
+        self.is_short.store(own < margin, Ordering::Relaxed);
         let is_alone = own < margin && majority.is_some_and(|spare| spare >= margin);
         *findings = Findings {
             snapshot_bytes,
@@ -84,17 +92,38 @@ impl Space {
         since.is_some_and(|since| Moment::now().since(since) >= CONFIRMATION)
     }
 
-    /// The bytes that the writer may write now.
-    pub(super) fn writable_bytes(&self) -> u64 {
+    /// Measures the disk. Returns how much of the backlog the writer may write.
+    pub(super) fn writable_bytes(&self, backlog_bytes: u64) -> u64 {
         let (findings, reserve) = (*self.findings.lock(), self.reserve_bytes());
-        let writable = match findings.is_needed {
-            true => self.reserve.spare_bytes(0).saturating_add(reserve / 2),
-            false => self
-                .reserve
-                .spare_bytes(findings.snapshot_bytes)
-                .saturating_sub(reserve),
-        };
-        writable.try_into().unwrap_or(0)
+        let without_snapshot = self.reserve.spare_bytes(0);
+        let spare = without_snapshot.saturating_sub_unsigned(findings.snapshot_bytes);
+        if spare.saturating_sub_unsigned(backlog_bytes) < self.margin_bytes() {
+            self.is_short.store(true, Ordering::Relaxed);
+        }
+        let [usual, most] = [
+            spare.saturating_sub(reserve),
+            without_snapshot.saturating_add(reserve / 4 * 3),
+        ]
+        .map(|bytes| u64::try_from(bytes).unwrap_or(0));
+        match findings.is_needed {
+            true => most,
+            false => usual.max(self.cut_bytes.load(Ordering::Relaxed)).min(most),
+        }
+    }
+
+    /// Lets the replay of the log use the space again that the start has freed. It runs before any node reports.
+    pub(super) fn note_cut(&self, bytes: u64) {
+        self.cut_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Only the writer calls this.
+    pub(super) fn note_written(&self, bytes: u64) {
+        self.note_cut(self.cut_bytes.load(Ordering::Relaxed).saturating_sub(bytes));
+    }
+
+    /// Whether this node's own disk or writer calls for refusing messages.
+    pub(crate) fn refuses(&self) -> bool {
+        self.is_short.load(Ordering::Relaxed) || self.is_writer_stuck()
     }
 
     pub(crate) fn is_writer_stuck(&self) -> bool {

@@ -186,7 +186,8 @@ impl Writer {
             memory.due_chunks()
         };
         self.report_backlog();
-        let (mut room_bytes, mut open) = (shared.space.writable_bytes(), None);
+        let due_bytes = chunks.iter().map(|chunk| chunk.size()).sum();
+        let (mut room_bytes, mut open) = (shared.space.writable_bytes(due_bytes), None);
         for chunk in chunks {
             let written = match room_bytes.checked_sub(chunk.size()) {
                 Some(left) => self.write(&chunk, &mut open).map(|()| room_bytes = left),
@@ -222,6 +223,7 @@ impl Writer {
         *open = Some((chunk.key, file));
         self.unflushed.insert(chunk.key);
         self.unflushed_bytes += chunk.size();
+        self.shared.space.note_written(chunk.size());
         Ok(())
     }
 
