@@ -140,8 +140,7 @@ impl Health {
 
     pub(super) fn lacks_space_for_streams(&self) -> bool {
         let margin = self.stream_margin_bytes.load(Ordering::Relaxed);
-        self.replica.proposals.allows_less_than(margin)
-            || self.replica.streams.space().refuses()
+        self.replica.proposals.allows_less_than(margin) || self.replica.streams.space().refuses()
     }
 
     /// This node's memory for the table and the queues.

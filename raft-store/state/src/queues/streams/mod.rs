@@ -24,8 +24,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use self::definition::{
-    DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, Limits,
-    SEGMENT_BYTES_MAX, STREAMS_MAX, encode_limits,
+    DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, Limits, SEGMENT_BYTES_MAX, STREAMS_MAX,
+    encode_limits,
 };
 pub use self::entry::Entry;
 pub use self::reader::{Lease, Reader, ReaderKey};
