@@ -48,15 +48,11 @@ mod tests {
             let Ok(Job::Print(text)) = parse(words, Vec::new()) else {
                 panic!("{shell}");
             };
-            for word in [
-                "doctor",
-                "min-queue",
-                "print-default",
-                "unrequire",
-                "when-full",
-            ] {
+            for word in ["doctor", "min-queue", "print-default", "unrequire", "seek"] {
                 assert!(text.contains(word), "{shell}: {word}");
             }
+            // For fish, clap_complete leaves out the options of a third level, such as those of `ctl stream add`.
+            assert!(shell == "fish" || text.contains("when-full"), "{shell}");
         }
     }
 }
