@@ -20,6 +20,7 @@ jq             apt     jq
 mandoc         apt     mandoc
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
+nats-server    apt     nats-server
 openssl        apt     openssl
 promtool       apt     prometheus
 python3-venv   apt     python3 python3-venv

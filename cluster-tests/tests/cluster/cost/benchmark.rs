@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use raftmq_cluster_tests::{SOON, eventually, raftmq_binary, within};
+use raftmq_cluster_tests::{SOON, eventually, needed_program, raftmq_binary, within};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::process::{Child, Command};
@@ -105,6 +105,9 @@ async fn growth_has_every_curve_and_the_calculation() {
 
 #[tokio::test]
 async fn streams_have_every_table() {
+    if needed_program("nats-server").is_none() {
+        return;
+    }
     let folder = tempfile::tempdir().expect("a folder");
     let arguments = ["--only", "streams", "--stream-mb", "1", "--seconds", "0.1"];
     let bench = bench(folder.path(), &arguments);
@@ -115,14 +118,14 @@ async fn streams_have_every_table() {
 
     let page = std::fs::read_to_string(folder.path().join("results.md")).expect("tables");
     for row in [
-        "RaftMQ, persistent session",
-        "replay",
-        "replay of small messages",
-        "replay of the large stream",
-        "with a stream",
+        "| RaftMQ, persistent session |",
+        "| nats-server ",
+        "| replay |",
+        "| replay of small messages |",
+        "| replay of the large stream |",
+        "| with a stream |",
     ] {
-        let mut lines = page.lines();
-        let line = lines.find(|line| line.starts_with(&format!("| {row} |")));
+        let line = page.lines().find(|line| line.starts_with(row));
         assert!(
             line.is_some_and(|line| line.ends_with("×) |")),
             "{row}: {page}"
