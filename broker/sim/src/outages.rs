@@ -78,7 +78,7 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
                 .network
                 .set_obstacles(others().map(|id| Obstacle::Firewall(id, leader)).collect());
         }
-        Outage::LeaderDiskHangs => cluster.node(leader).condition.flush_ms = 16_000,
+        Outage::LeaderDiskHangs => hang_disk(run, leader, follower)?,
         Outage::LeaderDiesWhileItIsRemoved => {
             cluster.node(leader).job = Some(Job::Remove);
             run.until("the start of the removal", RECOVERY_MS, |run| {
@@ -182,6 +182,21 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
         RECOVERY_MS,
         except,
     )
+}
+
+/// The followers' logs of the queues differ, so the table's next leader may have the shorter one.
+fn hang_disk(run: &mut Run, leader: usize, follower: usize) -> Result<(), Stuck> {
+    let delay_ms = run.cluster.dice.random_range(20..150);
+    let slow = Obstacle::Delay(leader, follower, delay_ms);
+    run.cluster.network.set_obstacles(vec![slow]);
+    run.fleet.stir();
+    run.pass(STIR_MS)?;
+    run.cluster.node(leader).condition.flush_ms = 60_000;
+    run.pass(1200)?;
+    run.await_acknowledgement("service while a disk hangs", RECOVERY_MS, None)?;
+    // The flush would outlast the recovery.
+    run.cluster.end(leader, Ending::PowerCut, FOR_GOOD_MS);
+    Ok(())
 }
 
 /// The follower needs the leader's snapshots.
