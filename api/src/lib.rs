@@ -33,4 +33,6 @@ pub use replicated::{
     ReplicatedView, ReplicationError, RetainedPiece, SessionPiece, Subscribing, SubscriptionPiece,
     SubscriptionPlace, SubscriptionScope, TokenKnowledge,
 };
-pub use resources::backup::{BackupFile, ImportCounts, ImportError, ImportReport, SessionExpiry};
+pub use resources::backup::{
+    BackupExtent, BackupFile, ImportCounts, ImportError, ImportReport, SessionExpiry,
+};

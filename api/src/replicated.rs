@@ -177,7 +177,10 @@ pub trait ReplicatedView: Send + Sync + 'static {
     /// The number of sessions whose queues a node has not yet imported from the data of version 0.1.0.
     fn unimported_sessions(&self, node_id: u64) -> BoxFuture<'_, u64>;
     /// A backup file with every write that was acknowledged before the call.
-    fn export(&self) -> BoxFuture<'_, Result<BackupStream, ReplicationError>>;
+    fn export(
+        &self,
+        extent: crate::BackupExtent,
+    ) -> BoxFuture<'_, Result<BackupStream, ReplicationError>>;
     /// Checks a whole backup file, and then adds the items that the cluster lacks.
     fn import(
         &self,

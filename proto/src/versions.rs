@@ -143,7 +143,19 @@ pub fn is_of_accounts(item: &v1::backup_item::Kind) -> bool {
         Kind::Session(saved) => saved.attributes.as_ref().is_some_and(|it| it.is_table_user),
         Kind::Retained(message) => has_owner(message),
         Kind::Delayed(saved) => saved.message.as_ref().is_some_and(has_owner),
-        Kind::Ban(_) | Kind::Queue(_) => false,
+        Kind::Ban(_) | Kind::Queue(_) | Kind::Stream(_) => false,
+    }
+}
+
+impl v1::Stream {
+    /// A part of this stream as an item of a backup. It needs [`WITH_STREAMS`].
+    #[must_use]
+    pub fn backup_item(&self, part: v1::backup_stream::Part) -> v1::backup_item::Kind {
+        v1::backup_item::Kind::Stream(v1::BackupStream {
+            name: self.name.clone(),
+            created_at_ms: self.created_at_ms,
+            part: Some(part),
+        })
     }
 }
 

@@ -430,7 +430,10 @@ impl ReplicatedView for View {
         let written = self.replicated().map(|()| 91);
         Box::pin(async move { written })
     }
-    fn export(&self) -> BoxFuture<'_, Result<raftmq_api::BackupStream, ReplicationError>> {
+    fn export(
+        &self,
+        _: raftmq_api::BackupExtent,
+    ) -> BoxFuture<'_, Result<raftmq_api::BackupStream, ReplicationError>> {
         let file: raftmq_api::BackupStream =
             Box::pin(futures::stream::iter([Ok(bytes::Bytes::from("RAFTMQBK"))]));
         Box::pin(async { Ok(file) })

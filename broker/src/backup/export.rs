@@ -1,13 +1,13 @@
-//! Streams a backup from copy-on-write views of the table and the queues.
+//! Streams a backup from copy-on-write views of the table and the queues, and from the files of the streams.
 
-use raftmq_api::{BackupStream, ReplicationError};
+use raftmq_api::{BackupExtent, BackupStream, ReplicationError};
 use raftmq_engine::Engine;
 use raftmq_store::{
     Urgency,
     queues::{Queues, Records},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
-use raftmq_tools::backup::file;
+use raftmq_tools::backup::{ReadStream, Source};
 use std::io;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,7 +19,10 @@ fn failed(error: impl std::fmt::Display) -> ReplicationError {
     ReplicationError(format!("The export failed: {error}."))
 }
 
-pub async fn export(engine: &Engine) -> Result<BackupStream, ReplicationError> {
+pub async fn export(
+    engine: &Engine,
+    extent: BackupExtent,
+) -> Result<BackupStream, ReplicationError> {
     let turn = EXPORTS.acquire().await.map_err(failed)?;
     let store = engine.store.clone();
     store.read_barrier().await.map_err(|error| {
@@ -41,8 +44,16 @@ pub async fn export(engine: &Engine) -> Result<BackupStream, ReplicationError> {
             out.blocking_send(Ok(bytes.into()))
                 .map_err(|_| io::Error::other("the client has disconnected"))
         };
-        let items = table.backup(&queues, wall_clock_ms());
-        if let Err(error) = file::write(file::Format::of(&table), items, send) {
+        let (files, runtime) = (store.queues().streams(), tokio::runtime::Handle::current());
+        let read: ReadStream<'_> =
+            &|id, from, limits| runtime.block_on(files.read(id, from, limits));
+        let source = Source {
+            table: &table,
+            queues: &queues,
+            read_stream: (extent == BackupExtent::WithMessages).then_some(read),
+            now_ms: wall_clock_ms(),
+        };
+        if let Err(error) = source.write(send) {
             tracing::warn!(%error, "an export ended early");
             let _ = out.blocking_send(Err(error));
         }

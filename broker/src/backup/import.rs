@@ -3,11 +3,12 @@
 //! Between the two steps, the session collects new messages and its client must wait, as in the import of a journal. So
 //! a repeated import completes an interrupted one.
 
+use super::streams::add_to_streams;
 use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
 use raftmq_engine::{Engine, upgrade};
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
-    versions::{WITH_ACCOUNTS, WITH_RESTORE},
+    versions::{WITH_ACCOUNTS, WITH_RESTORE, WITH_STREAMS},
 };
 use raftmq_store::{
     Urgency,
@@ -17,6 +18,7 @@ use raftmq_store::{
 use raftmq_telemetry::clock::wall_clock_ms;
 use raftmq_tools::backup::file;
 use std::io::{self, BufReader};
+use std::sync::Arc;
 
 /// A step of the import takes no further item once it has this size.
 const BYTES_AT_ONCE: usize = 1 << 20;
@@ -25,12 +27,12 @@ const ITEM_SHARE: u64 = 4;
 /// At most the smallest `cluster.proposal_queue`.
 const ITEMS_AT_ONCE: usize = 64;
 
-fn refused(why: impl std::fmt::Display) -> ImportError {
+pub(super) fn refused(why: impl std::fmt::Display) -> ImportError {
     ImportError::Refused(why.to_string())
 }
 
 pub async fn import(
-    engine: &Engine,
+    engine: &Arc<Engine>,
     upload: BackupFile,
     expiry: SessionExpiry,
 ) -> Result<ImportReport, ImportError> {
@@ -42,6 +44,7 @@ pub async fn import(
     let protocol = match reader.format() {
         file::Format::WithoutAccounts => WITH_RESTORE,
         file::Format::WithAccounts => WITH_ACCOUNTS,
+        file::Format::WithStreams => WITH_STREAMS,
     };
     engine.store.use_protocol(protocol).await.map_err(refused)?;
     let (mut report, mut items) = (ImportReport::default(), Vec::new());
@@ -54,6 +57,7 @@ pub async fn import(
         if items.len() == ITEMS_AT_ONCE || bytes >= BYTES_AT_ONCE || !has_more {
             add_to_table(engine, &items, expiry, &mut report).await?;
             add_to_queues(engine, &items).await?;
+            add_to_streams(engine, &items, &mut report).await?;
             items.clear();
             bytes = 0;
         }
@@ -79,7 +83,7 @@ async fn add_to_table(
 ) -> Result<(), ImportError> {
     let (now_ms, mut proposals) = (wall_clock_ms(), Vec::new());
     for saved in items {
-        if !matches!(saved, Kind::Queue(_)) {
+        if !matches!(saved, Kind::Queue(_) | Kind::Stream(_)) {
             let mut kind = saved.clone();
             if let (Kind::Session(session), SessionExpiry::Restarts) = (&mut kind, expiry) {
                 session.disconnected_at_ms = now_ms;
@@ -96,6 +100,7 @@ async fn add_to_table(
             Kind::Ban(_) => &mut report.bans,
             Kind::Account(_) | Kind::RemovedUser(_) => &mut report.accounts,
             Kind::Session(_) | Kind::Queue(_) => &mut report.sessions,
+            Kind::Stream(_) => &mut report.streams,
         };
         match proposal.await.map_err(refused)? {
             Outcome::Restored(Restored::Added) => counts.imported += 1,

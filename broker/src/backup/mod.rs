@@ -2,6 +2,7 @@
 
 mod export;
 mod import;
+mod streams;
 
 pub use export::export;
 pub use import::import;

@@ -93,7 +93,12 @@ pub(super) fn are_in_backup(engine: &Engine, file: &mut BackupFile) -> io::Resul
     while let Some(item) = reader.item()? {
         if !matches!(
             item,
-            Kind::Retained(_) | Kind::Delayed(_) | Kind::Ban(_) | Kind::Session(_) | Kind::Queue(_)
+            Kind::Retained(_)
+                | Kind::Delayed(_)
+                | Kind::Ban(_)
+                | Kind::Session(_)
+                | Kind::Queue(_)
+                | Kind::Stream(_)
         ) {
             return Ok(true);
         }

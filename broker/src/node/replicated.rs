@@ -68,8 +68,11 @@ impl ReplicatedView for TableView {
         self.engine.store.table().read().applied_index()
     }
 
-    fn export(&self) -> BoxFuture<'_, Result<raftmq_api::BackupStream, ReplicationError>> {
-        Box::pin(crate::backup::export(&self.engine))
+    fn export(
+        &self,
+        extent: raftmq_api::BackupExtent,
+    ) -> BoxFuture<'_, Result<raftmq_api::BackupStream, ReplicationError>> {
+        Box::pin(crate::backup::export(&self.engine, extent))
     }
 
     fn import(

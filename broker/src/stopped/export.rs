@@ -6,7 +6,7 @@ use raftmq_engine::{carry_all, upgrade::JOURNAL_DIR};
 use raftmq_store::{StoppedDir, StoppedNode};
 use raftmq_telemetry::clock::wall_clock_ms;
 use raftmq_tools::{
-    backup::{Contents, Partial, file, folder_of},
+    backup::{Contents, Partial, ReadStream, Source, folder_of},
     ctl::{
         Failure,
         output::{Page, count, print},
@@ -29,6 +29,9 @@ pub struct Export {
     data_dir: PathBuf,
     /// The file to write, or - for standard output. An existing one is replaced when the backup is complete
     file: PathBuf,
+    /// Add the messages of the streams to their definitions and positions
+    #[arg(long)]
+    with_messages: bool,
 }
 
 impl Export {
@@ -46,7 +49,7 @@ impl Export {
         self.check_is_outside().map_err(about)?;
         let partial = Partial::create(&self.file).map_err(about)?;
         let node = self.read(&dir)?;
-        write(&node, &partial.file).map_err(about)?;
+        self.write(&node, &partial.file).map_err(about)?;
         let contents = partial.finish().map_err(about)?;
         print(&summary(&node, &contents))
     }
@@ -58,7 +61,7 @@ impl Export {
             ));
         }
         let node = self.read(dir)?;
-        let written = write(&node, io::stdout().lock());
+        let written = self.write(&node, io::stdout().lock());
         let contents = written.map_err(|error| failed(format!("standard output: {error}")))?;
         eprint!("{}", summary(&node, &contents));
         Ok(())
@@ -76,8 +79,7 @@ impl Export {
 
     fn read(&self, dir: &StoppedDir) -> Result<StoppedNode, Failure> {
         let mut node = dir.read().map_err(failed)?;
-        let (table, queues) = node.states_mut();
-        carry_all(table, queues).map_err(failed)?;
+        node.catch_up(carry_all).map_err(failed)?;
         if self.data_dir.join(JOURNAL_DIR).exists() {
             return Err(failed(format!(
                 "the queued messages in {} are still in the journal of version 0.1.0. Run 'raftmq recover' on the \
@@ -87,17 +89,19 @@ impl Export {
         }
         Ok(node)
     }
-}
 
-fn write(node: &StoppedNode, mut out: impl Write) -> io::Result<Contents> {
-    let (table, mut contents) = (node.table().freeze(), Contents::default());
-    let items = table.backup(node.queues(), wall_clock_ms());
-    let items = items.inspect(|item| contents.add(item));
-    file::write(file::Format::of(&table), items, |bytes| {
-        out.write_all(&bytes)
-    })?;
-    out.flush()?;
-    Ok(contents)
+    fn write(&self, node: &StoppedNode, mut out: impl Write) -> io::Result<Contents> {
+        let read: ReadStream<'_> = &|id, from, limits| node.streams().read(id, from, limits);
+        let source = Source {
+            table: &node.table().freeze(),
+            queues: node.queues(),
+            read_stream: self.with_messages.then_some(read),
+            now_ms: wall_clock_ms(),
+        };
+        let contents = source.write(|bytes| out.write_all(&bytes))?;
+        out.flush()?;
+        Ok(contents)
+    }
 }
 
 fn summary(node: &StoppedNode, contents: &Contents) -> String {

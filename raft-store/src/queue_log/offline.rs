@@ -25,6 +25,10 @@ impl State {
         Ok(())
     }
 
+    pub(crate) fn queues(&self) -> &Queues {
+        &self.queues
+    }
+
     pub(crate) fn into_queues(self) -> Queues {
         self.queues
     }

@@ -22,8 +22,9 @@ pub(crate) use self::exchange::is_interrupted;
 pub use self::recovery::{RecoverableDir, Recovered};
 pub use self::replay::LogEnd;
 use self::replay::Replayed;
-use crate::queues::Queues;
+use crate::queues::{Effects, Queues};
 use crate::storage::identity::{self, Identity, IdentityError};
+use crate::stream_files::OfflineStreams;
 use crate::table::{Epoch, Table};
 
 /// The identity format of version 0.1.0, whose log is in sled.
@@ -167,9 +168,23 @@ impl StoppedNode {
         &self.replayed.queues
     }
 
-    /// Both states, for work that the leader would have done next. Only the copy in memory changes.
-    pub fn states_mut(&mut self) -> (&Table, &mut Queues) {
-        (&self.replayed.table, &mut self.replayed.queues)
+    /// The messages of the streams, up to the last entry of the log.
+    pub fn streams(&self) -> &OfflineStreams {
+        &self.replayed.streams
+    }
+
+    /// Lets `work` take the next steps of the leader. Only the copy in memory changes.
+    pub fn catch_up<T>(
+        &mut self,
+        work: impl FnOnce(&Table, &mut Queues, &mut dyn Effects) -> T,
+    ) -> T {
+        let Replayed {
+            table,
+            queues,
+            streams,
+            ..
+        } = &mut self.replayed;
+        work(table, queues, &mut streams.capture(&mut ()))
     }
 
     /// Where the log of the table ends.

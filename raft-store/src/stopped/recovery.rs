@@ -41,7 +41,7 @@ pub struct RecoverableDir(StoppedDir);
 pub struct Recovered {
     /// The identity with the id of the new cluster.
     pub identity: Identity,
-    /// The folder that holds the replaced files. It is a data directory itself.
+    /// The folder that holds the replaced files. It is a data directory itself, without the files of the streams.
     pub old_files: PathBuf,
 }
 
@@ -95,6 +95,7 @@ impl RecoverableDir {
 
     pub(super) fn prepare(&self, node: StoppedNode) -> Result<(), StoppedError> {
         let dir = &self.0.path;
+        keep_streams(dir, &node).map_err(io_error(dir))?;
         exchange::stage(dir, |staging| write(staging, node)).map_err(io_error(dir))
     }
 
@@ -107,6 +108,17 @@ impl RecoverableDir {
             old_files,
         })
     }
+}
+
+/// The files of the streams stay in their place. They get the messages of the log, which the new directory lacks.
+fn keep_streams(dir: &Path, node: &StoppedNode) -> io::Result<()> {
+    let written = node.streams().write_log_to_files();
+    // Also after a failure, because the node cannot write a file that belongs to root.
+    let folder = node.streams().path();
+    if folder.exists() {
+        exchange::hand_over(folder, &dir.join("identity"))?;
+    }
+    written
 }
 
 /// Writes a whole data directory into the empty folder `dir`.

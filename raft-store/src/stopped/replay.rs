@@ -20,6 +20,7 @@ use crate::storage::identity::Identity;
 use crate::storage::log::offline::{self, Commit};
 use crate::storage::segments::Owner;
 use crate::storage::snapshot;
+use crate::stream_files::OfflineStreams;
 use crate::table::Table;
 
 pub(super) const SNAPSHOT_DIR: &str = "snapshots";
@@ -41,6 +42,7 @@ pub struct LogEnd {
 pub(super) struct Replayed {
     pub(super) table: Table,
     pub(super) queues: Queues,
+    pub(super) streams: OfflineStreams,
     pub(super) table_end: LogEnd,
     pub(super) queues_end: LogEnd,
     /// The latest membership of the table's group.
@@ -116,6 +118,7 @@ impl Effects for Position {
 pub(super) fn run(dir: &Path, identity: &Identity) -> Result<Replayed, StoppedError> {
     let (mut table, mut in_table) = load::<Followers>(dir, TABLE_GROUP)?;
     let (mut state, mut in_queues): (State, _) = load::<Replica>(dir, QUEUES_GROUP)?;
+    let streams = OfflineStreams::new(dir, state.queues());
     in_table.note_time(table.newest_ms());
     let owner = Owner {
         node_id: identity.node_id,
@@ -132,7 +135,7 @@ pub(super) fn run(dir: &Path, identity: &Identity) -> Result<Replayed, StoppedEr
             }),
             QUEUES_GROUP => {
                 let command = in_queues.advance(entry)?;
-                command.map(|command| state.replay(command, &mut in_queues))
+                command.map(|command| state.replay(command, &mut streams.capture(&mut in_queues)))
             }
             _ => return Err(format!("has a record of the unknown group {group}")),
         };
@@ -144,6 +147,9 @@ pub(super) fn run(dir: &Path, identity: &Identity) -> Result<Replayed, StoppedEr
     }
     replayed.map_err(|error| StoppedError::Unreadable(error.to_string()))?;
     let queues = state.into_queues();
+    streams.finish(&queues);
+    let latest = queues.streams().filter_map(|(_, it)| it.segments().back());
+    latest.for_each(|segment| in_queues.note_time(segment.last_ms));
     let deliveries = queues.iter().flat_map(|(_, queue)| queue.after(0));
     deliveries.for_each(|delivery| in_queues.note_time(queues.message(delivery).at_ms));
     let table_end = in_table.end(dir, TABLE_GROUP)?;
@@ -153,6 +159,7 @@ pub(super) fn run(dir: &Path, identity: &Identity) -> Result<Replayed, StoppedEr
     Ok(Replayed {
         table,
         queues,
+        streams,
         table_end,
         queues_end: in_queues.end(dir, QUEUES_GROUP)?,
         membership: in_table.membership,

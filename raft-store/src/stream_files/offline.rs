@@ -36,7 +36,6 @@ impl std::fmt::Debug for OfflineStreams {
     }
 }
 
-#[allow(dead_code, reason = "for backups and recovery")]
 impl OfflineStreams {
     /// Begins with the state of the directory's snapshot.
     pub(crate) fn new(data_dir: &Path, snapshot: &Queues) -> Self {
@@ -57,6 +56,11 @@ impl OfflineStreams {
             has_news: &self.has_news,
             next,
         }
+    }
+
+    /// The folder of the files. It exists only once it has had one.
+    pub(crate) fn path(&self) -> &Path {
+        &self.folder.path
     }
 
     /// Takes the state at the end of the log.

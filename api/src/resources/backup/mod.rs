@@ -22,8 +22,8 @@ use self::upload::{Upload, not_stored};
 use crate::api::Api;
 use crate::cluster::evidence;
 use crate::http::body::{Arriving, too_large};
-use crate::http::{caller::Caller, code::Code, error::ApiError, reply};
-use crate::openapi::{Operation, Text};
+use crate::http::{caller::Caller, code::Code, error::ApiError, parameters::Parameters, reply};
+use crate::openapi::{Operation, Text, query};
 use crate::router::Endpoints;
 use crate::time;
 
@@ -47,6 +47,12 @@ pub struct ImportReport {
     pub sessions: ImportCounts,
     /// Users, groups, roles, tokens, names of removed users, and the policy.
     pub accounts: ImportCounts,
+    /// Streams.
+    pub streams: ImportCounts,
+    /// Positions of persistent sessions and share groups in streams.
+    pub stream_readers: ImportCounts,
+    /// Messages of streams.
+    pub stream_messages: ImportCounts,
 }
 
 /// The items of one kind in a backup.
@@ -67,6 +73,15 @@ pub enum ImportError {
     Invalid(String),
     /// The cluster cannot take all items now.
     Refused(String),
+}
+
+/// Whether a backup has the messages of the streams, beside their definitions and positions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupExtent {
+    /// A restored stream is empty, and continues with the next sequence number.
+    WithoutMessages,
+    /// The file is as large as the streams.
+    WithMessages,
 }
 
 /// From when the expiry interval of an imported session runs.
@@ -93,6 +108,11 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         "Return a backup of the cluster",
         Text::File,
     )
+    .query([query::boolean(
+        "with_messages",
+        "true: the backup has the messages of the streams, too.",
+    )
+    .default(false)])
     .needs_full_token()
     .fails([Code::NoLeader]);
     let importing = Operation::json::<ImportReport>("import_backup", "Add the content of a backup")
@@ -106,8 +126,13 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 async fn export(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
+    parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let file = api.replicated().export().await;
+    let extent = match parameters.boolean("with_messages")? {
+        Some(true) => BackupExtent::WithMessages,
+        _ => BackupExtent::WithoutMessages,
+    };
+    let file = api.replicated().export(extent).await;
     let file = file.map_err(|error| ApiError::new(Code::NoLeader, error.0))?;
     if !api.replicated().accounts().is_empty() {
         caller.may_manage_accounts(&api)?;

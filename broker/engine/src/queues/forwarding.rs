@@ -45,10 +45,14 @@ pub(crate) fn carry_places(table: &Table, after: u64, upto: u64, records: &mut R
 }
 
 /// Moves the rest of the outbox into queues that no leader will change any more.
-pub fn carry_all(table: &Table, queues: &mut Queues) -> std::io::Result<()> {
+pub fn carry_all(
+    table: &Table,
+    queues: &mut Queues,
+    effects: &mut dyn raftmq_store::queues::Effects,
+) -> std::io::Result<()> {
     let mut records = Records::default();
     carry_places(table, queues.carried(TABLE_LOG), u64::MAX, &mut records);
-    let applied = queues.apply(records.as_bytes(), &mut ());
+    let applied = queues.apply(records.as_bytes(), effects);
     applied.map(drop).map_err(std::io::Error::other)
 }
 
@@ -229,7 +233,7 @@ mod tests {
         cluster.run(2, v1::op::Kind::ClaimSession(dying));
         cluster.lose_node_2();
         for _ in 0..2 {
-            carry_all(&cluster.table, &mut cluster.queues).expect("valid records");
+            carry_all(&cluster.table, &mut cluster.queues, &mut ()).expect("valid records");
             assert_eq!(queued(&cluster, claim), [(Origin::Will, "")]);
         }
     }

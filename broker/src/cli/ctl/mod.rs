@@ -124,10 +124,13 @@ enum CtlCommand {
     Plugin(plugin::PluginCommand),
     /// Show or change the log level of running nodes
     Log(log::LogArgs),
-    /// Write a backup of sessions, queues, retained and delayed messages, bans and accounts
+    /// Write a backup of sessions, queues, retained and delayed messages, bans, accounts and streams
     Export {
         /// The file to write. An existing one is replaced when the backup is complete. - is standard output
         file: PathBuf,
+        /// Add the messages of the streams to their definitions and positions
+        #[arg(long)]
+        with_messages: bool,
     },
     /// Add the content of a backup; existing sessions, messages and bans are kept
     Import {
@@ -251,7 +254,13 @@ impl CtlCommand {
             Self::Unban(args) => args.command(),
             Self::Plugins => Command::Plugins,
             Self::Plugin(command) => command.command(),
-            Self::Export { file } => Command::Export(file),
+            Self::Export {
+                file,
+                with_messages,
+            } => match with_messages {
+                true => Command::Export(file, raftmq_api::BackupExtent::WithMessages),
+                false => Command::Export(file, raftmq_api::BackupExtent::WithoutMessages),
+            },
             Self::Import {
                 file,
                 restart_expiry,

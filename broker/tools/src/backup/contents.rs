@@ -1,7 +1,7 @@
 //! Counts the items of a backup.
 
 use super::file;
-use raftmq_proto::v1::backup_item::Kind;
+use raftmq_proto::v1::{backup_item::Kind, backup_stream::Part};
 use raftmq_store::queues::ImportedDelivery;
 use serde::Serialize;
 use std::{
@@ -25,6 +25,12 @@ pub struct Contents {
     pub bans: u64,
     /// Users, groups, roles, tokens, names of removed users, and the policy.
     pub accounts: u64,
+    /// Streams.
+    pub streams: u64,
+    /// Positions of persistent sessions and share groups in streams.
+    pub stream_readers: u64,
+    /// Messages of streams.
+    pub stream_messages: u64,
 }
 
 impl Contents {
@@ -45,6 +51,15 @@ impl Contents {
             Kind::Delayed(_) => self.delayed_messages += 1,
             Kind::Ban(_) => self.bans += 1,
             Kind::Account(_) | Kind::RemovedUser(_) => self.accounts += 1,
+            Kind::Stream(saved) => match &saved.part {
+                Some(Part::Start(_)) => self.streams += 1,
+                Some(Part::Reader(_)) => self.stream_readers += 1,
+                Some(Part::Entries(encoded)) => {
+                    let entries = file::entries_in(encoded);
+                    self.stream_messages += entries.map_or(0, |all| all.len() as u64);
+                }
+                Some(Part::End(_)) | None => {}
+            },
             Kind::Queue(part) => {
                 let deliveries = ImportedDelivery::all_in(part);
                 self.queued_messages += deliveries.map_or(0, |all| all.len() as u64);
@@ -60,6 +75,12 @@ impl fmt::Display for Contents {
         writeln!(f, "retained messages: {}", self.retained_messages)?;
         writeln!(f, "delayed messages: {}", self.delayed_messages)?;
         writeln!(f, "bans: {}", self.bans)?;
-        writeln!(f, "accounts: {}", self.accounts)
+        writeln!(f, "accounts: {}", self.accounts)?;
+        if self.streams > 0 {
+            writeln!(f, "streams: {}", self.streams)?;
+            writeln!(f, "stream readers: {}", self.stream_readers)?;
+            writeln!(f, "stream messages: {}", self.stream_messages)?;
+        }
+        Ok(())
     }
 }

@@ -8,21 +8,23 @@
 
 use prost::Message as _;
 use raftmq_mqtt::publication::{FRAME_VERSION, Publication};
-use raftmq_proto::v1::{BackupItem, account_change, backup_item::Kind};
+use raftmq_proto::v1::{BackupItem, account_change, backup_item::Kind, backup_stream::Part};
 use raftmq_proto::versions::is_of_accounts;
 use raftmq_store::queues::{ImportedDelivery, QUEUES_FORMAT, Stage};
+use raftmq_store::stream_files::STREAM_SEGMENT_FORMAT;
+use raftmq_store::streams::{Entry, StreamId};
 use raftmq_store::table::Frozen;
 use std::io::{self, Read};
 
 const MAGIC: [u8; 8] = *b"RAFTMQBK";
 /// The newest format.
-const FORMAT_VERSION: u32 = 2;
-// The file contains frames and imported deliveries. A change of either layout needs a new format, and a reader for this
-// one. All formats of the queues have the same deliveries.
-const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 5);
+const FORMAT_VERSION: u32 = 3;
+// The file contains frames, imported deliveries and entries of streams. A change of one of these layouts needs a new
+// format, and a reader for this one. All formats of the queues have the same deliveries.
+const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 5 && STREAM_SEGMENT_FORMAT == 1);
 const ITEM_BYTES_MAX: usize = 280 << 20;
-/// [`write()`] passes on its output at this size.
-const CHUNK_BYTES: usize = 64 << 10;
+/// The id in the checksums of a backup's entries. A restored stream gets a new id.
+pub(super) const ENTRIES_ID: StreamId = StreamId(0);
 
 /// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,13 +33,16 @@ pub enum Format {
     /// Older versions can import it, too.
     WithoutAccounts = 1,
     /// It can have accounts, sessions of their users, and owners of messages.
-    WithAccounts = FORMAT_VERSION,
+    WithAccounts = 2,
+    /// It can have streams, too.
+    WithStreams = FORMAT_VERSION,
 }
 
 impl Format {
     /// The oldest format for the backup of a table.
     pub fn of(table: &Frozen) -> Format {
         match table.has_accounts() {
+            _ if table.streams().len() > 0 => Format::WithStreams,
             true => Format::WithAccounts,
             false => Format::WithoutAccounts,
         }
@@ -113,8 +118,12 @@ impl<R: Read> Reader<R> {
         }
         match reader.number()? {
             1 => Ok(reader),
-            FORMAT_VERSION => Ok(Self {
+            2 => Ok(Self {
                 format: Format::WithAccounts,
+                ..reader
+            }),
+            FORMAT_VERSION => Ok(Self {
+                format: Format::WithStreams,
                 ..reader
             }),
             other => Err(io::Error::other(format!(
@@ -148,7 +157,10 @@ impl<R: Read> Reader<R> {
             return Ok(None);
         }
         let item = BackupItem::decode(bytes::Bytes::from(bytes)).map_err(|_| damaged())?;
-        let fits = |kind: &Kind| self.format == Format::WithAccounts || !is_of_accounts(kind);
+        let fits = |kind: &Kind| match kind {
+            Kind::Stream(_) => self.format == Format::WithStreams,
+            _ => self.format != Format::WithoutAccounts || !is_of_accounts(kind),
+        };
         item.kind
             .filter(fits)
             .filter(is_valid)
@@ -176,28 +188,31 @@ pub fn is_token(kind: &Kind) -> bool {
     matches!(kind, Kind::Account(change) if matches!(change.kind, Some(account_change::Kind::PutToken(_))))
 }
 
-fn is_valid(kind: &Kind) -> bool {
-    let Kind::Queue(part) = kind else { return true };
-    ImportedDelivery::all_in(part).is_ok_and(|all| {
-        all.iter()
-            .all(|d| d.stage == Stage::Received || Publication::parse(d.frame).is_ok())
-    })
+/// The messages in an item of a stream.
+pub fn entries_in(mut encoded: &[u8]) -> io::Result<Vec<Entry<'_>>> {
+    let mut entries = Vec::new();
+    while !encoded.is_empty() {
+        let parsed = Entry::parse(ENTRIES_ID, encoded).ok().flatten();
+        let (entry, size) = parsed.ok_or_else(damaged)?;
+        entries.push(entry);
+        encoded = &encoded[size..];
+    }
+    Ok(entries)
 }
 
-/// Encodes a whole file, and passes it to `out` in chunks.
-pub fn write(
-    format: Format,
-    items: impl Iterator<Item = Kind>,
-    mut out: impl FnMut(Vec<u8>) -> io::Result<()>,
-) -> io::Result<()> {
-    let mut writer = Writer::begin(format);
-    for item in items {
-        writer.push(item)?;
-        if writer.bytes.len() >= CHUNK_BYTES {
-            out(std::mem::take(&mut writer.bytes))?;
-        }
+fn is_valid(kind: &Kind) -> bool {
+    match kind {
+        Kind::Queue(part) => ImportedDelivery::all_in(part).is_ok_and(|all| {
+            all.iter()
+                .all(|d| d.stage == Stage::Received || Publication::parse(d.frame).is_ok())
+        }),
+        Kind::Stream(saved) => match &saved.part {
+            Some(Part::Entries(encoded)) => entries_in(encoded)
+                .is_ok_and(|all| all.iter().all(|it| Publication::parse(it.frame).is_ok())),
+            part => part.is_some(),
+        },
+        _ => true,
     }
-    out(writer.finish())
 }
 
 /// Checks a whole file, and passes each item to `visit`.
@@ -237,6 +252,31 @@ mod tests {
                 .expect("a small item");
             assert_eq!(read(&writer.finish()[..], drop).is_ok(), is_read);
         }
+    }
+
+    #[test]
+    fn only_the_newest_format_can_have_streams_and_their_messages_are_checked() {
+        let is_read = |format, entries: &[u8]| {
+            let (mut writer, part) = (
+                Writer::begin(format),
+                Part::Entries(entries.to_vec().into()),
+            );
+            let item = raftmq_proto::v1::Stream::default().backup_item(part);
+            writer.push(item).expect("a small item");
+            read(&writer.finish()[..], drop).is_ok()
+        };
+        assert!(is_read(Format::WithStreams, b""));
+        assert!(!is_read(Format::WithAccounts, b""));
+        let mut entries = Vec::new();
+        let entry = Entry {
+            sequence: 1,
+            at_ms: 1,
+            user: "",
+            frame: b"",
+        };
+        entry.append_to(ENTRIES_ID, &mut entries);
+        assert!(!is_read(Format::WithStreams, &entries));
+        assert!(!is_read(Format::WithStreams, &entries[..9]));
     }
 
     #[test]

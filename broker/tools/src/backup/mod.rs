@@ -3,6 +3,8 @@
 mod contents;
 pub mod file;
 mod partial;
+mod source;
 
 pub use contents::Contents;
 pub use partial::{Partial, folder_of};
+pub use source::{ReadStream, Source};

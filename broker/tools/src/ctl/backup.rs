@@ -10,7 +10,7 @@ use crate::backup::{
     file::{Reader, Writer, is_token},
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use raftmq_api::SessionExpiry;
+use raftmq_api::{BackupExtent, SessionExpiry};
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -31,6 +31,8 @@ const KINDS: [&str; 5] = [
     "bans",
     "accounts",
 ];
+/// The report names these only if the backup has a stream.
+const KINDS_OF_STREAMS: [&str; 3] = ["streams", "stream_readers", "stream_messages"];
 const EXPIRED_ADVICE: &str =
     "To get the expired sessions, too, import again with --restart-expiry.\n";
 
@@ -38,18 +40,22 @@ fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(&format!("{}: {error}", path.display()))
 }
 
-pub async fn export(server: &Server, path: &Path) -> Result<(), Failure> {
+pub async fn export(server: &Server, path: &Path, extent: BackupExtent) -> Result<(), Failure> {
+    let route = match extent {
+        BackupExtent::WithoutMessages => "/backup",
+        BackupExtent::WithMessages => "/backup?with_messages=true",
+    };
     if path == Path::new(PIPE) {
-        return export_to_pipe(server).await;
+        return export_to_pipe(server, route).await;
     }
     let partial = Partial::create(path).map_err(about(path))?;
-    download(server, &partial.file, path).await?;
+    download(server, route, &partial.file, path).await?;
     let contents = partial.finish().map_err(about(path))?;
     server.show(&serde_json::json!(contents), |_| contents.to_string())
 }
 
 /// Passes only a complete and checked backup on. The counts go to standard error.
-async fn export_to_pipe(server: &Server) -> Result<(), Failure> {
+async fn export_to_pipe(server: &Server, route: &str) -> Result<(), Failure> {
     if io::stdout().is_terminal() {
         return Err(Failure::refused(
             "a backup is binary: send it to a file or a pipe",
@@ -57,7 +63,7 @@ async fn export_to_pipe(server: &Server) -> Result<(), Failure> {
     }
     let folder = std::env::temp_dir();
     let mut file = tempfile::tempfile().map_err(about(&folder))?;
-    download(server, &file, &folder).await?;
+    download(server, route, &file, &folder).await?;
     let contents = Contents::of(&file).map_err(about(&folder))?;
     let mut out = io::stdout().lock();
     let written = io::copy(&mut file, &mut out).and_then(|_| out.flush());
@@ -76,9 +82,14 @@ fn open(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-async fn download(server: &Server, mut out: &File, path: &Path) -> Result<(), Failure> {
+async fn download(
+    server: &Server,
+    route: &str,
+    mut out: &File,
+    path: &Path,
+) -> Result<(), Failure> {
     let silent = |_| Failure::refused("the node has stopped sending the backup");
-    let mut incoming = tokio::time::timeout(SILENCE_MAX, server.follow("/backup"))
+    let mut incoming = tokio::time::timeout(SILENCE_MAX, server.follow(route))
         .await
         .map_err(silent)??;
     while let Some(chunk) = tokio::time::timeout(SILENCE_MAX, incoming.chunk())
@@ -92,7 +103,11 @@ async fn download(server: &Server, mut out: &File, path: &Path) -> Result<(), Fa
 
 pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Result<(), Failure> {
     let input = open(path).map_err(about(path))?;
-    let queued = Contents::of(&input).map_err(about(path))?.queued_messages;
+    let contents = Contents::of(&input).map_err(about(path))?;
+    let (queued, mut kinds) = (contents.queued_messages, KINDS.to_vec());
+    if contents.streams > 0 {
+        kinds.extend(KINDS_OF_STREAMS);
+    }
     let mut reader = Reader::open(BufReader::new(input)).map_err(about(path))?;
     let mut totals: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     let mut has_more = true;
@@ -117,7 +132,7 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
         let report = json(&reply.inspect_err(|_| {
             note("The import is not complete. The same command continues it.")
         })?)?;
-        for kind in KINDS {
+        for &kind in &kinds {
             for effect in ["imported", "existing", "expired"] {
                 let total = totals.entry(kind).or_default().entry(effect).or_default();
                 *total += report[kind][effect].as_u64().unwrap_or(0);
@@ -125,7 +140,7 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
         }
     }
     server.show(&serde_json::json!(totals), |totals| {
-        let lines = KINDS.map(|kind| {
+        let lines = kinds.iter().map(|&kind| {
             let (name, of) = (kind.replace('_', " "), &totals[kind]);
             format!(
                 "{name}: {} imported, {} existing and kept, {} expired\n",
@@ -134,7 +149,7 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
         });
         let text = format!(
             "{}queued messages in the backup: {queued}\n",
-            lines.concat()
+            lines.collect::<String>()
         );
         match expiry == SessionExpiry::Continues && totals["sessions"]["expired"] != 0 {
             true => text + EXPIRED_ADVICE,

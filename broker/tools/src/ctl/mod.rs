@@ -80,7 +80,7 @@ async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
     match command {
         Command::Accounts(order) => Box::pin(accounts::perform(server, *order)).await,
         Command::Stream(command) => Box::pin(streams::perform(server, *command)).await,
-        Command::Export(file) => backup::export(server, &file).await,
+        Command::Export(file, extent) => backup::export(server, &file, extent).await,
         Command::Import(file, expiry) => backup::import(server, &file, expiry).await,
         Command::Nodes => nodes::nodes(server).await,
         Command::Cluster(detail) => cluster::cluster(server, detail).await,

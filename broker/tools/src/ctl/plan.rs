@@ -157,7 +157,7 @@ pub enum Command {
     /// Publishes a message.
     Publish(Publication),
     /// Writes a backup.
-    Export(PathBuf),
+    Export(PathBuf, raftmq_api::BackupExtent),
     /// Adds the content of a backup.
     Import(PathBuf, raftmq_api::SessionExpiry),
     /// Follows events.

@@ -1,10 +1,27 @@
 //! The table and the queues as the items of a backup.
 
+use raftmq_proto::v1::{self, backup_stream::Part};
 use raftmq_proto::v1::{BackupSession, ClientAttributes, Message, backup_item::Kind};
 
 use super::Frozen;
 use super::snapshot::{in_order, stored_subscriptions};
 use crate::queues::Queues;
+use crate::streams::{Reader, ReaderKey};
+
+/// The messages that members of a group have leased count as unread.
+fn position(stream: &v1::Stream, client_id: &str, reader: &Reader) -> Kind {
+    let (group, filter) = match reader.key() {
+        ReaderKey::Session { filter, .. } => ("", filter),
+        ReaderKey::Group { name, filter } => (name, filter),
+    };
+    stream.backup_item(Part::Reader(v1::BackupReader {
+        client_id: client_id.to_owned(),
+        group: group.to_owned(),
+        filter: filter.to_owned(),
+        next: reader.position(),
+        start: reader.start().to_owned(),
+    }))
+}
 
 impl Frozen {
     /// Whether a backup has accounts. If not, none of its items needs the protocol version of the accounts.
@@ -12,7 +29,8 @@ impl Frozen {
         !self.accounts.is_empty()
     }
 
-    /// The items of a backup, made on demand. Connected clients count as disconnected at `now_ms`.
+    /// The items of a backup, made on demand. Connected clients count as disconnected at `now_ms`. Of the streams, they
+    /// have only the positions of the readers.
     pub fn backup(&self, queues: &Queues, now_ms: u64) -> impl Iterator<Item = Kind> {
         let has_accounts = self.has_accounts();
         let saved = move |mut message: Message| {
@@ -21,6 +39,14 @@ impl Frozen {
             }
             message
         };
+        let streams = move || {
+            let all = self.streams();
+            all.filter_map(move |(id, stream)| Some((stream, queues.stream(id)?)))
+        };
+        let groups = streams().flat_map(|(stream, state)| {
+            let groups = state.groups();
+            groups.map(move |(_, reader)| position(stream, "", reader))
+        });
         let bans = self.bans.iter().map(|ban| Kind::Ban(ban.stored()));
         let retained =
             in_order(&self.retained).map(move |message| Kind::Retained(saved(message.clone())));
@@ -50,13 +76,18 @@ impl Frozen {
                     .collect(),
             };
             let parts = queues.backup(session.id, &session.client_id);
-            std::iter::once(Kind::Session(saved)).chain(parts.map(Kind::Queue))
+            let readers = streams().flat_map(move |(stream, state)| {
+                let readers = state.readers_of(session.id);
+                readers.map(move |(_, reader)| position(stream, &session.client_id, reader))
+            });
+            let items = std::iter::once(Kind::Session(saved)).chain(parts.map(Kind::Queue));
+            items.chain(readers)
         });
         let accounts = self.accounts.backup();
         // The first token closes an open API, and with it the rest of an import.
         let tokens = self.accounts.backup_of_tokens();
         // Delayed messages follow the sessions, so that their subscribers exist when they become due.
-        let items = accounts.chain(bans).chain(retained).chain(sessions);
-        items.chain(delayed).chain(tokens)
+        let items = groups.chain(accounts).chain(bans).chain(retained);
+        items.chain(sessions).chain(delayed).chain(tokens)
     }
 }

@@ -127,7 +127,7 @@ fn added_bytes(op: &Op) -> u64 {
             }
             Some(Item::Account(saved)) => accounts::of_change(saved),
             Some(Item::RemovedUser(saved)) => accounts::of_removed(&saved.name),
-            Some(Item::Queue(_)) | None => 0,
+            Some(Item::Queue(_) | Item::Stream(_)) | None => 0,
         },
         _ => 0,
     }

@@ -1,0 +1,144 @@
+//! Imports the streams of a backup: definition, messages, end, and then the positions of the readers.
+//!
+//! A stream gets its topic filters only at its end. Until then it captures nothing, so no live message takes the number
+//! of a stored one, and the import never drops a message that the cluster has acknowledged.
+
+use super::import::refused;
+use futures::future::join_all;
+use raftmq_api::{ImportError, ImportReport};
+use raftmq_engine::{Engine, streams::StreamError};
+use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
+use raftmq_store::{
+    streams::{ReaderKey, Stream, StreamId},
+    table::Restored,
+};
+use raftmq_tools::backup::file::entries_in;
+use std::sync::Arc;
+
+/// The only topic filter of a stream whose import is not complete.
+const INCOMPLETE: &str = "$SYS/import-in-progress";
+
+pub(super) async fn add_to_streams(
+    engine: &Arc<Engine>,
+    items: &[Kind],
+    report: &mut ImportReport,
+) -> Result<(), ImportError> {
+    let about =
+        |saved: &v1::BackupStream, error| refused(format!("stream {}: {error}", saved.name));
+    let mut readers = Vec::new();
+    for item in items {
+        let Kind::Stream(saved) = item else { continue };
+        let added = match &saved.part {
+            Some(Part::Start(stream)) => start(engine, stream).await,
+            Some(Part::Entries(entries)) => add_messages(engine, saved, entries, report).await,
+            Some(Part::End(last)) => end(engine, saved, last, report).await,
+            Some(Part::Reader(reader)) => {
+                readers.push(async move { (saved, add_reader(engine, saved, reader).await) });
+                Ok(())
+            }
+            None => Ok(()),
+        };
+        added.map_err(|error| about(saved, error))?;
+    }
+    for (saved, added) in join_all(readers).await {
+        match added.map_err(|error| about(saved, error))? {
+            Restored::Added => report.stream_readers.imported += 1,
+            Restored::Existing => report.stream_readers.existing += 1,
+            Restored::Expired => report.stream_readers.expired += 1,
+        }
+    }
+    Ok(())
+}
+
+/// The cluster's stream of this name, unless it has another history.
+fn same_stream(engine: &Engine, saved: &v1::BackupStream) -> Option<(StreamId, v1::Stream)> {
+    let table = engine.store.table().read();
+    let (id, stream) = table.stream(&saved.name)?;
+    (stream.created_at_ms == saved.created_at_ms).then(|| (id, stream.clone()))
+}
+
+fn incomplete_stream(engine: &Engine, saved: &v1::BackupStream) -> Option<StreamId> {
+    let (id, stream) = same_stream(engine, saved)?;
+    (stream.filters == [INCOMPLETE]).then_some(id)
+}
+
+async fn start(engine: &Arc<Engine>, saved: &v1::Stream) -> Result<(), StreamError> {
+    let stream = v1::Stream {
+        filters: vec![INCOMPLETE.to_owned()],
+        ..saved.clone()
+    };
+    match engine.streams().add(stream).await {
+        Ok(_) | Err(StreamError::Exists(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+async fn add_messages(
+    engine: &Arc<Engine>,
+    saved: &v1::BackupStream,
+    encoded: &[u8],
+    report: &mut ImportReport,
+) -> Result<(), StreamError> {
+    let entries = entries_in(encoded).map_err(|error| StreamError::Invalid(error.to_string()))?;
+    let mut lacking = &entries[..0];
+    if let Some(id) = incomplete_stream(engine, saved) {
+        let next = (engine.store.queues().read().stream(id)).map_or(1, Stream::next);
+        lacking = &entries[entries.partition_point(|entry| entry.sequence < next)..];
+        if !lacking.is_empty() {
+            engine.streams().restore(id, lacking, 0).await?;
+        }
+    }
+    report.stream_messages.imported += lacking.len() as u64;
+    report.stream_messages.existing += (entries.len() - lacking.len()) as u64;
+    Ok(())
+}
+
+async fn end(
+    engine: &Arc<Engine>,
+    saved: &v1::BackupStream,
+    last: &v1::BackupStreamEnd,
+    report: &mut ImportReport,
+) -> Result<(), StreamError> {
+    let Some(id) = incomplete_stream(engine, saved) else {
+        report.streams.existing += 1;
+        return Ok(());
+    };
+    let streams = engine.streams();
+    streams.restore(id, &[], last.next).await?;
+    let open = |stream: &mut v1::Stream| stream.filters.clone_from(&last.filters);
+    streams.change(&saved.name, open).await?;
+    report.streams.imported += 1;
+    Ok(())
+}
+
+async fn add_reader(
+    engine: &Arc<Engine>,
+    saved: &v1::BackupStream,
+    reader: &v1::BackupReader,
+) -> Result<Restored, StreamError> {
+    let Some((id, _)) = same_stream(engine, saved) else {
+        return Ok(Restored::Existing);
+    };
+    let (name, filter) = (reader.group.as_str(), reader.filter.as_str());
+    let key = match name {
+        "" => match engine.store.table().read().session(&reader.client_id) {
+            Some(session) if session.is_restored => ReaderKey::Session {
+                session: session.id,
+                filter,
+            },
+            Some(_) => return Ok(Restored::Existing),
+            None => return Ok(Restored::Expired),
+        },
+        _ => ReaderKey::Group { name, filter },
+    };
+    if (engine.store.queues().read().stream(id)).is_some_and(|it| it.reader(key).is_some()) {
+        return Ok(Restored::Existing);
+    }
+    let streams = engine.streams();
+    let restoring = streams.restore_reader(id, key, reader.next, &reader.start);
+    match restoring.await {
+        Ok(()) => Ok(Restored::Added),
+        Err(StreamError::NoReader) => Ok(Restored::Expired),
+        Err(error) => Err(error),
+    }
+}
