@@ -3,6 +3,8 @@
 //! Clients and operator check G1, G8 and G9 while they run, and `inspection` checks G7. An exception of a guarantee is
 //! named where the checker makes it.
 
+mod streams;
+
 use crate::{
     fleet::{Role, Session, Work},
     history::{ClientIndex, Connection, Delivery, History, Item, Record, Sent},
@@ -41,6 +43,7 @@ pub fn check(history: &History, roles: &[Role]) -> Vec<String> {
     if !history.accounts.0.is_empty() {
         (0..roles.len()).for_each(|client| checker.rights(client));
     }
+    streams::check(&mut checker);
     checker.violations
 }
 
@@ -168,17 +171,33 @@ impl<'a> Checker<'a> {
     /// No subscriber gets a refused message.
     fn refusals(&mut self, reader: ClientIndex) {
         for &Delivery { item, .. } in &self.record(reader).deliveries {
-            let Item::Message(from, number) = item else {
-                continue;
-            };
-            let sent = self.sent(from, number);
-            // Exception: the first copy of a repeated QoS 1 message may have arrived.
-            let has_copy = sent.is_repeated && self.roles[from].qos == QoS::AtLeastOnce;
-            // Exception: a message with RETAIN can be delivered, and then fail to be retained.
-            if sent.is_refused && !has_copy && self.roles[from].work != Work::Retain {
+            if self.is_refused(item) {
                 self.report("G3", reader, "has the refused", item);
             }
         }
+    }
+
+    fn is_refused(&self, item: Item) -> bool {
+        let Item::Message(from, number) = item else {
+            return false;
+        };
+        let sent = self.sent(from, number);
+        // Exception: the first copy of a repeated QoS 1 message may have arrived.
+        let has_copy = sent.is_repeated && self.roles[from].qos == QoS::AtLeastOnce;
+        // Exception: a message with RETAIN can be delivered, and then fail to be retained.
+        sent.is_refused && !has_copy && self.roles[from].work != Work::Retain
+    }
+
+    /// Whether a disk, a queue or the stream can have been full.
+    fn may_have_refused(&self) -> bool {
+        let history = self.history;
+        history.has_lacked_space
+            || history.has_little_room
+            || history
+                .stream
+                .as_ref()
+                .is_some_and(|it| it.definition.refuses)
+            || self.roles.iter().any(|it| it.work == Work::ReadRefusing)
     }
 
     /// Each connection is a session of its own. Its end may lack messages, unless it has lasted until now.
@@ -246,13 +265,7 @@ impl<'a> Checker<'a> {
     /// The first arrival of each message counts, because QoS 1 may repeat.
     fn order(&mut self, reader: ClientIndex, deliveries: &[Delivery], since_ms: u64) {
         // Exception: the repeat of a refused message can follow newer ones. So can that of a dropped one.
-        let may_be_late = self.history.has_lacked_space
-            || self.history.has_little_room
-            || self
-                .roles
-                .iter()
-                .any(|role| role.work == Work::ReadRefusing)
-            || self.roles[reader].work == Work::ReadLossy;
+        let may_be_late = self.may_have_refused() || self.roles[reader].work == Work::ReadLossy;
         let (mut seen, mut latest) = (BTreeSet::new(), BTreeMap::new());
         for &Delivery { item, .. } in deliveries
             .iter()

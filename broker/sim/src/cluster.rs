@@ -3,7 +3,7 @@
 use crate::{
     disk::{Condition, Disk, Fuse, Image},
     history::History,
-    machine::{Machine, now_ms},
+    machine::{Machine, SKEW_MS_MAX, now_ms},
     network::{self, Network},
     node::{Process, Setup},
 };
@@ -48,6 +48,8 @@ pub struct Node {
     pub job: Option<Job>,
     /// A fault has given this node a reason to end, or not to start.
     pub is_damaged: bool,
+    /// A bit has flipped in a file of a stream. The node has to repair that by itself.
+    pub has_damaged_stream: bool,
     pub has_lacked_space: bool,
     /// The disk is empty, and no command has admitted it.
     is_stranger: bool,
@@ -84,12 +86,13 @@ impl Cluster {
             paused_until_ms: 0,
             job: None,
             is_damaged: false,
+            has_damaged_stream: false,
             has_lacked_space: false,
             is_stranger: false,
             missed_ms: 0,
             drift_per_mille: dice.random_range(-1..=1) * DRIFT_PER_MILLE_MAX,
             credit: 0,
-            skew: Duration::from_millis(dice.random_range(0..2000)),
+            skew: Duration::from_millis(dice.random_range(0..SKEW_MS_MAX)),
             down_ms: 0,
             command: None,
         };

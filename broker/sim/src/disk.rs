@@ -26,6 +26,7 @@ const SECTOR_BYTES: usize = 512;
 const SLED: &str = "raft/state";
 /// The store compares this file's content with its time of creation, which the next directory cannot keep.
 const ORIGIN: &str = "origin";
+const STREAMS: &str = "streams";
 
 /// A temporary folder, in memory if the machine has such a file system.
 pub fn scratch() -> TempDir {
@@ -87,6 +88,7 @@ impl Image {
 pub enum FileKind {
     Segment,
     Snapshot,
+    Stream,
 }
 
 pub struct Disk {
@@ -241,11 +243,12 @@ impl Disk {
         Ok(image)
     }
 
-    /// The latest files of this kind that the node no longer writes.
+    /// The latest files of this kind that the node no longer writes, or only appends to.
     pub fn finished_files(&mut self, kind: FileKind) -> Vec<PathBuf> {
         let (folder, mark, spared) = match kind {
             FileKind::Segment => ("raft", ".seg", 1),
             FileKind::Snapshot => ("snapshots", "snapshot-", 0),
+            FileKind::Stream => (STREAMS, ".v", 0),
         };
         let folder = self.path().join(folder);
         let names = self.list(&folder).unwrap_or_default().into_keys();
@@ -256,6 +259,27 @@ impl Disk {
             .take(4)
             .map(|name| folder.join(name))
             .collect()
+    }
+
+    /// The content of each file in the folder of the streams or below it, by its path in that folder.
+    pub fn stream_files(&self) -> BTreeMap<String, Vec<u8>> {
+        let root = self.path().join(STREAMS);
+        let (mut files, mut folders) = (BTreeMap::new(), vec![root.clone()]);
+        while let Some(folder) = folders.pop() {
+            for entry in fs::read_dir(folder).into_iter().flatten() {
+                let path = entry.expect("a readable folder").path();
+                let name = path
+                    .strip_prefix(&root)
+                    .unwrap_or(&path)
+                    .display()
+                    .to_string();
+                match path.is_dir() {
+                    true => folders.push(path),
+                    false => _ = files.insert(name, fs::read(path).expect("a readable file")),
+                }
+            }
+        }
+        files
     }
 
     /// Returns whether the file has a durable bit to flip.

@@ -41,6 +41,7 @@ enum Kind {
     Drain,
     Purge,
     Flood,
+    FlipStreamBit,
 }
 
 #[rustfmt::skip]
@@ -53,8 +54,17 @@ const KINDS: [Kind; 25] = {
     ]
 };
 
+/// A run with streams has two of these, too.
+#[rustfmt::skip]
+const STREAM_KINDS: [Kind; 6] = {
+    use Kind::*;
+    [PowerCutInFlush, PowerCutOfAll, TightDisks, Wipe, OlderDisk, FlipStreamBit]
+};
+
 /// Free space at which a node refuses new data, but goes on.
 const TIGHT_BYTES: u64 = 24 << 20;
+/// Streams stop earlier: a node refuses their messages below 64 MiB, and leaves gaps in their files below 48 MiB.
+const TIGHT_FOR_STREAMS_BYTES: [u64; 3] = [TIGHT_BYTES, 40 << 20, 56 << 20];
 
 pub struct Faults {
     /// Each run has only some kinds, so that each of them comes often.
@@ -73,8 +83,12 @@ impl Faults {
     pub fn new(cluster: &mut Cluster) -> Faults {
         let (ids, dice) = (cluster.ids(), &mut cluster.dice);
         let count = dice.random_range(2..10);
+        let mut kinds: Vec<_> = KINDS.sample(dice, count).copied().collect();
+        if cluster.history.stream.is_some() {
+            kinds.extend(STREAM_KINDS.sample(dice, 2));
+        }
         Faults {
-            kinds: KINDS.sample(dice, count).copied().collect(),
+            kinds,
             interval_ms: [600, 1500, 3000][dice.random_range(0..3)],
             next_at_ms: 0,
             unlucky: dice.random_range(ids),
@@ -142,7 +156,7 @@ impl Faults {
         let mut obstruct = |obstacle| self.obstacles.push((end_ms, obstacle));
         let mut spoil = |cluster: &mut Cluster, id, condition: Condition| {
             self.bad_disks.push((end_ms + ms, id));
-            cluster.history.has_lacked_space |= condition.free_bytes <= TIGHT_BYTES;
+            cluster.history.has_lacked_space |= condition.free_bytes < Condition::GOOD.free_bytes;
             let node = cluster.node(id);
             node.condition = condition;
             node.has_lacked_space |= condition.is_failing || condition.free_bytes == 0;
@@ -200,12 +214,19 @@ impl Faults {
                 },
             ),
             Kind::TightDisks => {
-                for id in ids.filter(|any| *any != other || roll < 50) {
+                let free_bytes = match cluster.history.stream {
+                    Some(_) => TIGHT_FOR_STREAMS_BYTES[roll as usize % 3],
+                    None => TIGHT_BYTES,
+                };
+                let is_alone = cluster.history.stream.is_some() && roll >= 75;
+                let is_tight =
+                    |any: &usize| *any == id || (!is_alone && (*any != other || roll < 50));
+                for id in ids.filter(is_tight) {
                     spoil(
                         cluster,
                         id,
                         Condition {
-                            free_bytes: TIGHT_BYTES,
+                            free_bytes,
                             ..Condition::GOOD
                         },
                     );
@@ -233,6 +254,7 @@ impl Faults {
                 &[FileKind::Segment, FileKind::Snapshot],
                 1,
             ),
+            Kind::FlipStreamBit => flip_bits(cluster, unlucky, &[FileKind::Stream], 1),
             Kind::Purge => cluster.purge(LOSSY_READER),
             Kind::Flood => cluster.flood(id),
             Kind::Drain => {
@@ -275,7 +297,10 @@ pub fn flip_bits(cluster: &mut Cluster, id: usize, kinds: &[FileKind], count: us
                 "a bit of {:?} on node {id} flips",
                 file.file_name().unwrap_or_default()
             );
-            cluster.node(id).is_damaged = true;
+            match kinds {
+                [FileKind::Stream] => cluster.node(id).has_damaged_stream = true,
+                _ => cluster.node(id).is_damaged = true,
+            }
         }
     }
 }

@@ -42,6 +42,17 @@ pub enum Work {
     ReadAs(Option<usize>),
     /// Connects to one node after all faults, and gets the retained messages.
     ReadRetained(usize),
+    /// Reads the stream. An ordinary session names a start for each connection.
+    Stream(Topics),
+    /// A member of the share group that reads the stream.
+    StreamJob,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topics {
+    All,
+    /// No wills.
+    Values,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +74,10 @@ impl Role {
 
     pub fn shares(&self) -> bool {
         matches!(self.work, Work::Share | Work::ShareBriefly)
+    }
+
+    pub fn reads_stream(&self) -> bool {
+        matches!(self.work, Work::Stream(_) | Work::StreamJob)
     }
 
     pub fn user(&self) -> Option<usize> {
@@ -150,6 +165,17 @@ const TEAMS: [(RangeInclusive<usize>, &[Team]); 3] = {
         ]),
     ]
 };
+/// A run with streams has two of these teams. So one reader is durable, and makes room in a stream that refuses.
+#[rustfmt::skip]
+const STREAM_TEAMS: [Team; 4] = {
+    use {Session::*, Topics::*, Work::*};
+    [
+        &[role("player", Ordinary, AtLeastOnce, Stream(All)), role("viewer", Ordinary, AtMostOnce, Stream(Values))],
+        &[role("historian", Persistent, ExactlyOnce, Stream(All))],
+        &[role("auditor", Persistent, AtLeastOnce, Stream(Values))],
+        &[role("clerk-a", Persistent, AtLeastOnce, StreamJob), role("clerk-b", Ordinary, AtLeastOnce, StreamJob)],
+    ]
+};
 const LATE_READERS: [&str; 5] = ["late-1", "late-2", "late-3", "late-4", "late-5"];
 
 pub struct Fleet {
@@ -206,6 +232,12 @@ impl Fleet {
             ),
             dice,
         );
+    }
+
+    pub fn add_stream_readers(&mut self, dice: &mut StdRng) {
+        for team in STREAM_TEAMS.iter().sample(dice, 2) {
+            team.iter().for_each(|role| self.add(*role, dice));
+        }
     }
 
     pub fn add_late_readers(&mut self, dice: &mut StdRng) {

@@ -1,9 +1,11 @@
-//! The packets that the clients have sent and seen. The history contains nothing from inside the nodes.
+//! The packets that the clients have sent and seen, and the stream as an operator sees it.
 
 use crate::{
     accounts::{Editions, Login},
     machine::now_ms,
 };
+use raftmq_proto::v1;
+use raftmq_store::streams::StreamId;
 use rumqttc::v5::mqttbytes::QoS;
 use std::{collections::BTreeMap, ops::Range};
 
@@ -19,6 +21,17 @@ pub enum Item {
     Message(ClientIndex, u32),
     /// The will of the client's connection with this number.
     Will(ClientIndex, u32),
+}
+
+impl Item {
+    /// `None` for a damaged message.
+    pub fn of(topic: &[u8], payload: &[u8]) -> Option<Item> {
+        let (from, number) = numbers_of(payload)?;
+        Some(match topic.starts_with(b"fleet/will/") {
+            true => Item::Will(from, number),
+            false => Item::Message(from, number),
+        })
+    }
 }
 
 /// The client and the number with which a payload begins.
@@ -56,6 +69,8 @@ pub struct Connection {
     pub subscribed_at_ms: Option<u64>,
     pub is_unsubscribing: bool,
     pub unsubscribed_at_ms: Option<u64>,
+    /// The start in the stream that its SUBSCRIBE has named.
+    pub start: Option<Start>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +80,72 @@ pub struct Delivery {
     pub at_ms: u64,
     pub is_retained: bool,
     pub qos: QoS,
+    pub place: Option<Place>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Start {
+    Earliest,
+    Latest,
+    Sequence(u64),
+    UnixMs(u64),
+}
+
+/// The properties of a delivery from a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Place {
+    pub sequence: u64,
+    pub gap: u64,
+}
+
+/// A message of the stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    pub item: Item,
+    pub unix_ms: u64,
+    pub checksum: u32,
+}
+
+/// The stream just after it has dropped messages.
+#[derive(Clone, Copy, Debug)]
+pub struct Trim {
+    pub first: u64,
+    pub bytes: u64,
+    pub unix_ms: u64,
+}
+
+/// All that any node has shown of the stream.
+#[derive(Default)]
+pub struct StreamHistory {
+    pub definition: v1::Stream,
+    /// With the time at which the command has returned.
+    pub created: Option<(StreamId, u64)>,
+    /// By sequence number.
+    pub messages: BTreeMap<u64, Stored>,
+    /// Each higher next sequence number, behind its time.
+    pub growth: Vec<(u64, u64)>,
+    pub trims: Vec<Trim>,
+    pub missed_by_group: u64,
+}
+
+impl StreamHistory {
+    pub fn created_at_ms(&self) -> u64 {
+        self.created.map_or(u64::MAX, |(_, at_ms)| at_ms)
+    }
+
+    pub fn first(&self) -> u64 {
+        self.trims.last().map_or(1, |trim| trim.first)
+    }
+
+    pub fn next(&self) -> u64 {
+        self.next_before(u64::MAX)
+    }
+
+    /// All lower numbers were given out before this time.
+    pub fn next_before(&self, time_ms: u64) -> u64 {
+        let earlier = self.growth.iter().rfind(|(at_ms, _)| *at_ms < time_ms);
+        earlier.map_or(1, |(_, next)| *next)
+    }
 }
 
 #[derive(Default)]
@@ -81,6 +162,7 @@ pub struct History {
     pub clients: BTreeMap<ClientIndex, Record>,
     /// Empty in a run without accounts.
     pub accounts: Editions,
+    pub stream: Option<StreamHistory>,
     pub violations: Vec<String>,
     pub faults: u32,
     /// Nodes may have refused messages.

@@ -15,6 +15,8 @@ use std::{
 
 /// The wall time at the beginning of each run.
 const START: Duration = Duration::from_secs(1_800_000_000);
+/// The wall clock of a machine is ahead of the true time by less than this.
+pub const SKEW_MS_MAX: u64 = 2000;
 
 static NOW_MS: AtomicU64 = AtomicU64::new(0);
 static CURRENT: Mutex<Option<Arc<Machine>>> = Mutex::new(None);
@@ -42,6 +44,11 @@ impl Machine {
 /// The true time. The clocks of the machines drift against it.
 pub fn now_ms() -> u64 {
     NOW_MS.load(Ordering::Relaxed)
+}
+
+/// The true wall time.
+pub fn unix_ms() -> u64 {
+    START.as_millis() as u64 + now_ms()
 }
 
 pub fn tick() {

@@ -7,6 +7,7 @@
 //! | `machine`, `disk`, `network` | the other side of the seams |
 //! | `faults`, `outages` | overlapping faults at random; one lasting fault that a majority must survive |
 //! | `accounts` | changes of users and rules |
+//! | `streams` | changes of streams; their content and files on each node |
 //! | `fleet`, `client` | the MQTT clients |
 //! | `history`, `checker` | the clients' packets, and the guarantees that must hold for them |
 //! | `inspection` | the checks that read the state of the nodes |
@@ -27,9 +28,10 @@ mod node;
 mod outages;
 mod run;
 mod search;
+mod streams;
 
 use rand::{SeedableRng, rngs::StdRng};
-use rustix::process::{Resource, Rlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::process::ExitCode;
 use tracing_subscriber::{EnvFilter, fmt::format::Writer};
 
@@ -64,6 +66,10 @@ fn run_seed(seed: u64, filter: &str) -> ExitCode {
             maximum: limit,
         },
     );
+    // A disk keeps each file open that it has ever had.
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    let _ = setrlimit(Resource::Nofile, files);
     // From here on, `getrandom` and `clock_gettime` of the C library follow the seed and the paused runtimes.
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();

@@ -11,6 +11,7 @@ use crate::{
     inspection::{self, RetainedWatch},
     machine::{self, now_ms},
     outages,
+    streams::{self, StreamOperator, StreamWatch},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::fmt;
@@ -28,7 +29,9 @@ pub struct Stuck;
 pub struct Run {
     pub cluster: Cluster,
     pub fleet: Fleet,
+    pub stream_watch: StreamWatch,
     seed: u64,
+    stream_operator: Option<StreamOperator>,
     faults: Option<Faults>,
     administrator: Option<Administrator>,
     /// The clients wait for their users.
@@ -59,7 +62,9 @@ pub fn run(seed: u64) -> Report {
         retained: RetainedWatch::new(&fleet),
         cluster,
         fleet,
+        stream_watch: StreamWatch::default(),
         seed,
+        stream_operator: None,
         faults: None,
         administrator: None,
         is_fleet_held: false,
@@ -72,7 +77,7 @@ pub fn run(seed: u64) -> Report {
     let Run { mut cluster, .. } = run;
     let records = || cluster.history.clients.values();
     let summary = format!(
-        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, trace {:08x}",
+        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, trace {:08x}",
         cluster.setup.nodes,
         now_ms(),
         cluster.history.faults,
@@ -80,6 +85,11 @@ pub fn run(seed: u64) -> Report {
         records()
             .map(|record| record.deliveries.len())
             .sum::<usize>(),
+        cluster
+            .history
+            .stream
+            .as_ref()
+            .map_or(0, |it| it.next() - 1),
         cluster.network.trace(),
     );
     cluster
@@ -104,6 +114,13 @@ impl Run {
             self.fleet.add_users(&mut self.cluster.dice);
             self.is_fleet_held = false;
         }
+        if self.seed % 2 == 1 && std::env::var_os("RAFTMQ_SIM_STREAMS").is_some() {
+            self.stream_operator = Some(StreamOperator::new(&mut self.cluster));
+            // The other runs create the stream during the faults.
+            if self.cluster.dice.random_ratio(3, 4) {
+                self.await_stream()?;
+            }
+        }
         self.faults = Some(Faults::new(&mut self.cluster));
         let chaos_ms = self.cluster.dice.random_range(10_000..30_000);
         self.pass(chaos_ms)?;
@@ -111,8 +128,12 @@ impl Run {
             faults.heal(&mut self.cluster);
         }
         self.recover()?;
+        self.await_stream()?;
         outages::survive_one(self, self.seed)?;
         self.recover()?;
+        if self.stream_operator.is_some() {
+            self.try_stream_files()?;
+        }
         self.come_to_rest()?;
         inspection::compare_nodes(self)
     }
@@ -126,6 +147,37 @@ impl Run {
             self.cluster.cut_power_in_flush(id, 200);
         }
         self.until("a cluster", RECOVERY_MS, |run| run.cluster.is_healthy())
+    }
+
+    fn await_stream(&mut self) -> Result<(), Stuck> {
+        self.until("the stream", RECOVERY_MS, |run| {
+            let stream = run.cluster.history.stream.as_ref();
+            stream.is_none_or(|stream| stream.created.is_some())
+        })
+    }
+
+    /// Makes the nodes depend on their files, because a running node has the latest messages in memory, too.
+    fn try_stream_files(&mut self) -> Result<(), Stuck> {
+        let (ids, roll) = (self.cluster.ids(), self.cluster.dice.random_range(0..4));
+        for id in ids.clone() {
+            if roll == 0 {
+                self.cluster.end(id, Ending::PowerCut, 100);
+            } else if self.cluster.node(id).has_damaged_stream {
+                self.cluster.end(id, Ending::Kill, 100);
+            }
+        }
+        self.await_health()?;
+        if roll == 1 {
+            // Each replacement begins as soon as the previous one looks finished.
+            for id in ids {
+                self.cluster.wipe(id);
+                self.until("a replaced disk", RECOVERY_MS, |run| {
+                    run.cluster.is_healthy()
+                })?;
+            }
+            self.await_health()?;
+        }
+        Ok(())
     }
 
     fn recover(&mut self) -> Result<(), Stuck> {
@@ -186,9 +238,12 @@ impl Run {
 
     fn come_to_rest(&mut self) -> Result<(), Stuck> {
         self.fleet.is_calm = true;
+        // A reader waits while its node repairs a file.
+        streams::await_equal_files(self)?;
         self.await_silence(SILENCE_MS)?;
         self.fleet.add_late_readers(&mut self.cluster.dice);
-        self.await_silence(500)
+        self.await_silence(500)?;
+        streams::await_equal_files(self)
     }
 
     fn await_silence(&mut self, silence_ms: u64) -> Result<(), Stuck> {
@@ -222,12 +277,18 @@ impl Run {
             if let Some(administrator) = &mut self.administrator {
                 administrator.step(&mut self.cluster, self.fleet.is_calm);
             }
+            if let Some(operator) = &mut self.stream_operator
+                && operator.step(&mut self.cluster, self.fleet.is_calm)
+            {
+                self.fleet.add_stream_readers(&mut self.cluster.dice);
+            }
             if !self.is_fleet_held {
                 self.fleet
                     .step(&self.cluster.network, &mut self.cluster.history);
             }
             if now_ms().is_multiple_of(LOOK_INTERVAL_MS) {
                 self.retained.look(&mut self.cluster);
+                self.stream_watch.look(&mut self.cluster);
             }
         }
         self.cluster

@@ -1,6 +1,7 @@
 //! An MQTT 5 client that keeps to the standard, moves between the nodes, and records what it sees.
 
 mod packets;
+mod streams;
 mod wire;
 
 use crate::{
@@ -30,6 +31,9 @@ const PING_INTERVAL_MS: u64 = 1000;
 const REQUEST_ID: u16 = 60_000;
 /// Large enough for several packets on the network, and for several parts of a command.
 const LARGE_BYTES: usize = 6000;
+/// The usual padding of a message. With the larger one, a run fills its stream several times.
+const PADDING_BYTES: usize = 40;
+const STREAM_PADDING_BYTES: usize = 400;
 const SMALL_PACKET_BYTES_MAX: u32 = 2000;
 
 /// A message that awaits its acknowledgement.
@@ -76,6 +80,8 @@ pub struct Client {
     stay_ms: u64,
     has_session: bool,
     is_subscribed: bool,
+    /// The topic filter of the latest SUBSCRIBE.
+    filter: String,
     flights: VecDeque<Flight>,
     /// QoS 2 deliveries that wait for PUBREL.
     unreleased: BTreeSet<u16>,
@@ -99,6 +105,7 @@ impl Client {
             dice,
             has_session: false,
             is_subscribed: false,
+            filter: String::new(),
             flights: VecDeque::new(),
             unreleased: BTreeSet::new(),
         }
@@ -243,7 +250,7 @@ impl Client {
         let may_unsubscribe =
             self.role.session == Session::Ordinary && self.is_subscribed && !self.is_calm;
         if may_unsubscribe && link.asked_at_ms.is_none() && self.dice.random_ratio(1, 6000) {
-            let filters = vec![self.filter()];
+            let filters = vec![self.filter.clone()];
             link.wire.send(&Packet::Unsubscribe(Unsubscribe {
                 pkid: REQUEST_ID,
                 filters,
@@ -263,9 +270,13 @@ impl Client {
             + self
                 .dice
                 .random_range(0..if is_burst { 3 } else { 2 * self.interval_ms });
+        let usual = match history.stream {
+            Some(_) => STREAM_PADDING_BYTES,
+            None => PADDING_BYTES,
+        };
         let sent = &mut history.of(self.index).sent;
         let is_large = self.role.work == Work::Retain && self.dice.random_ratio(1, 3);
-        let padding = if is_large { LARGE_BYTES } else { 40 };
+        let padding = if is_large { LARGE_BYTES } else { usual };
         let mut flight = Flight {
             number: sent.len() as u32,
             padding,
@@ -315,20 +326,17 @@ impl Client {
         })
     }
 
-    fn filter(&self) -> String {
-        let group = if self.role.shares() {
-            "$share/workers/"
-        } else {
-            ""
+    fn subscribe(&mut self, link: &mut Link, history: &mut History) {
+        let (filter, properties) = match self.role {
+            role if role.reads_stream() => self.stream_subscription(link, history),
+            role if role.shares() => ("$share/workers/fleet/#".to_owned(), None),
+            _ => ("fleet/#".to_owned(), None),
         };
-        format!("{group}fleet/#")
-    }
-
-    fn subscription(filter: String, qos: QoS) -> Packet {
-        Packet::Subscribe(Subscribe {
+        link.wire.send(&Packet::Subscribe(Subscribe {
             pkid: REQUEST_ID,
-            ..Subscribe::new(Filter::new(filter, qos), None)
-        })
+            ..Subscribe::new(Filter::new(&filter, self.role.qos), properties)
+        }));
+        (link.asked_at_ms, self.filter) = (Some(now_ms()), filter);
     }
 
     fn connection<'h>(&self, link: &Link, history: &'h mut History) -> &'h mut Connection {

@@ -1,8 +1,8 @@
 //! A client's answers to the packets of a node.
 
-use super::{Client, Link, REQUEST_ID, wire::Closed};
+use super::{Client, Link, REQUEST_ID, streams::place_of, wire::Closed};
 use crate::{
-    history::{Delivery, History, Item, numbers_of},
+    history::{Delivery, History, Item},
     machine::now_ms,
 };
 use rand::RngExt;
@@ -117,9 +117,7 @@ impl Client {
             history.of(self.index).sent[flight.number as usize].is_repeated |= !flight.is_released;
         }
         if !self.role.publishes() && !self.is_subscribed {
-            link.wire
-                .send(&Self::subscription(self.filter(), self.role.qos));
-            link.asked_at_ms = Some(now_ms());
+            self.subscribe(link, history);
         }
     }
 
@@ -180,18 +178,15 @@ impl Client {
                 }
             }
         }
-        let Some((from, number)) = numbers_of(&publish.payload) else {
+        let Some(item) = Item::of(&publish.topic, &publish.payload) else {
             return history.violation(format!(
                 "{} has received a damaged message: {publish:?}",
                 self.role.name
             ));
         };
-        let item = match publish.topic.starts_with(b"fleet/will/") {
-            true => Item::Will(from, number),
-            false => Item::Message(from, number),
-        };
+        let place = place_of(publish);
         tracing::debug!(
-            "{} receives {item:?} under {}",
+            "{} receives {item:?} under {}, {place:?}",
             self.role.name,
             publish.pkid
         );
@@ -202,6 +197,7 @@ impl Client {
             at_ms: now_ms(),
             is_retained: publish.retain,
             qos: publish.qos,
+            place,
         };
         history.of(self.index).deliveries.push(delivery);
     }

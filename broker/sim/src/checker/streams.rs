@@ -1,0 +1,309 @@
+//! G11: the content of the stream, and the deliveries of its readers.
+//!
+//! `streams::watch` checks that all nodes show the same message under a number, and have the same files.
+
+#[cfg(test)]
+mod tests;
+
+use super::Checker;
+use crate::{
+    fleet::{Session, Topics, Work},
+    history::{ClientIndex, Delivery, Item, Place, Start, StreamHistory},
+    machine::SKEW_MS_MAX,
+};
+use rumqttc::v5::mqttbytes::QoS;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+/// Above the size of the largest message in a segment.
+const ENTRY_BYTES_MAX: u64 = 7000;
+
+pub(super) fn check(checker: &mut Checker<'_>) {
+    let (history, roles) = (checker.history, checker.roles);
+    let Some(stream) = &history.stream else {
+        return;
+    };
+    let items = stream
+        .messages
+        .iter()
+        .map(|(at, stored)| (*at, stored.item));
+    let mut checker = StreamChecker {
+        items: items.collect(),
+        checker,
+        stream,
+    };
+    let readers = || (0..roles.len()).filter(|client| roles[*client].reads_stream());
+    readers().for_each(|reader| checker.numbers(reader));
+    checker.content();
+    checker.completeness();
+    checker.trims();
+    let (workers, readers): (Vec<_>, Vec<_>) =
+        readers().partition(|reader| roles[*reader].work == Work::StreamJob);
+    for reader in readers {
+        match roles[reader].session {
+            Session::Persistent => checker.persistent(reader),
+            Session::Ordinary => checker.ordinary(reader),
+        }
+    }
+    checker.workers(&workers);
+}
+
+struct StreamChecker<'c, 'a> {
+    checker: &'c mut Checker<'a>,
+    stream: &'a StreamHistory,
+    /// By sequence number. It lacks the messages that the stream has dropped before anybody saw them.
+    items: BTreeMap<u64, Item>,
+}
+
+impl StreamChecker<'_, '_> {
+    fn report(&mut self, fault: String) {
+        self.checker.violations.push(format!("G11: {fault}"));
+    }
+
+    fn report_of(&mut self, reader: ClientIndex, fault: String) {
+        self.report(format!("{} {fault}", self.checker.roles[reader].name));
+    }
+
+    fn may_have_refused(&self) -> bool {
+        self.stream.definition.refuses || self.checker.history.has_lacked_space
+    }
+
+    /// Each delivery has the number under which the stream has its message.
+    fn numbers(&mut self, reader: ClientIndex) {
+        for &Delivery { item, place, .. } in &self.checker.record(reader).deliveries {
+            let stored = place.map(|it| *self.items.entry(it.sequence).or_insert(item));
+            if stored != Some(item) || !self.matches(reader, item) {
+                self.report_of(reader, format!("has {item:?} at {place:?}, for {stored:?}"));
+            }
+        }
+    }
+
+    /// No message is in the stream twice, although refused, or behind a newer one.
+    fn content(&mut self) {
+        let (history, roles) = (self.checker.history, self.checker.roles);
+        let (mut seen, mut latest) = (BTreeSet::new(), BTreeMap::new());
+        for (sequence, item) in self.items.clone() {
+            let is_new = seen.insert(item);
+            let fault = match item {
+                Item::Will(from, _) if !is_new && roles[from].qos == QoS::ExactlyOnce => "a repeat",
+                Item::Will(..) => continue,
+                Item::Message(from, number) => {
+                    let sent = self.checker.sent(from, number);
+                    let latest = latest.entry(from).or_insert(number);
+                    *latest = number.max(*latest);
+                    // Exception: the publisher has sent a QoS 1 message again.
+                    let may_repeat = sent.is_repeated && roles[from].qos == QoS::AtLeastOnce;
+                    // Exception: the repeat of a refused message can follow newer ones. The first copy of a message can
+                    // precede the stream.
+                    let may_be_late = sent.is_repeated
+                        && (self.checker.may_have_refused()
+                            || sent.at_ms <= self.stream.created_at_ms()
+                            || self.items.len() as u64 + 1 < self.stream.next());
+                    let is_late = number < *latest && history.is_ordered(from, sent.connection);
+                    match () {
+                        () if !is_new && !may_repeat => "a repeat",
+                        () if is_new && is_late && !may_be_late => "behind a newer message",
+                        () if self.checker.is_refused(item) => "refused",
+                        () => continue,
+                    }
+                }
+            };
+            self.report(format!("message {sequence}, {item:?}, is {fault}"));
+        }
+    }
+
+    /// The stream has had each acknowledged message and each will that was made after its creation.
+    fn completeness(&mut self) {
+        let since_ms = self.stream.created_at_ms();
+        let mut due = Vec::new();
+        for from in self.checker.publishers() {
+            let record = self.checker.record(from);
+            let sent = record.sent.iter().zip(0..);
+            let sent = sent.filter(|(sent, _)| sent.acknowledged_at_ms.is_some());
+            due.extend(sent.map(|(sent, number)| (sent.at_ms, Item::Message(from, number))));
+            // Exception: nobody can repeat a will that a full stream or disk does not take.
+            if self.checker.roles[from].qos != QoS::AtMostOnce && !self.may_have_refused() {
+                let lost = record.connections.iter().zip(0..);
+                let lost =
+                    lost.filter(|(it, _)| it.is_accepted && it.has_ended && !it.has_said_goodbye);
+                due.extend(lost.map(|(it, number)| (it.opened_at_ms, Item::Will(from, number))));
+            }
+        }
+        let stored: BTreeSet<_> = self.items.values().copied().collect();
+        due.retain(|(at_ms, item)| *at_ms > since_ms && !stored.contains(item));
+        due.sort_unstable();
+        // Exception: the stream has dropped a message before anybody saw it. Each such number excuses one message that
+        // was sent before the number was given out.
+        let unseen = (1..self.stream.first()).filter(|at| !self.items.contains_key(at));
+        let mut unseen: Vec<_> = unseen.collect();
+        for (at_ms, item) in due.into_iter().rev() {
+            let lowest = self.stream.next_before(at_ms);
+            if unseen.pop_if(|sequence| *sequence >= lowest).is_none() {
+                self.report(format!("the stream lacks {item:?}, from {at_ms} ms"));
+            }
+        }
+    }
+
+    /// Only a limit drops messages.
+    fn trims(&mut self) {
+        let definition = &self.stream.definition;
+        let (max_bytes, age_ms) = (definition.max_bytes, definition.max_age_seconds * 1000);
+        for trim in &self.stream.trims {
+            let was_full = trim.bytes + (max_bytes / 16).max(ENTRY_BYTES_MAX) > max_bytes;
+            let newest = self.stream.messages.range(..trim.first).next_back();
+            let was_old = age_ms > 0
+                && newest.is_none_or(|(_, it)| it.unix_ms + age_ms <= trim.unix_ms + SKEW_MS_MAX);
+            // Exception: a full disk trims.
+            if !was_full && !was_old && !self.checker.history.has_lacked_space {
+                self.report(format!("no limit explains {trim:?}"));
+            }
+        }
+    }
+
+    fn matches(&self, reader: ClientIndex, item: Item) -> bool {
+        self.checker.roles[reader].work != Work::Stream(Topics::Values)
+            || matches!(item, Item::Message(..))
+    }
+
+    /// The numbers of the messages that this reader may not skip.
+    fn owed(&self, reader: ClientIndex, numbers: Range<u64>) -> Vec<u64> {
+        let roles = self.checker.roles;
+        // Exception: a message expires.
+        let expires =
+            |item| matches!(item, Item::Message(from, _) if roles[from].work == Work::Expire);
+        let items = self
+            .items
+            .range(numbers.start..numbers.end.max(numbers.start));
+        let owed = items.filter(|(_, item)| self.matches(reader, **item) && !expires(**item));
+        owed.map(|(sequence, _)| *sequence).collect()
+    }
+
+    /// The number from which a reader must get each message, or be told of the gap.
+    fn due_from(&self, start: Start, subscribed_at_ms: u64) -> u64 {
+        let first = match start {
+            Start::Sequence(sequence) => return sequence,
+            Start::Earliest => return self.stream.first(),
+            Start::UnixMs(at_ms) => {
+                let mut kept = self.stream.messages.range(self.stream.first()..);
+                kept.find(|(_, it)| it.unix_ms >= at_ms).map(|(at, _)| *at)
+            }
+            Start::Latest => self.items.iter().find_map(|(at, item)| match *item {
+                Item::Message(from, number) => {
+                    (self.checker.sent(from, number).at_ms > subscribed_at_ms).then_some(*at)
+                }
+                Item::Will(..) => None,
+            }),
+        };
+        first.unwrap_or(u64::MAX)
+    }
+
+    /// The numbers ascend from `next`, and each skipped message is dropped and told. Returns the next number.
+    fn series(&mut self, reader: ClientIndex, mut next: u64, places: &[Place]) -> u64 {
+        for &Place { sequence, gap } in places {
+            let skipped = self.owed(reader, next..sequence);
+            let is_kept = skipped.last().is_some_and(|it| *it >= self.stream.first());
+            if sequence < next {
+                self.report_of(reader, format!("has {sequence} where {next} is next"));
+            } else if skipped.len() as u64 > gap || is_kept {
+                self.report_of(reader, format!("skips {skipped:?} with a gap of {gap}"));
+            } else if gap > sequence - next {
+                self.report_of(
+                    reader,
+                    format!("is told a gap of {gap} in {next}..{sequence}"),
+                );
+            }
+            next = next.max(sequence + 1);
+        }
+        next
+    }
+
+    /// A reader whose connection has lasted has all that the stream still has.
+    fn end(&mut self, reader: ClientIndex, next: u64) {
+        let lacking = self.owed(reader, next.max(self.stream.first())..u64::MAX);
+        if let Some(first) = lacking.first() {
+            self.report_of(reader, format!("stops before {first}"));
+        }
+    }
+
+    /// Each connection reads from a start of its own.
+    fn ordinary(&mut self, reader: ClientIndex) {
+        let record = self.checker.record(reader);
+        for (connection, number) in record.connections.iter().zip(0..) {
+            let (Some(start), Some(since_ms)) = (connection.start, connection.subscribed_at_ms)
+            else {
+                continue;
+            };
+            let deliveries = record
+                .deliveries
+                .iter()
+                .filter(|it| it.connection == number);
+            let places: Vec<_> = deliveries.filter_map(|it| it.place).collect();
+            let from = match start {
+                Start::Sequence(sequence) => sequence,
+                _ => self.due_from(start, since_ms).min(begin_of(&places)),
+            };
+            let next = self.series(reader, from, &places);
+            if !connection.has_ended && !connection.is_unsubscribing {
+                self.end(reader, next);
+            }
+        }
+    }
+
+    /// All connections together read one series.
+    fn persistent(&mut self, reader: ClientIndex) {
+        let (mut seen, mut places) = (BTreeMap::new(), Vec::new());
+        for delivery in &self.checker.record(reader).deliveries {
+            let Some(place) = delivery.place else {
+                continue;
+            };
+            match seen.insert(place.sequence, delivery.connection) {
+                None => places.push(place),
+                // Exception: a later connection can get a QoS 1 message again.
+                Some(earlier)
+                    if earlier < delivery.connection && delivery.qos == QoS::AtLeastOnce => {}
+                Some(_) => self.report_of(reader, format!("has {} twice", place.sequence)),
+            }
+        }
+        let from = self.stream.first().min(begin_of(&places));
+        let next = self.series(reader, from, &places);
+        self.end(reader, next);
+        if self.stream.definition.refuses && places.iter().any(|place| place.gap > 0) {
+            self.report_of(reader, "has a gap in a stream that refuses".to_owned());
+        }
+    }
+
+    /// Some member has each message, unless the stream has dropped it, and has counted it as missed.
+    fn workers(&mut self, members: &[ClientIndex]) {
+        let Some(&member) = members.first() else {
+            return;
+        };
+        let deliveries = members
+            .iter()
+            .flat_map(|it| &self.checker.record(*it).deliveries);
+        let received: BTreeSet<_> = deliveries
+            .filter_map(|it| Some(it.place?.sequence))
+            .collect();
+        let first = self.stream.first();
+        let from = received.first().map_or(first, |lowest| first.min(*lowest));
+        let mut lacking = self.owed(member, from..u64::MAX);
+        lacking.retain(|sequence| !received.contains(sequence));
+        let missed = match self.stream.definition.refuses {
+            true => 0,
+            false => self.stream.missed_by_group,
+        };
+        if lacking.len() as u64 > missed || lacking.last().is_some_and(|it| *it >= first) {
+            self.report(format!(
+                "the workers lack {lacking:?}, and have missed {missed}"
+            ));
+        }
+    }
+}
+
+/// The number at which the first delivery says that the reader began.
+fn begin_of(places: &[Place]) -> u64 {
+    places
+        .first()
+        .map_or(u64::MAX, |it| it.sequence.saturating_sub(it.gap))
+}
