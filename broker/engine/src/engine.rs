@@ -85,6 +85,8 @@ pub struct Engine {
     pub(crate) held_connects: Semaphore,
     /// Counts messages that could not be retained.
     pub not_retained: NotRetainedLog,
+    /// Counts messages that streams did not take.
+    pub(crate) uncaptured: crate::streams::Uncaptured,
     /// Permits for commands in flight, as many as the store accepts at once.
     pub(crate) proposals: Semaphore,
     /// The memory of the clients' commands that the table has not decided yet.

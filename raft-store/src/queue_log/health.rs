@@ -37,6 +37,8 @@ pub(crate) struct Health {
     is_behind: AtomicBool,
     /// The part of the allowance that messages for streams leave to the queues.
     stream_margin_bytes: AtomicI64,
+    /// See [`QueueLog::stream_shortfall_bytes`](super::QueueLog::stream_shortfall_bytes).
+    stream_shortfall_bytes: AtomicI64,
     reports: Mutex<Reports>,
     disk_warnings: LogLimit,
 }
@@ -70,6 +72,7 @@ impl Health {
             age_max: REPORT_AGE_MAX.max(timing.lease * 2),
             is_behind: AtomicBool::new(true),
             stream_margin_bytes: AtomicI64::new(0),
+            stream_shortfall_bytes: AtomicI64::new(0),
             reports: Mutex::default(),
             disk_warnings: LogLimit::new(1),
         };
@@ -136,6 +139,16 @@ impl Health {
             .saturating_add_unsigned(streams.backlog_bytes());
         self.stream_margin_bytes
             .store(margin / (2 * voters as i64), Ordering::Relaxed);
+        // Trimming begins one reserve before the refusals, so that it usually prevents them.
+        let wanted = margin.saturating_add(space.margin_bytes() / 2);
+        let shortfall = majority_bytes.map_or(0, |spare| wanted.saturating_sub(spare));
+        self.stream_shortfall_bytes
+            .store(shortfall, Ordering::Relaxed);
+    }
+
+    pub(super) fn stream_shortfall_bytes(&self) -> u64 {
+        let bytes = self.stream_shortfall_bytes.load(Ordering::Relaxed);
+        bytes.try_into().unwrap_or(0)
     }
 
     pub(super) fn lacks_space_for_streams(&self) -> bool {

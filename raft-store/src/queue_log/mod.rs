@@ -113,6 +113,11 @@ impl QueueLog {
         self.health.lacks_space_for_streams()
     }
 
+    /// The bytes that streams should drop, so that a majority of the disks has space for further messages.
+    pub fn stream_shortfall_bytes(&self) -> u64 {
+        self.health.stream_shortfall_bytes()
+    }
+
     /// The messages of the streams on this node. They are never behind [`QueueLog::read`].
     pub fn streams(&self) -> &StreamFiles {
         &self.replica.streams

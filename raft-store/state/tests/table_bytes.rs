@@ -108,6 +108,7 @@ impl Run {
                 due_ms: 1_000,
                 messages_max: u64::MAX,
                 by_api: false,
+                user: String::new(),
             }),
             5 => Kind::SetBan(v1::SetBan {
                 ban: Some(v1::Ban {

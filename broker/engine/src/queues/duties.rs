@@ -6,6 +6,8 @@ use super::{
     ends::Suspects,
     forwarding, limits,
     quotas::QuotaReview,
+    stream_leavers::{Holders, ReaderReview},
+    stream_limits::{self, Freeing},
     sweep::{Rules, Sweep},
 };
 use crate::engine::Engine;
@@ -14,7 +16,7 @@ use raftmq_proto::v1;
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Queues, Record, Records, Room, SessionId},
-    table::{Countable, TableEvent, accounts::Concerned},
+    table::{Countable, Table, TableEvent, accounts::Concerned},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
@@ -39,9 +41,31 @@ struct Work {
     sweep: Sweep,
     quotas: QuotaReview,
     room_set_at: Option<Instant>,
+    freeing: Freeing,
+    holders: Holders,
+    readers: ReaderReview,
 }
 
 impl Work {
+    fn tend_streams(
+        &mut self,
+        engine: &Engine,
+        (queues, table): (&Queues, &Table),
+        records: &mut Records,
+    ) {
+        if table.streams_version() == 0 {
+            return;
+        }
+        let (now, missing_bytes) = (
+            Instant::now(),
+            engine.store.queues().stream_shortfall_bytes(),
+        );
+        stream_limits::enforce(queues, table, wall_clock_ms(), records);
+        self.freeing.step(queues, missing_bytes, now, records);
+        self.holders.check(queues, table, now, records);
+        self.readers.advance(queues, table, now, records);
+    }
+
     fn set_room(&mut self, room: Room, queues: &Queues, records: &mut Records) {
         let has_paused = self
             .room_set_at
@@ -105,7 +129,7 @@ impl Duties {
             TableEvent::AccountsChanged(Concerned::Everybody) => {
                 self.hints.lock().all_quotas = true
             }
-            TableEvent::Outgoing => {}
+            TableEvent::Outgoing | TableEvent::StreamsChanged => {}
             _ => return,
         }
         self.wake();
@@ -137,6 +161,7 @@ pub(super) async fn run(engine: Arc<Engine>) {
     while !*engine.ended.borrow() {
         let _ = tokio::time::timeout(PAUSE, duties.wake.notified()).await;
         let (mut hints, earlier) = (std::mem::take(&mut *duties.hints.lock()), on_duty.take());
+        engine.uncaptured.follow(&engine.store.table().read());
         if !engine.store.queues().leads() || !engine.lease.is_held() {
             continue;
         }
@@ -163,7 +188,7 @@ pub(super) async fn run(engine: Arc<Engine>) {
 async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost> {
     let (mut records, mut ends) = (Records::default(), Records::default());
     let room = limits::room(engine);
-    let unwanted = {
+    let (unwanted, uncaptured) = {
         let queues = engine.store.queues().read();
         let table = engine.store.table().read();
         if work
@@ -178,7 +203,8 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         if work.quotas.advance(&queues, &table, &mut records) {
             engine.queue_duties.wake();
         }
-        forwarding::carry(&queues, &table, &mut records);
+        work.tend_streams(engine, (&queues, &table), &mut records);
+        let uncaptured = forwarding::carry(&queues, &table, &mut records);
         let unwanted = forwarding::reassign(&queues, &table, &engine.listeners, &mut records);
         // After the orphans, because they would be dropped if a move took their places.
         if let Some(rules) = room.map(|room| sweep_rules(engine, room))
@@ -193,7 +219,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         {
             engine.queue_duties.wake();
         }
-        unwanted
+        (unwanted, uncaptured)
     };
     if !ends.is_empty() {
         tokio::spawn(propose_ends(engine.clone(), ends));
@@ -206,6 +232,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
             .propose(records, Urgency::Awaited)
             .await?;
         forwarding::report_unwanted(engine, unwanted);
+        engine.uncaptured.add_dropped(&uncaptured);
         engine.queue_duties.wake();
     }
     forwarding::forget_carried(engine);

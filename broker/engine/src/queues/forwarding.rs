@@ -1,5 +1,5 @@
-//! Messages that enter a queue without a publisher's connection: wills and delayed messages from the table's outbox, and
-//! the messages of a share group member that has ended or is full (§4.8.2).
+//! Messages that enter a queue or a stream without a publisher's connection: wills and delayed messages from the table's
+//! outbox, and the messages of a share group member that has ended or is full (§4.8.2).
 
 use super::{
     heirs::{Fitness, Heirs},
@@ -13,7 +13,8 @@ use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_net::listener::Listener;
 use raftmq_proto::v1;
 use raftmq_store::{
-    queues::{Message, Queues, Record, Records, Source, TABLE_LOG},
+    queues::{Message, Path, Queues, Record, Records, Source, TABLE_LOG, Target},
+    streams::StreamId,
     table::{Outgoing, OutgoingKind, Table},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
@@ -25,14 +26,39 @@ const ROUND_BYTES: usize = 1 << 20;
 /// The most orphans that one round reassigns.
 const ROUND_ORPHANS: usize = 4_096;
 
-/// Appends the next messages of the table's outbox.
-pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) {
+/// Appends the next messages of the table's outbox. Returns a stream for each message that it does not get.
+pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) -> Vec<StreamId> {
+    let mut uncaptured = Vec::new();
     for outgoing in table.outbox_after(queues.carried(TABLE_LOG)) {
-        carry_one(outgoing, records);
+        // The publisher of such a delayed message has its acknowledgement.
+        let is_promised = outgoing.kind != OutgoingKind::Will && outgoing.message.qos > 0;
+        if table.has_streams() && !is_promised {
+            let targets = without_full_streams(queues, outgoing, &mut uncaptured);
+            carry_one(outgoing, &targets, records);
+        } else {
+            carry_one(outgoing, &outgoing.targets, records);
+        }
         if records.as_bytes().len() >= ROUND_BYTES {
-            return;
+            break;
         }
     }
+    uncaptured
+}
+
+/// The targets of a message, except for the streams that refuse it. Appends those to `full`.
+fn without_full_streams(queues: &Queues, outgoing: &Outgoing, full: &mut Vec<StreamId>) -> Vec<u8> {
+    let (mut all, mut kept) = (&*outgoing.targets, Vec::new());
+    let publication = publication_of(&outgoing.message, Origin::Will);
+    let frame_bytes = publication.map_or(0, |it| it.frame_len());
+    while let Ok(target) = Target::take(&mut all) {
+        let id = StreamId(target.session.0);
+        let refuses = |bytes: usize| queues.stream(id).is_some_and(|it| it.refuses(bytes as u64));
+        match target.path {
+            Path::Stream(user) if refuses(frame_bytes + user.len()) => full.push(id),
+            _ => target.append_to(&mut kept),
+        }
+    }
+    kept
 }
 
 /// Appends the messages of the outbox behind the place `after`, up to `upto`. The queues then ignore all earlier places,
@@ -41,7 +67,7 @@ pub(crate) fn carry_places(table: &Table, after: u64, upto: u64, records: &mut R
     let wanted = table
         .outbox_after(after)
         .take_while(|outgoing| outgoing.place <= upto);
-    wanted.for_each(|outgoing| carry_one(outgoing, records));
+    wanted.for_each(|outgoing| carry_one(outgoing, &outgoing.targets, records));
 }
 
 /// Moves the rest of the outbox into queues that no leader will change any more.
@@ -56,7 +82,7 @@ pub fn carry_all(
     applied.map(drop).map_err(std::io::Error::other)
 }
 
-fn carry_one(outgoing: &Outgoing, records: &mut Records) {
+fn carry_one(outgoing: &Outgoing, targets: &[u8], records: &mut Records) {
     let origin = match outgoing.kind {
         OutgoingKind::Will => Origin::Will,
         OutgoingKind::Delayed => Origin::Client,
@@ -74,7 +100,7 @@ fn carry_one(outgoing: &Outgoing, records: &mut Records) {
         },
         at_ms: outgoing.message.received_at_ms,
         frame: &frame,
-        targets: &outgoing.targets,
+        targets,
     });
 }
 
@@ -145,7 +171,7 @@ pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {
 mod tests {
     use super::*;
     use crate::router::testing::{Cluster, message};
-    use raftmq_store::queues::{Claim, Options, Path, SessionId, Target};
+    use raftmq_store::queues::{Claim, Options, SessionId};
 
     fn subscriber(cluster: &mut Cluster, client_id: &str, filter: &str) -> Claim {
         let claim = cluster.connect(1, client_id, 60);

@@ -13,6 +13,8 @@
 //! | `heirs` | chooses the member that takes over a job |
 //! | `ends` | finds queues whose session or connection has ended |
 //! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
+//! | `stream_limits` | the definitions of streams; drops their segments for age or disk space |
+//! | `stream_leavers` | finds the leases and readers of streams whose connection or subscription has ended |
 //! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
 
 pub mod backlog;
@@ -27,6 +29,8 @@ mod limits;
 mod observer;
 mod purge;
 mod quotas;
+mod stream_leavers;
+mod stream_limits;
 mod sweep;
 
 pub(crate) use denied::{has_denied, remove_denied};

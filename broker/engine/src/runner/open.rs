@@ -139,6 +139,7 @@ impl Runner {
             held_connects: Semaphore::new(shard::connect::wait_until_serving::HELD_MAX),
             user_rates: Default::default(),
             not_retained: NotRetainedLog::default(),
+            uncaptured: Default::default(),
             proposals: Semaphore::new(config.cluster.proposal_queue),
             proposals_max: config.cluster.proposal_queue,
             takeovers,

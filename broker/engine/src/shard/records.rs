@@ -11,6 +11,7 @@ use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Proposer, RecordsLost, RecordsProposal, Urgency,
     queues::{Claim, Record, Records, Source, Target},
+    streams::StreamId,
 };
 use std::{
     collections::VecDeque,
@@ -199,6 +200,13 @@ pub(super) struct Draft<'d> {
 impl Draft<'_> {
     pub fn add_target(&mut self, target: Target<'_>) {
         target.append_to(&mut self.buffer.targets);
+    }
+
+    /// Adds streams, which keep the publisher's user name with the message.
+    pub fn add_streams(&mut self, streams: &[StreamId], user: &str) {
+        for id in streams {
+            self.add_target(Target::stream(*id, user));
+        }
     }
 
     /// Adds a subscriber, unless its options exclude the message.

@@ -3,15 +3,19 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
+//! | `counts` | the messages that streams did not take |
 //! | `error` | why an operation failed |
 //! | `message` | a stored message, decoded |
 //!
 //! Messages enter a stream in `shard/publish`, and `queues/` has the leader's duties.
 
+mod counts;
 mod error;
 mod message;
 mod operations;
 
+pub use counts::StreamCounts;
+pub(crate) use counts::Uncaptured;
 pub use error::StreamError;
 pub use message::StreamMessage;
 pub use operations::Streams;

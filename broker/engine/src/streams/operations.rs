@@ -1,6 +1,6 @@
 //! The operations of operators and of backups on streams.
 
-use super::{StreamError, StreamMessage, push_definitions};
+use super::{StreamCounts, StreamError, StreamMessage, push_definitions};
 use crate::engine::Engine;
 use raftmq_proto::{v1, versions::WITH_STREAMS};
 use raftmq_store::{
@@ -102,6 +102,47 @@ impl Streams {
         Ok(())
     }
 
+    /// Moves a durable reader to `next`, or to the end of the stream if that is lower. A group is created if necessary.
+    ///
+    /// # Errors
+    /// [`StreamError::NoReader`] for a session that does not read the stream with this filter, and others.
+    pub async fn seek(
+        &self,
+        name: &str,
+        reader: ReaderKey<'_>,
+        next: u64,
+    ) -> Result<(), StreamError> {
+        let stream = self.current(name).await?;
+        if matches!(reader, ReaderKey::Session { .. }) && self.position(stream, reader).is_none() {
+            return Err(StreamError::NoReader);
+        }
+        // A position below the oldest message would count the dropped ones as missed.
+        let first = self
+            .0
+            .store
+            .queues()
+            .read()
+            .stream(stream)
+            .map_or(1, |it| it.first());
+        self.set_reader(stream, reader, next.max(first), "", When::Always)
+            .await
+    }
+
+    /// The messages that a stream has captured, and those that it did not take from this node. Locks the queues.
+    pub fn counts(&self, stream: StreamId) -> StreamCounts {
+        let next = self
+            .0
+            .store
+            .queues()
+            .read()
+            .stream(stream)
+            .map_or(1, |it| it.next());
+        StreamCounts {
+            captured: next - 1,
+            ..self.0.uncaptured.of(stream)
+        }
+    }
+
     /// Removes the position of a durable reader.
     ///
     /// # Errors
@@ -128,7 +169,7 @@ impl Streams {
         next: u64,
     ) -> Result<(), StreamError> {
         self.check_exists(stream)?;
-        if !entries.is_empty() && self.0.store.queues().lacks_disk_space() {
+        if !entries.is_empty() && self.0.store.queues().lacks_disk_space_for_streams() {
             return Err(StreamError::Full("the disks are nearly full".to_owned()));
         }
         let mut encoded = Vec::new();

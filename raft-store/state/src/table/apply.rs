@@ -239,7 +239,7 @@ impl Run<'_> {
         let will = self.allowed_will(session);
         let is_due_now = will
             .as_ref()
-            .is_some_and(|w| session.connected && w.delay_seconds == 0);
+            .is_some_and(|w| session.connected && w.will.delay_seconds == 0);
         if ends {
             let reason = match op.clean_start {
                 true => EndReason::CleanStart,
@@ -368,7 +368,7 @@ impl Run<'_> {
         let (will, claim) = (self.allowed_will(session), (session.node, session.epoch));
         let delay_ms = will
             .as_ref()
-            .map_or(0, |will| u64::from(will.delay_seconds) * 1000);
+            .map_or(0, |it| u64::from(it.will.delay_seconds) * 1000);
         self.table.sessions.update(client_id, |session| {
             session.connected = false;
             session.disconnected_at_ms = now_ms;

@@ -22,6 +22,8 @@ pub struct DelayedMessage {
     pub by_api: bool,
     /// Whether it is a will.
     pub is_will: bool,
+    /// The user name of the publisher, for streams; empty: none.
+    pub user: Box<str>,
     pub(super) due: Due,
 }
 
@@ -74,7 +76,7 @@ impl Delayed {
     /// Adds a message; one with the same id is replaced.
     pub fn insert(&mut self, message: DelayedMessage) {
         self.remove(message.id);
-        self.bytes += of_message(&message.message);
+        self.bytes += message.bytes();
         self.order_of(message.due)
             .insert((message.due_ms, message.id));
         let shard = Arc::make_mut(&mut self.shards[shard_of(message.id)]);
@@ -90,7 +92,7 @@ impl Delayed {
             .remove(&(message.due_ms, message.id));
         self.due.retain(|_, order| !order.is_empty());
         self.len -= 1;
-        self.bytes -= of_message(&message.message);
+        self.bytes -= message.bytes();
         Some(message)
     }
 
@@ -183,6 +185,10 @@ fn publisher_number(client_id: &str) -> u64 {
 }
 
 impl DelayedMessage {
+    fn bytes(&self) -> u64 {
+        of_message(&self.message) + self.user.len() as u64
+    }
+
     pub(super) fn stored(&self) -> TableDelayed {
         let publishing_node = match self.due {
             Due::Now(Some(node)) => node.0,
@@ -196,6 +202,7 @@ impl DelayedMessage {
             is_will: self.is_will,
             publishing_node,
             is_due: self.due != Due::Later,
+            user: self.user.to_string(),
         }
     }
 
@@ -207,6 +214,7 @@ impl DelayedMessage {
             message: Arc::new(stored.message?),
             by_api: stored.by_api,
             is_will: stored.is_will,
+            user: stored.user.into(),
             due: match stored.is_due {
                 true => Due::Now((node != 0).then_some(NodeId(node))),
                 false => Due::Later,

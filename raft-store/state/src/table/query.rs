@@ -220,6 +220,11 @@ impl Table {
         self.sessions.get(client_id)
     }
 
+    /// All sessions, in an order that differs between nodes.
+    pub fn sessions_unordered(&self) -> impl Iterator<Item = &Session> {
+        self.sessions.unordered()
+    }
+
     /// The sessions following `after`, ordered by client identifier.
     pub fn sessions_from<'a>(
         &'a self,

@@ -1,4 +1,4 @@
-//! Finds the queues that get a message of the outbox: those of persistent sessions that receive it with QoS 1 or 2.
+//! Finds the targets of a message of the outbox: its streams, and the persistent sessions that get it with QoS 1 or 2.
 
 use raftmq_proto::v1::Message;
 
@@ -18,14 +18,22 @@ struct Match<'t> {
 }
 
 impl Table {
-    /// The encoded targets of a message. The members of share groups that became targets are removed from `chosen`.
+    /// The encoded targets of a message that `user` has published. The members of share groups that became targets are
+    /// removed from `chosen`.
     pub(super) fn queue_targets(
         &self,
         message: &Message,
+        user: &str,
         chosen: &mut Vec<ChosenMember>,
     ) -> Vec<u8> {
         let mut targets = Vec::new();
-        if message.qos == 0 || self.queues_formed.is_none() || !self.has_persistent_sessions() {
+        if self.queues_formed.is_none() {
+            return targets;
+        }
+        for stream in self.streams_matching(&message.topic) {
+            Target::stream(stream, user).append_to(&mut targets);
+        }
+        if message.qos == 0 || !self.has_persistent_sessions() {
             return targets;
         }
         let matches = self.persistent_matches(message);

@@ -700,6 +700,7 @@ fn any_op() -> impl Strategy<Value = (u64, Kind)> {
                     due_ms: now_ms + u64::from(n) * 9_000,
                     messages_max: 5,
                     by_api: flag,
+                    user: String::new(),
                 }),
                 10 => Kind::EndDelayed(v1::EndDelayed {
                     ids: vec![epoch, epoch + (1 << 12)],

@@ -5,7 +5,7 @@
 //! | the message | waits until | added in | resolved by |
 //! | --- | --- | --- | --- |
 //! | goes over a link | the other node confirms it | `routing` | [`Publishing::links_acknowledged`] |
-//! | has a record, unless all its sessions have `sessions = "memory"` | this node has applied the record | `replicate` | `event_loop/queue_events` |
+//! | has a record, unless that is only for sessions with `sessions = "memory"` | this node has applied the record | `replicate` | `event_loop/queue_events` |
 //! | is retained or delayed | the table has it | `retain`, `delay` | [`Publishing::table_decided`] |
 //!
 //! It never waits for a subscriber, or for another shard of this node. The session keeps a client's acknowledgements in

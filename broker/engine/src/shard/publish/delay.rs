@@ -2,6 +2,7 @@
 
 use super::{
     Publishing,
+    capture::user_of,
     packet_id::PacketIdUse,
     parked::Gate,
     pending_acks::{AckId, Condition, ReplyTo},
@@ -96,7 +97,8 @@ impl Publishing<'_> {
         let publisher = self
             .persistent_publisher(&reply_to)
             .filter(|_| publication.qos == QoS::ExactlyOnce);
-        let owner = self.owner_of(reply_to.client().filter(|_| publication.retain));
+        let client = reply_to.client();
+        let owner = self.owner_of(client.filter(|_| publication.retain));
         let ack = match reply_to {
             ReplyTo::Client {
                 qos: QoS::AtMostOnce,
@@ -104,7 +106,15 @@ impl Publishing<'_> {
             } => None,
             reply_to => Some(self.acknowledger().defer(reply_to).into_condition()),
         };
-        if self.engine.is_disk_full() {
+        // The name is not part of the formats that a cluster without streams writes.
+        let has_streams = self.engine.store.table().read().has_streams();
+        let user = user_of(self.deliverer.sessions, client.filter(|_| has_streams)).to_owned();
+        // A stream takes each message that is due, so this is the last time at which it can refuse.
+        let is_refused = has_streams && publication.qos != QoS::AtMostOnce && {
+            let route = self.route(publication.topic);
+            self.is_refused_by_stream(publication, &route, client)
+        };
+        if is_refused || self.engine.is_disk_full() {
             return self.delayed(ack, publication.publisher, Condition::Failed);
         }
         if let Some((publisher, ack)) = publisher.zip(ack) {
@@ -117,7 +127,7 @@ impl Publishing<'_> {
             .unix_ms()
             .saturating_add(u64::from(seconds) * 1_000);
         let max = self.engine.settings.delayed_messages_max;
-        let op = delay_publish(publication, owner, due_ms, max);
+        let op = delay_publish(publication, (owner, user), due_ms, max);
         let publisher = publication.publisher.into();
         self.propose(op, Continuation::Delay { ack, publisher });
     }
@@ -192,7 +202,7 @@ impl Publishing<'_> {
 
 fn delay_publish(
     publication: &Publication<'_>,
-    owner: String,
+    (owner, user): (String, String),
     due_ms: u64,
     messages_max: u64,
 ) -> v1::Op {
@@ -213,6 +223,7 @@ fn delay_publish(
             due_ms,
             messages_max,
             by_api: publication.origin == Origin::Admin,
+            user,
         })),
     }
 }

@@ -10,7 +10,8 @@
 //! | `route` | the cached destinations of a topic |
 //! | `audience` | the lists of a route, which topics with the same filters share |
 //! | `pledged_route` | makes the pledge of a retained message before its route is looked up |
-//! | `replicate` | the records of a message for persistent sessions, or with QoS 2 from one |
+//! | `replicate` | the records of a message for persistent sessions or streams, or with QoS 2 from one |
+//! | `capture` | the streams of a topic, and the messages that they cannot take |
 //! | `parked` | QoS 2 records that wait for the table |
 //! | `share_group` | chooses the member of a share group |
 //! | `relief` | passes over members whose replicated queues are stalled or full |
@@ -21,6 +22,7 @@
 
 mod acknowledge;
 mod audience;
+mod capture;
 mod control;
 mod delay;
 mod forwarded;

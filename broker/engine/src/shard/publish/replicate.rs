@@ -1,12 +1,14 @@
 //! QoS 1 and 2 messages that need the replicated queues.
 //!
-//! A message for persistent sessions is one record, and its other subscribers get it over the links. A QoS 2 message
-//! from a persistent session reaches all its subscribers through one record, which also holds its packet identifier. So
-//! after the death of the publisher's node either all have the message and the repeat is known, or none has it.
+//! A message for persistent sessions and streams is one record, and its other subscribers get it over the links. A QoS 2
+//! message from a persistent session reaches all its subscribers through one record, which also holds its packet
+//! identifier. So after the death of the publisher's node either all have the message and the repeat is known, or none
+//! has it.
 
 use super::{
     Publishing,
     audience::Queued,
+    capture::user_of,
     parked::Gate,
     pending_acks::{AckId, ReplyTo},
     route::Route,
@@ -92,11 +94,12 @@ impl Publishing<'_> {
         reply_to: &ReplyTo,
     ) -> bool {
         route.queued(self.engine, self.extensions, topic).is_some()
+            || route.captors().is_some()
             || (qos == QoS::ExactlyOnce && self.persistent_publisher(reply_to).is_some())
     }
 
-    /// Like [`Publishing::publish`]. Full queues refuse the message before any subscriber has it, so its repeat is no
-    /// duplicate.
+    /// Like [`Publishing::publish`]. Full queues and streams refuse the message before any subscriber has it, so its
+    /// repeat is no duplicate.
     pub(super) fn publish_replicated(
         &mut self,
         publication: &Publication<'_>,
@@ -113,24 +116,37 @@ impl Publishing<'_> {
             self.log_refusal(why);
             return self.refuse_pending_ack(reply_to);
         }
-        let publisher = self.persistent_publisher(&reply_to);
         let client = reply_to.client();
+        if !is_delayed && self.is_refused_by_stream(publication, route, client) {
+            return self.refuse_pending_ack(reply_to);
+        }
+        let publisher = self.persistent_publisher(&reply_to);
         let open = self.acknowledger().defer(reply_to);
         let ack = open.id();
         if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
             self.propose_for_everybody(publisher, publication, route, ack);
-        } else if let Some(queued) = queued {
+        } else {
             let source =
                 publisher.map_or_else(|| self.ordinary_source(client), PersistentPublisher::source);
             let mut draft = self.deliverer.records.draft(publication);
-            for subscriber in queued.subscribers.iter().filter(|_| !is_delayed) {
-                draft.add_subscriber(subscriber);
+            let mut is_awaited = false;
+            // The table's outbox carries a delayed message to the queues and the streams.
+            if let Some(queued) = checked {
+                is_awaited = queued.is_awaited;
+                for subscriber in &queued.subscribers {
+                    draft.add_subscriber(subscriber);
+                }
             }
-            if draft.stage_if_addressed(source, self.clock.unix_ms()) && queued.is_awaited {
+            if let Some(captors) = route.captors().filter(|_| !is_delayed) {
+                is_awaited = true;
+                draft.add_streams(&captors.ids, user_of(self.deliverer.sessions, client));
+            }
+            if draft.stage_if_addressed(source, self.clock.unix_ms()) && is_awaited {
                 self.defer_to_queues(ack);
             }
             self.deliverer.deliver_local(publication, &route.own, from);
-            self.stage_for_lanes(publication, &queued.lanes, Some(ack));
+            let lanes = queued.map_or(&route.lanes, |queued| &queued.lanes);
+            self.stage_for_lanes(publication, lanes, Some(ack));
             self.publish_to_groups(publication, route, source, Some(ack));
         }
         if publication.retain {
@@ -165,6 +181,11 @@ impl Publishing<'_> {
             let member = relief.member(group, member);
             is_awaited |= member.is_queued() && !member.recipient.in_memory;
             draft.add_member(&group.name, member);
+        }
+        if let Some(captors) = route.captors() {
+            is_awaited = true;
+            let user = user_of(self.deliverer.sessions, Some(publisher.key));
+            draft.add_streams(&captors.ids, user);
         }
         let (source, now_ms) = (publisher.source(), self.clock.unix_ms());
         if publication.retain || self.parked.has_any(publisher.key) {

@@ -1,6 +1,9 @@
 //! The cached destinations of a topic.
 
-use super::audience::{Addressees, Audience, Groups, Lookup, Queued};
+use super::{
+    audience::{Addressees, Audience, Groups, Lookup, Queued},
+    capture::Captors,
+};
 use crate::{
     engine::Engine,
     ids::ShardId,
@@ -26,6 +29,8 @@ pub(crate) struct Route {
     audience: Arc<Audience>,
     /// `None` instead of an empty list.
     groups: Option<Arc<Groups>>,
+    /// `None` instead of an empty list.
+    captors: Option<Arc<Captors>>,
     /// Computed for the first QoS 1 or 2 message, because QoS 0 needs no list of remote subscribers.
     queued: OnceLock<Option<Arc<Queued>>>,
     /// Computed for the first QoS 2 message of a persistent publisher.
@@ -49,6 +54,13 @@ impl Route {
             && self.lanes.links.is_empty()
             && !self.has_groups()
             && !self.has_only_stranded
+            && self.captors.is_none()
+    }
+
+    /// The streams that capture the topic.
+    #[inline(always)]
+    pub(super) fn captors(&self) -> Option<&Captors> {
+        self.captors.as_deref()
     }
 
     #[inline(always)]
@@ -243,8 +255,15 @@ impl Routes {
                     false => common,
                 }
             });
+            let streams = table.streams_matching(topic);
+            let captors = (streams.len() > 0).then(|| {
+                lists.get_or_build(None, topic, |meter, _| {
+                    Captors::new(table, streams.collect(), meter)
+                })
+            });
             Route {
                 topic: topic.clone(),
+                captors,
                 audience: lists.get_or_build(ordinary_key, topic, |meter, filters| {
                     Audience::new(lookup, (self.id, sessions), meter, filters)
                 }),

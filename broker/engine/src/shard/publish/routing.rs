@@ -60,6 +60,9 @@ impl Publishing<'_> {
             self.publish_replicated(publication, route, from, reply_to, pledge, reason);
             return self.routes.give_back(lent);
         }
+        if let Some(captors) = route.captors() {
+            self.capture_at_most_once(publication, captors, &reply_to);
+        }
         // Only these can add a condition. Without one, the answer needs no entry in `PendingAcks`.
         let may_get_conditions =
             publication.retain || !route.lanes.links.is_empty() || route.has_groups();

@@ -5,7 +5,8 @@
 //! node. So no message is lost, but one that was in flight is published again. QoS 0 is the exception: it is removed
 //! from the table before it is published.
 //!
-//! Persistent subscribers outside share groups get QoS 1 and 2 through the outbox instead, and so only once.
+//! Persistent subscribers outside share groups get QoS 1 and 2 through the outbox instead, and so only once. Streams
+//! get every QoS in that way.
 
 use std::sync::Arc;
 
@@ -38,6 +39,7 @@ impl Run<'_> {
             message: Arc::new(kept),
             by_api: op.by_api,
             is_will: false,
+            user: op.user.as_str().into(),
             due: Due::Later,
         });
         Outcome::Delayed
@@ -51,6 +53,7 @@ impl Run<'_> {
             message: will,
             by_api: false,
             is_will: true,
+            user: Box::default(),
             due: Due::Now(None),
         });
         self.put_delayed_into_outbox(&[claim.0]);

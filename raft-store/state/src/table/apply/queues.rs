@@ -24,9 +24,11 @@ impl Run<'_> {
         Outcome::OutgoingForgotten
     }
 
-    /// Puts a will into the outbox, for its persistent subscribers and its chosen persistent members.
-    pub(super) fn put_will_into_outbox(&mut self, will: &mut DueWill) {
-        let targets = self.table.queue_targets(&will.message, &mut will.chosen);
+    /// Puts a will into the outbox, for its streams, its persistent subscribers and its chosen persistent members.
+    pub(super) fn put_will_into_outbox(&mut self, will: &mut DueWill, user: &str) {
+        let targets = self
+            .table
+            .queue_targets(&will.message, user, &mut will.chosen);
         let outbox = &mut self.table.outbox;
         outbox.push(will.message.clone(), OutgoingKind::Will, &targets);
     }
@@ -43,7 +45,9 @@ impl Run<'_> {
                 (false, true) => OutgoingKind::DelayedByApi,
             };
             let message = delayed.message.clone();
-            let targets = self.table.queue_targets(&message, &mut Vec::new());
+            let targets = self
+                .table
+                .queue_targets(&message, &delayed.user, &mut Vec::new());
             self.table.outbox.push(message, kind, &targets);
         }
     }

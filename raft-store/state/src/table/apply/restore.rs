@@ -85,6 +85,7 @@ impl Run<'_> {
             due_ms: saved.due_ms,
             messages_max: u64::MAX,
             by_api: saved.by_api,
+            user: saved.user.clone(),
         };
         added(&self.delay_publish(Epoch(id), &op))
     }

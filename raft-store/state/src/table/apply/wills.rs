@@ -9,13 +9,26 @@ use super::super::accounts::{Names, Request};
 use super::super::{Countable, Epoch, NodeId, Session, TableEvent};
 use super::Run;
 
+/// A will that its client may publish.
+pub(super) struct AllowedWill {
+    pub will: Will,
+    /// The user name of the client, if a stream may need it.
+    user: String,
+}
+
 impl Run<'_> {
     /// The will of a session, unless its roles deny it by now. Its node may have failed before it could drop the will.
-    pub(super) fn allowed_will(&self, session: &Session) -> Option<Will> {
+    pub(super) fn allowed_will(&self, session: &Session) -> Option<AllowedWill> {
         let will = session.will()?;
         let is_denied =
             |message: &Message| self.roles_allow(session, &message.topic) == Some(false);
-        (!will.message.as_ref().is_some_and(is_denied)).then(|| will.clone())
+        (!will.message.as_ref().is_some_and(is_denied)).then(|| AllowedWill {
+            will: will.clone(),
+            user: match self.table.has_streams() {
+                true => session.user_name().to_owned(),
+                false => String::new(),
+            },
+        })
     }
 
     /// Whether the session's client may publish on a topic; `None` if no roles apply to it.
@@ -54,7 +67,7 @@ impl Run<'_> {
     /// stores a retained will [MQTT-3.1.2-14], [MQTT-3.1.2-15]. So the will precedes the client's next claim.
     pub(super) fn publish_will(
         &mut self,
-        will: &Will,
+        AllowedWill { will, user }: &AllowedWill,
         (node, claim): (NodeId, Epoch),
         now_ms: u64,
     ) {
@@ -75,7 +88,7 @@ impl Run<'_> {
         // The number of earlier events distinguishes the wills of one entry.
         let turn = self.index.wrapping_add(self.applied.events.len() as u64);
         let mut due = self.table.due_will(message.clone(), turn);
-        self.put_will_into_outbox(&mut due);
+        self.put_will_into_outbox(&mut due, user);
         self.applied.events.push(TableEvent::WillDue(due));
         let what = Countable::WillPublished(message);
         match self.is_restart {

@@ -18,6 +18,7 @@ impl World {
             due_ms,
             messages_max,
             by_api: false,
+            user: String::new(),
         };
         self.run(node, Kind::DelayPublish(delay)).0
     }

@@ -67,6 +67,7 @@ fn delayed(due_ms: u64) -> v1::DelayPublish {
         due_ms,
         messages_max: 100,
         by_api: false,
+        user: String::new(),
     }
 }
 

@@ -141,6 +141,7 @@ fn everything() -> World {
             due_ms: world.now_ms + 1_000 * u64::from(number),
             messages_max: 100,
             by_api: number == 3,
+            user: String::new(),
         };
         world.run(1, Kind::DelayPublish(later));
     }

@@ -1,0 +1,191 @@
+//! Finds the leases of connections that have ended, and the readers of subscriptions that have gone.
+//!
+//! A client's node records both ends itself. These checks cover a node that has failed before it could.
+
+use raftmq_store::{
+    queues::{Claim, Queues, Record, Records, SessionId},
+    streams::{ReaderKey, StreamId, StreamRecord},
+    table::{Epoch, Table},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The pause between two checks of all leases.
+const LEASES_PAUSE: Duration = Duration::from_millis(500);
+/// The time for which a reader must lack its subscription. The two are created in different logs.
+const GRACE: Duration = Duration::from_secs(3);
+/// The pause between two passes over all readers, and its increase for each reader.
+const PASS_PAUSE: Duration = Duration::from_secs(1);
+const PASS_PAUSE_PER_READER: Duration = Duration::from_millis(1);
+/// The most readers examined under one lock, and the most that wait for the end of their grace.
+const ROUND_READERS: usize = 4_096;
+
+/// The two logs are applied independently, so this node's table may not have a claim yet.
+fn has_applied(table: &Table, epoch: u64) -> bool {
+    Epoch(epoch) <= Epoch::last_of(table.applied_index())
+}
+
+fn is_connected(table: &Table, client_id: &str, epoch: u64) -> bool {
+    let session = table.session(client_id);
+    session.is_some_and(|session| session.connected && session.epoch == Epoch(epoch))
+}
+
+/// The connections that hold leases, each named by the epoch of its claim.
+#[derive(Default)]
+pub(super) struct Holders {
+    /// Ordinary sessions. A lease does not name its client, so only a scan of the table finds one.
+    clients: BTreeMap<u64, Arc<str>>,
+    /// The holders that the previous check could not name. Most leases end before the next check, and need no scan.
+    unnamed: BTreeSet<u64>,
+    checked_at: Option<Instant>,
+}
+
+impl Holders {
+    /// Returns the leases of ended connections to their groups.
+    pub fn check(&mut self, queues: &Queues, table: &Table, now: Instant, records: &mut Records) {
+        if self.checked_at.is_some_and(|at| now - at < LEASES_PAUSE) {
+            return;
+        }
+        self.checked_at = Some(now);
+        let held = holders(queues);
+        let ended = self.ended(queues, table, held.iter().map(|(_, _, claim)| *claim));
+        for (stream, reader, claim) in held {
+            if ended.contains(&claim.epoch) {
+                records.push(&Record::Stream(StreamRecord::Returned {
+                    stream,
+                    reader,
+                    claim,
+                }));
+            }
+        }
+    }
+
+    fn ended(
+        &mut self,
+        queues: &Queues,
+        table: &Table,
+        claims: impl Iterator<Item = Claim>,
+    ) -> BTreeSet<u64> {
+        let (mut ended, mut sought) = (BTreeSet::new(), BTreeSet::new());
+        let unnamed_before = std::mem::take(&mut self.unnamed);
+        for Claim { session, epoch } in claims.filter(|claim| has_applied(table, claim.epoch)) {
+            let persistent = queues.queue(session).map(|queue| queue.client_id());
+            match persistent.or_else(|| self.clients.get(&epoch)) {
+                Some(client_id) if is_connected(table, client_id, epoch) => false,
+                Some(_) => ended.insert(epoch),
+                None if unnamed_before.contains(&epoch) => sought.insert(epoch),
+                None => self.unnamed.insert(epoch),
+            };
+        }
+        if !sought.is_empty() {
+            for session in table.sessions_unordered() {
+                if session.connected && sought.remove(&session.epoch.0) {
+                    self.clients
+                        .insert(session.epoch.0, session.client_id.clone());
+                }
+            }
+            ended.append(&mut sought);
+        }
+        self.clients
+            .retain(|epoch, client_id| is_connected(table, client_id, *epoch));
+        ended
+    }
+}
+
+/// Each claim that has a lease, once for each of its groups.
+fn holders(queues: &Queues) -> Vec<(StreamId, ReaderKey<'_>, Claim)> {
+    let mut all = Vec::new();
+    for (id, stream) in queues.streams() {
+        for (key, group) in stream.groups() {
+            let mut seen = BTreeSet::new();
+            let claims = group.leases().map(|lease| lease.claim);
+            all.extend(
+                claims
+                    .filter(|it| seen.insert(it.epoch))
+                    .map(|claim| (id, key, claim)),
+            );
+        }
+    }
+    all
+}
+
+/// A slow pass over the readers of sessions. A reader that it skips because others have ended is found by the next.
+#[derive(Default)]
+pub(super) struct ReaderReview {
+    /// The stream at which the pass continues, and the number of its readers that were examined.
+    place: (StreamId, usize),
+    resumes_at: Option<Instant>,
+    /// The readers that lacked their subscription, the oldest finding first.
+    suspects: VecDeque<Suspect>,
+}
+
+struct Suspect {
+    stream: StreamId,
+    session: SessionId,
+    filter: Box<str>,
+    since: Instant,
+}
+
+impl ReaderReview {
+    /// Ends the readers whose sessions are not subscribed to their filters.
+    pub fn advance(&mut self, queues: &Queues, table: &Table, now: Instant, records: &mut Records) {
+        self.suspects.retain(|it| {
+            let (stream, session, filter) = (it.stream, it.session, &*it.filter);
+            let reader = ReaderKey::Session { session, filter };
+            let exists = queues
+                .stream(stream)
+                .is_some_and(|it| it.reader(reader).is_some());
+            let is_left = exists && lacks_subscription(queues, table, session, filter);
+            let is_due = now - it.since >= GRACE;
+            if is_left && is_due {
+                records.push(&Record::Stream(StreamRecord::ReaderEnded {
+                    stream,
+                    reader,
+                }));
+            }
+            is_left && !is_due
+        });
+        if self.suspects.len() < ROUND_READERS && self.resumes_at.is_none_or(|at| now >= at) {
+            self.examine_some(queues, table, now);
+        }
+    }
+
+    fn examine_some(&mut self, queues: &Queues, table: &Table, now: Instant) {
+        let ((from, examined), mut left) = (self.place, ROUND_READERS);
+        for (id, stream) in queues.streams().filter(|(id, _)| *id >= from) {
+            let skipped = if id == from { examined } else { 0 };
+            for (at, (key, _)) in stream.readers().enumerate().skip(skipped) {
+                if left == 0 {
+                    self.place = (id, at);
+                    return;
+                }
+                left -= 1;
+                if let ReaderKey::Session { session, filter } = key
+                    && lacks_subscription(queues, table, session, filter)
+                {
+                    self.suspects.push_back(Suspect {
+                        stream: id,
+                        session,
+                        filter: filter.into(),
+                        since: now,
+                    });
+                }
+            }
+        }
+        let count: usize = queues.streams().map(|(_, it)| it.reader_count()).sum();
+        let pause = PASS_PAUSE + PASS_PAUSE_PER_READER * u32::try_from(count).unwrap_or(u32::MAX);
+        (self.place, self.resumes_at) = (Default::default(), Some(now + pause));
+    }
+}
+
+/// `false` for a session that has ended, because the end of its queue removes its readers.
+fn lacks_subscription(queues: &Queues, table: &Table, session: SessionId, filter: &str) -> bool {
+    let queue = queues
+        .queue(session)
+        .filter(|it| has_applied(table, it.epoch()));
+    let known = queue.and_then(|queue| table.session(queue.client_id()));
+    known.is_some_and(|known| known.id == session && !known.is_subscribed(filter, None))
+}

@@ -1,0 +1,112 @@
+//! Gives the table's streams to the group of the queues, and drops segments for their age or for lack of disk space.
+//!
+//! The state itself keeps the limit in bytes, because that needs neither a clock nor a disk.
+
+use crate::streams::push_definitions;
+use raftmq_store::{
+    queues::{Queues, Record, Records},
+    streams::{Stream, StreamId, StreamRecord},
+    table::Table,
+};
+use raftmq_telemetry::log_limit::LogLimit;
+use std::time::{Duration, Instant};
+
+/// The time in which the nodes remove the files of one step, and report their free space again.
+const FREEING_PAUSE: Duration = Duration::from_secs(2);
+/// One step frees no further segment beyond this. Outdated reports of free space thus cost little history.
+const FREED_BYTES_MAX: u64 = 512 << 20;
+
+static FREED: LogLimit = LogLimit::new(1);
+
+/// Appends the definitions if the queues lack the latest, and drops the segments that are too old.
+pub(super) fn enforce(queues: &Queues, table: &Table, now_ms: u64, records: &mut Records) {
+    if table.streams_version() > queues.streams_version() {
+        // The old limits must not drop anything more.
+        return push_definitions(table, records);
+    }
+    for (id, stream) in queues.streams() {
+        let age_ms = stream.limits().max_age_ms;
+        let segments = stream.segments().iter();
+        let old =
+            segments.take_while(|it| age_ms > 0 && now_ms.saturating_sub(it.last_ms) >= age_ms);
+        if let Some(last) = old.last() {
+            trim(id, last.end(), records);
+        }
+    }
+}
+
+fn trim(stream: StreamId, before: u64, records: &mut Records) {
+    records.push(&Record::Stream(StreamRecord::Trimmed { stream, before }));
+}
+
+/// Frees disk space in steps.
+#[derive(Default)]
+pub(super) struct Freeing {
+    last_step_at: Option<Instant>,
+}
+
+/// The oldest segments of a stream that may go for lack of disk space.
+struct Droppable<'q> {
+    id: StreamId,
+    stream: &'q Stream,
+    /// The number of its segments that this step drops.
+    dropped: usize,
+    /// The bytes of the other segments that may go.
+    bytes: u64,
+}
+
+impl<'q> Droppable<'q> {
+    /// The newest segment stays, and so do the unread messages of a stream that refuses.
+    fn new((id, stream): (StreamId, &'q Stream)) -> Droppable<'q> {
+        let newest = stream.segments().back().map_or(0, |it| it.first);
+        let kept = match stream.limits().refuses {
+            true => stream.lowest_position().unwrap_or(0).min(newest),
+            false => newest,
+        };
+        let segments = stream.segments().iter().take_while(|it| it.end() <= kept);
+        Droppable {
+            id,
+            stream,
+            dropped: 0,
+            bytes: segments.map(|it| it.bytes).sum(),
+        }
+    }
+}
+
+impl Freeing {
+    /// Drops the oldest segments of the largest streams. If all that may go is less than `missing_bytes`, something
+    /// else has filled the disks: the streams then keep their history, and the nodes refuse new messages.
+    pub fn step(
+        &mut self,
+        queues: &Queues,
+        missing_bytes: u64,
+        now: Instant,
+        records: &mut Records,
+    ) {
+        if missing_bytes == 0 || self.last_step_at.is_some_and(|at| now - at < FREEING_PAUSE) {
+            return;
+        }
+        self.last_step_at = Some(now);
+        let mut all: Vec<_> = queues.streams().map(Droppable::new).collect();
+        if all.iter().map(|it| it.bytes).sum::<u64>() < missing_bytes {
+            return;
+        }
+        let mut freed_bytes = 0;
+        while freed_bytes < missing_bytes.min(FREED_BYTES_MAX)
+            && let Some(largest) = all.iter_mut().max_by_key(|it| it.bytes)
+        {
+            let bytes = largest.stream.segments()[largest.dropped].bytes;
+            (largest.dropped, largest.bytes) = (largest.dropped + 1, largest.bytes - bytes);
+            freed_bytes += bytes;
+        }
+        for it in all.iter().filter(|it| it.dropped > 0) {
+            trim(it.id, it.stream.segments()[it.dropped].first, records);
+        }
+        if FREED.admit(now).is_some() {
+            tracing::warn!(
+                freed_bytes,
+                "the disks are nearly full, so streams drop their oldest messages early; lower their max_bytes"
+            );
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Messages that enter streams.
+//!
+//! A stream is one more target in the record of a message, so queues and streams get it together or not at all.
+//!
+//! | message | enters | if a stream cannot take it |
+//! | --- | --- | --- |
+//! | QoS 1 and 2 | in `replicate`; the acknowledgement waits for the record | refused, before any subscriber has it |
+//! | QoS 0 | here, without a wait | dropped for that stream, and counted; subscribers get it |
+//! | delayed | through the table's outbox, when it is due | QoS 1 and 2 are refused when they are published, and never dropped later; QoS 0 like a will |
+//! | will | through the table's outbox | dropped for a full stream that refuses, and counted |
+
+use super::{Publishing, pending_acks::ReplyTo, route::Route};
+use crate::{
+    router::{ALLOCATION_BYTES, Charge, Meter, bytes_of},
+    shard::sessions::{SessionKey, Sessions},
+};
+use raftmq_mqtt::publication::Publication;
+use raftmq_store::{
+    queues::{Source, Target},
+    streams::StreamId,
+    table::Table,
+};
+use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
+use std::sync::Arc;
+
+static REFUSED: LogLimit = LogLimit::new(1);
+
+/// The streams that capture a topic.
+pub(super) struct Captors {
+    pub ids: Vec<StreamId>,
+    /// Whether one of them refuses messages when it is full. Only then does a message lock the queues.
+    may_refuse: bool,
+    _charge: Charge,
+}
+
+impl Captors {
+    pub fn new(table: &Table, ids: Vec<StreamId>, meter: &Arc<Meter>) -> Captors {
+        let refuses = |id: &StreamId| table.stream_by_id(*id).is_some_and(|it| it.refuses);
+        Captors {
+            may_refuse: ids.iter().any(refuses),
+            _charge: meter.charge(ALLOCATION_BYTES + size_of::<Captors>() + bytes_of(&ids)),
+            ids,
+        }
+    }
+}
+
+/// The user name that streams keep with the messages of a client; empty: none.
+pub(super) fn user_of(sessions: &Sessions, client: Option<SessionKey>) -> &str {
+    let entry = client.and_then(|key| sessions.get(key));
+    let connection = entry.and_then(|entry| entry.connection.as_deref());
+    let user = connection.and_then(|connection| connection.identity.user_name.as_deref());
+    user.unwrap_or_default()
+}
+
+impl Publishing<'_> {
+    /// Stages the record of a QoS 0 message for the streams that can take it.
+    #[inline(never)]
+    pub(super) fn capture_at_most_once(
+        &mut self,
+        publication: &Publication<'_>,
+        captors: &Captors,
+        reply_to: &ReplyTo,
+    ) {
+        if matches!(reply_to, ReplyTo::Delayed(_)) {
+            return;
+        }
+        let client = reply_to.client();
+        let closed = match self.engine.store.queues().is_congested() {
+            true => captors.ids.clone(),
+            false => self.closed_streams(publication, captors, client),
+        };
+        let user = user_of(self.deliverer.sessions, client);
+        let mut draft = self.deliverer.records.draft(publication);
+        for id in captors.ids.iter().filter(|id| !closed.contains(id)) {
+            draft.add_target(Target::stream(*id, user));
+        }
+        // With a named publisher, the record would be ignored if the client's next connection overtook it.
+        draft.stage_if_addressed(Source::Unchecked, self.clock.unix_ms());
+        if !closed.is_empty() {
+            self.engine.uncaptured.add_dropped(&closed);
+            let (publisher, topic) = (publication.publisher, Some(publication.topic));
+            self.deliverer
+                .count_loss(publisher, topic, LossReason::NotStored, 1);
+        }
+    }
+
+    /// Whether a stream of the route cannot take a message with QoS 1 or 2. Counts and logs the refusal.
+    #[inline]
+    pub(super) fn is_refused_by_stream(
+        &self,
+        publication: &Publication<'_>,
+        route: &Route,
+        client: Option<SessionKey>,
+    ) -> bool {
+        let Some(captors) = route.captors() else {
+            return false;
+        };
+        let closed = self.closed_streams(publication, captors, client);
+        if let Some(first) = closed.first() {
+            self.engine.uncaptured.add_refused(&closed);
+            self.log_stream_refusal(*first);
+        }
+        !closed.is_empty()
+    }
+
+    /// The streams that are full and refuse, or all if the disks have no space for streams.
+    fn closed_streams(
+        &self,
+        publication: &Publication<'_>,
+        captors: &Captors,
+        client: Option<SessionKey>,
+    ) -> Vec<StreamId> {
+        let log = self.engine.store.queues();
+        if log.lacks_disk_space_for_streams() {
+            return captors.ids.clone();
+        }
+        if !captors.may_refuse {
+            return Vec::new();
+        }
+        let bytes = publication.frame_len() + user_of(self.deliverer.sessions, client).len();
+        let queues = log.read();
+        let refuses = |id: &StreamId| {
+            queues
+                .stream(*id)
+                .is_some_and(|it| it.refuses(bytes as u64))
+        };
+        captors.ids.iter().copied().filter(refuses).collect()
+    }
+
+    #[cold]
+    fn log_stream_refusal(&self, id: StreamId) {
+        let Some(left_out) = REFUSED.admit(self.clock.now) else {
+            return;
+        };
+        let store = &self.engine.store;
+        let why = match store.queues().lacks_disk_space_for_streams() {
+            true => "the disks are nearly full",
+            false => "the stream is full, and its when_full is refuse",
+        };
+        let stream = store
+            .table()
+            .read()
+            .stream_by_id(id)
+            .map(|it| it.name.clone());
+        let left_out = Some(left_out).filter(|count| *count > 0);
+        tracing::warn!(
+            stream,
+            left_out,
+            "a message for a stream was refused: {why}"
+        );
+    }
+}
