@@ -1,6 +1,8 @@
 //! Streams: history on disk, readable from any point. The aids here use the same HTTP routes as `raftmq ctl stream`.
 
+mod ctl;
 mod reading;
+mod workers;
 
 use std::ops::RangeInclusive;
 
