@@ -119,6 +119,8 @@ pub struct Limits {
     pub disk_reserve_bytes: u64,
     /// The log begins a new segment after this many bytes. Default 16 MiB.
     pub segment_bytes: u64,
+    /// The rate at which this node fetches the history of streams from the others. Default 64 MiB.
+    pub copy_bytes_per_second: u64,
     /// The packet identifiers of a queue. Equal on all nodes. Default: all of them.
     pub packet_ids: IdSpace,
     /// The node's memory. Default 4 GiB.
@@ -144,6 +146,7 @@ impl Default for Limits {
             log_keep_bytes: 32 << 20,
             disk_reserve_bytes: 16 << 20,
             segment_bytes: SEGMENT_BYTES,
+            copy_bytes_per_second: 64 << 20,
             packet_ids: IdSpace::default(),
             budget: Budget::default(),
         }
@@ -255,6 +258,7 @@ impl Limits {
             self.op_bytes,
         ]
         .contains(&0)
+            || self.copy_bytes_per_second == 0
         {
             return Err("no limit may be 0".into());
         }

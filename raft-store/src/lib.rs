@@ -28,6 +28,7 @@ mod status;
 mod stopped;
 mod storage;
 mod store;
+mod stream_copy;
 pub mod stream_files;
 
 pub use commands::applied::{Observer, Phase};
@@ -54,4 +55,5 @@ pub use storage::log::{FlushTimes, LogOpenError, is_panic_handled};
 pub use storage::reserve::free_bytes;
 pub use storage::segments;
 pub use store::Store;
+pub use stream_copy::{StreamCopyProgress, StreamRepairs};
 pub use stream_files::{Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError};

@@ -311,6 +311,9 @@ settings! {
         /// Changes to the replicated state (connects, subscribes and others) that can wait on this node for the
         /// leader. When the queue is full, clients have to wait with new ones.
         proposal_queue: usize = 16_384, 64 => 1_048_576;
+        /// Bytes in a second at which this node fetches the history of streams from the others: when it is new or far
+        /// behind, or repairs a file. Messages that arrive during the copy are not limited.
+        stream_copy_rate: ByteCount = ByteCount(64 * MIB as usize), 64 * KIB => GIB;
         /// The newest version of the protocol between nodes that this node speaks, if the program knows it. The
         /// cluster uses no newer command while one member has this limit, so an upgrade can be rolled back.
         max_protocol_version: u32 = 255, 4 => 255;

@@ -48,6 +48,7 @@ use crate::raft::groups::Group;
 use crate::raft::leader::LeaderLink;
 use crate::raft::leadership_transfer::LeadershipTransfer;
 use crate::raft::types::{Member, Membership, RaftMetrics};
+use crate::stream_copy::StreamCopy;
 use crate::table::SharedTable;
 
 /// Timeout for a leadership transfer.
@@ -112,6 +113,7 @@ pub(crate) struct Members {
     pub(crate) lives: LivesView,
     pub(crate) queue: ProposalQueue,
     pub(crate) hand_over: Arc<LeadershipTransfer>,
+    pub(crate) stream_copy: Arc<StreamCopy>,
     /// One change at a time.
     pub(crate) changing: tokio::sync::Mutex<()>,
 }

@@ -68,7 +68,8 @@ impl Members {
         self.step(ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
-    /// The next set of voters, if one is due. A learner that is up has caught up with the queues.
+    /// The next set of voters, if one is due. A learner that is up has caught up with the queues, but its disk
+    /// may have lacked the space for the streams.
     fn due(&self, membership: &Membership, metrics: &RaftMetrics) -> Option<BTreeSet<u64>> {
         let voters = voters(membership);
         if membership.get_joint_config().len() > 1 {
@@ -76,7 +77,9 @@ impl Members {
         }
         let mut learners = membership.nodes().filter(|(id, _)| !voters.contains(id));
         let (id, member) = learners.find(|(id, member)| {
-            has_caught_up(**id, metrics) && self.is_up_with(**id, member.node_id)
+            has_caught_up(**id, metrics)
+                && self.is_up_with(**id, member.node_id)
+                && !self.stream_copy.is_incomplete(member.node_id)
         })?;
         // The learner replaces any earlier directories with its node id.
         let before: BTreeSet<u64> = of_node(membership, member.node_id).into_keys().collect();

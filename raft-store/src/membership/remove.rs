@@ -80,6 +80,19 @@ impl Members {
             );
             return Err(refused("no_quorum", reason));
         }
+        // A node that is down supplies no segments, and a copy may be waiting for its removal.
+        let lacks = |id: &&u64| self.stream_copy.is_incomplete(**id);
+        let lacking: Vec<&u64> = told.up_after.iter().filter(lacks).collect();
+        if let Some(other) = lacking.first()
+            && self.is_up(node_id)
+            && up - lacking.len() <= all / 2
+        {
+            let reason = format!(
+                "node {other} lacks parts of the streams, so without node {node_id} no majority would have them. Wait until \
+                 'raftmq ctl stream list' shows no copy"
+            );
+            return Err(refused("change_refused", reason));
+        }
         Ok(told)
     }
 

@@ -31,6 +31,7 @@ use crate::raft::wire::{Incomplete, ToRaft, ToWire};
 use crate::rollback::contradiction;
 use crate::storage::failure::Failure;
 use crate::storage::log::LogStore;
+use crate::stream_copy::StreamCopy;
 
 /// Timeout for the first part of a snapshot.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +54,7 @@ pub(crate) struct ServiceParts {
     pub(crate) progress: Arc<Progress>,
     pub(crate) settled: Arc<Settled>,
     pub(crate) queue_health: Arc<Health>,
+    pub(crate) stream_copy: Arc<StreamCopy>,
     pub(crate) groups: Groups,
     pub(crate) failure: Failure,
     pub(crate) members: Arc<Members>,
@@ -181,7 +183,7 @@ impl ServiceParts {
         let leader = required(begin.vote, "vote")?.to_raft();
         self.local.doubt.check_leader(header.group_id, leader)?;
         contradiction::check(group, leader, last.map(ToRaft::to_raft).into_iter())?;
-        let vote = snapshot_stream::receive(group, begin, parts).await?;
+        let vote = snapshot_stream::receive(group, &self.stream_copy, begin, parts).await?;
         Ok(proto::SnapshotReply {
             vote: Some(vote.to_wire()),
         })
@@ -245,6 +247,7 @@ impl ServiceParts {
             self.served
                 .note(header.from, request.flush_us.map(Duration::from_micros));
         }
+        self.stream_copy.note(request.node_id, request.copy);
         let granted = self.leases.grant(
             (request.node_id, request.incarnation),
             request.applied_index,
@@ -271,6 +274,7 @@ impl ServiceParts {
             result: Some(result),
             progress,
             queues,
+            copies: self.stream_copy.all_progress(),
         })
     }
 

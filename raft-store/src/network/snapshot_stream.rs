@@ -7,6 +7,8 @@
 //! snapshot. The sender breaks off at a damaged file, which [compaction](crate::storage::compaction) then
 //! replaces. The receiver's check covers senders before protocol 6.
 //!
+//! A snapshot of the queues then waits for [the segments of its streams](crate::stream_copy).
+//!
 //! openraft 0.9 sends no heartbeats to a node that is receiving a snapshot. So each part counts as a heartbeat, and so
 //! does the installation. Otherwise the receiver would stand for election, raise its term, and have to refuse the
 //! snapshot.
@@ -31,9 +33,10 @@ use tonic::{Status, Streaming};
 
 use super::refusal_log;
 use crate::raft::groups::Group;
-use crate::raft::types::{Raft, Snapshot, Vote};
+use crate::raft::types::{QUEUES_GROUP, Raft, Snapshot, Vote};
 use crate::raft::wire::{ToRaft, ToWire};
 use crate::storage::snapshot::{self, FileCheck, SnapshotFile};
+use crate::stream_copy::StreamCopy;
 
 const CHUNK_BYTES: usize = 512 << 10;
 /// Chunks read ahead of the network.
@@ -184,6 +187,7 @@ impl Drop for Incoming {
 /// Receives the rest of a snapshot whose begin has been admitted, and installs it.
 pub(crate) async fn receive(
     group: &Group,
+    stream_copy: &StreamCopy,
     begin: proto::SnapshotBegin,
     parts: Streaming<proto::SnapshotPart>,
 ) -> Result<Vote, Status> {
@@ -231,6 +235,13 @@ pub(crate) async fn receive(
         tokio::time::sleep(DAMAGE_PAUSE).await;
         return Err(Status::data_loss(why));
     }
+    if group.leader.group == QUEUES_GROUP {
+        let prepared = stream_copy.prepare(&file.path, meta.last_log_id, vote.leader_id.node_id);
+        match while_signing(prepared, sign).await {
+            Ok(prepared) => prepared?,
+            Err(own) => return Ok(own),
+        }
+    }
     let snapshot = Snapshot {
         meta,
         snapshot: Box::new(file),
@@ -250,6 +261,20 @@ pub(crate) async fn receive(
     let installed = installed.map_err(|error| Status::internal(error.to_string()))?;
     let installed = installed.map_err(|error| Status::internal(error.to_string()))?;
     Ok(installed.vote)
+}
+
+/// Counts the wait for `work` as heartbeats. Fails when this node has voted for a newer leader.
+async fn while_signing<T>(
+    work: impl Future<Output = T>,
+    sign: impl Fn() -> Result<(), Vote>,
+) -> Result<T, Vote> {
+    let mut work = std::pin::pin!(work);
+    loop {
+        match tokio::time::timeout(INSTALL_SIGN, &mut work).await {
+            Ok(result) => return Ok(result),
+            Err(_) => sign()?,
+        }
+    }
 }
 
 fn own_vote(raft: &Raft) -> Vote {

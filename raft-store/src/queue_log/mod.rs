@@ -30,6 +30,7 @@ use self::health::Health;
 pub use self::proposals::{Proposer, RecordsLost, RecordsProposal, Urgency};
 pub use self::replica::QueueObserver;
 use self::replica::Replica;
+pub(crate) use self::state::read_streams;
 use crate::commands::checkpoints::NoTableHash;
 use crate::liveness::catch_up;
 use crate::queues::Queues;
@@ -37,6 +38,7 @@ use crate::raft::groups::Group;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::raft::read_index::Scope;
 use crate::raft::types::QUEUES_GROUP;
+use crate::stream_copy::{StreamCopy, StreamCopyProgress, StreamRepairs};
 use crate::stream_files::StreamFiles;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
@@ -66,6 +68,7 @@ pub struct QueueLog {
     pub(crate) table: LeaderLink,
     pub(crate) replica: Arc<Replica>,
     pub(crate) health: Arc<Health>,
+    pub(crate) copy: Arc<StreamCopy>,
     pub(crate) is_leader: Arc<AtomicBool>,
     /// The backlog of proposals at which this node counts as congested.
     pub(crate) waiting_bytes_max: u64,
@@ -121,6 +124,17 @@ impl QueueLog {
     /// The messages of the streams on this node. They are never behind [`QueueLog::read`].
     pub fn streams(&self) -> &StreamFiles {
         &self.replica.streams
+    }
+
+    /// The nodes of the cluster that lack segments of streams and fetch them, by ascending id.
+    pub fn stream_copies(&self) -> Vec<StreamCopyProgress> {
+        let all = self.copy.all_progress();
+        all.into_iter().map(Into::into).collect()
+    }
+
+    /// The damage to the files of streams on this node.
+    pub fn stream_repairs(&self) -> StreamRepairs {
+        self.copy.repairs()
     }
 
     /// Waits until this node has applied all that was acknowledged before the call. It needs a majority, so the caller
@@ -193,15 +207,18 @@ impl QueueLog {
         if let Some(Leader::Other(id, member)) = table.current() {
             table.probe(QUEUES_GROUP, id, &member, PROBE_TIMEOUT).await;
         }
+        let skips = self.copy.skips();
         let Ok(index) = self.group.read_index.ask(Scope::Cluster).await else {
             return false;
         };
         let reached = tokio::time::timeout(catch_up::ROUND, self.replica.reached(index)).await;
         self.health.leader_has_applied(index);
-        if reached.is_ok() {
+        // A segment that the copy has skipped may be dropped only behind this index.
+        let has_caught_up = reached.is_ok() && skips == self.copy.skips();
+        if has_caught_up {
             self.replica.streams.settle();
         }
-        reached.is_ok()
+        has_caught_up
     }
 
     /// Fails the waiting proposals and stops Raft.

@@ -90,10 +90,7 @@ impl State {
     }
 
     pub(super) fn knows_format(input: &mut dyn Read) -> io::Result<bool> {
-        let mut length = [0; 8];
-        input.read_exact(&mut length)?;
-        let mut head = Read::take(&mut *input, u64::from_le_bytes(length));
-        io::copy(&mut head, &mut io::sink())?;
+        skip_head(input)?;
         Queues::knows_format(input)
     }
 
@@ -122,6 +119,19 @@ impl State {
         let _ = self.write_to(&mut digest);
         (u64::from(digest.crc.finalize()) << 32) ^ digest.length
     }
+}
+
+/// Reads the streams of a snapshot, without its queues.
+pub(crate) fn read_streams(mut input: &mut dyn Read) -> io::Result<Queues> {
+    skip_head(input)?;
+    Queues::read_streams_from(&mut input)
+}
+
+fn skip_head(input: &mut dyn Read) -> io::Result<()> {
+    let mut length = [0; 8];
+    input.read_exact(&mut length)?;
+    let mut head = Read::take(input, u64::from_le_bytes(length));
+    io::copy(&mut head, &mut io::sink()).map(drop)
 }
 
 #[derive(Default)]

@@ -16,6 +16,7 @@ use crate::raft::leader::LeaderSeen;
 use crate::raft::types::QUEUES_GROUP;
 use crate::storage::failure::Failure;
 use crate::storage::log::REPLICATION_BYTES_MAX;
+use crate::stream_copy::{Copier, StreamCopy};
 
 /// The backlog of proposals at which a node with ample memory counts as congested.
 const WAITING_BYTES_MAX: u64 = 16 << 20;
@@ -24,7 +25,7 @@ pub(super) async fn start(
     config: &StoreConfig,
     table: &Group,
     storage: Storage<Replica>,
-) -> Result<QueueLog, OpenError> {
+) -> Result<(QueueLog, Copier), OpenError> {
     let network = Network {
         group: QUEUES_GROUP,
         local: Arc::clone(&table.leader.local),
@@ -57,14 +58,18 @@ pub(super) async fn start(
         config.limits.budget.clone(),
         &config.timing,
     );
-    Ok(QueueLog {
+    let (copy, orders) = StreamCopy::new(config.node_id, replica.streams.clone(), &config.timing);
+    let queues = QueueLog {
+        copy: Arc::new(copy),
         group,
         table: table.leader.clone(),
         replica,
         health: Arc::new(health),
         is_leader: Arc::default(),
         waiting_bytes_max: config.limits.budget.stage_bytes(WAITING_BYTES_MAX),
-    })
+    };
+    let copier = Copier::new(&queues, orders, config.limits.copy_bytes_per_second);
+    Ok((queues, copier))
 }
 
 /// Stops the group when the storage has failed, and the node when the group's Raft has stopped by itself.

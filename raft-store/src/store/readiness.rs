@@ -15,6 +15,9 @@ impl Store {
     pub fn readiness(&self) -> Readiness {
         if self.inner.followers.lease.is_held() {
             let queues = &self.inner.queues;
+            if let Some(reason) = queues.copy.why_not_ready() {
+                return Readiness::NotReady(reason);
+            }
             let trouble = match (queues.health.is_stalled(), queues.is_behind()) {
                 (true, _) => "the queues commit nothing for this node",
                 (false, true) => "this node's copy of the queues is behind",
@@ -100,6 +103,9 @@ impl Store {
                 missing = named.join(" or "),
                 origin = self.inner.origin.path().display(),
             );
+        }
+        if let Some(reason) = self.inner.queues.copy.why_not_ready() {
+            return reason;
         }
         match local.is_up() {
             true => "there is no contact with a majority of the cluster".into(),

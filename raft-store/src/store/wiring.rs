@@ -44,6 +44,7 @@ use crate::rollback::origin::Origin;
 use crate::rollback::review::Review;
 use crate::storage::compaction::Compaction;
 use crate::storage::failure::Failure;
+use crate::stream_copy::{Copier, scan};
 
 /// Interval between checks for timed-out proposals.
 const EXPIRE: Duration = Duration::from_millis(100);
@@ -74,7 +75,7 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
     let followers = Arc::clone(&table.state);
     let table = Group::start(raft_config(&config.timing)?, &config.limits, network, table).await?;
     followers.replayed();
-    let queues = queue_wiring::start(&config, &table, queues).await?;
+    let (queues, copier) = queue_wiring::start(&config, &table, queues).await?;
     let parts = Parts {
         config,
         is_reachable,
@@ -85,7 +86,7 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
         table,
         queues,
     };
-    Ok(parts.start())
+    Ok(parts.start(copier))
 }
 
 /// The components that the background tasks share.
@@ -102,7 +103,7 @@ struct Parts {
 }
 
 impl Parts {
-    fn start(self) -> Store {
+    fn start(self, copier: Copier) -> Store {
         let (queue, taker) = ProposalQueue::new(&self.config.limits, self.config.timing.propose);
         let queue = queue.within(Arc::clone(&self.followers.table));
         let leader_seen = self.table.leader_seen.clone();
@@ -129,6 +130,8 @@ impl Parts {
             )),
             tokio::spawn(self.renewal(leases).run()),
             tokio::spawn(self.forming(formation).run()),
+            tokio::spawn(copier.run()),
+            tokio::spawn(scan::run(self.queues.clone())),
         ];
         tasks.extend(self.life_tasks(&queue, formed.clone()));
         tasks.push(tokio::spawn(removal_watch::run(
@@ -208,6 +211,7 @@ impl Parts {
             progress: Arc::clone(&self.followers.progress),
             settled: Arc::clone(&self.followers.settled),
             queue_health: Arc::clone(&self.queues.health),
+            stream_copy: Arc::clone(&self.queues.copy),
             groups: Groups::default()
                 .with(self.table.clone())
                 .with(self.queues.group.clone()),
@@ -242,6 +246,7 @@ impl Parts {
             lives: self.followers.lives.clone(),
             queue: queue.clone(),
             queues: self.queues.group.clone(),
+            stream_copy: Arc::clone(&self.queues.copy),
             changing: tokio::sync::Mutex::default(),
         })
     }
@@ -262,6 +267,7 @@ impl Parts {
             local: Arc::clone(&self.local),
             leader: self.table.leader.clone(),
             leases,
+            stream_copy: Arc::clone(&self.queues.copy),
             queue_health: Arc::clone(&self.queues.health),
             lease: self.followers.lease.clone(),
             progress: Arc::clone(&self.followers.progress),

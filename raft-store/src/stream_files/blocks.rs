@@ -113,13 +113,12 @@ impl Iterator for Blocks {
 }
 
 /// Whether an error of a read blames the file, and not a lack of descriptors or memory.
-pub(super) fn is_damage(error: &io::Error) -> bool {
+pub(crate) fn is_damage(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     !errno.is_some_and(|it| [Errno::MFILE, Errno::NFILE, Errno::NOMEM].contains(&it))
 }
 
 /// Checks that the first `bytes` of a file are whole, intact entries of this segment. Blocks.
-#[allow(dead_code, reason = "for copying between nodes")]
-pub(crate) fn verify(path: &Path, key: SegmentKey, bytes: u64) -> io::Result<()> {
+pub(super) fn verify(path: &Path, key: SegmentKey, bytes: u64) -> io::Result<()> {
     Blocks::open(path, key, Mark::start_of(key), bytes)?.try_for_each(|block| block.map(drop))
 }

@@ -37,19 +37,17 @@ use raftmq_platform::worker::Inbox;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-#[allow(unused_imports, reason = "for copying between nodes")]
-pub(crate) use self::blocks::verify;
+pub(crate) use self::blocks::is_damage;
 use self::cache::Cache;
 pub(crate) use self::capture::Capture;
 pub use self::chunk::{StoredEntry, UserName};
 pub(crate) use self::damage::DamagedSegment;
 use self::folder::Folder;
 pub use self::folder::STREAM_SEGMENT_FORMAT;
-pub(crate) use self::folder::SegmentKey;
+pub(crate) use self::folder::{SegmentKey, if_found};
 use self::memory::Memory;
 pub use self::offline::OfflineStreams;
 pub use self::reading::{Batch, ReadLimits, StreamReadError};
-#[allow(unused_imports, reason = "for copying between nodes")]
 pub(crate) use self::repair::Held;
 pub use self::space::DiskSpace;
 pub(crate) use self::space::Space;

@@ -1,7 +1,5 @@
 //! The access to whole files that copying between nodes needs. The methods that return a result block.
 
-#![allow(dead_code, reason = "for copying between nodes")]
-
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -9,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::blocks::{is_damage, verify};
 use super::folder::if_found;
 use super::{DamagedSegment, SegmentKey, Shared, StreamFiles};
+use crate::queues::Queues;
 
 /// This node's copy of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +39,47 @@ impl StreamFiles {
         }
     }
 
-    /// Up to `bytes_max` bytes of a file, unverified. The caller stays within [`StreamFiles::held`].
+    /// The bytes of a segment that have left the backlog, also if its file is damaged.
+    pub(crate) fn written_bytes(&self, key: SegmentKey) -> u64 {
+        self.shared.memory.lock().written_bytes_of(key)
+    }
+
+    /// Whether the file has the first `bytes` of the segment. Reads it only if this node has not applied that many.
+    pub(crate) fn has(&self, key: SegmentKey, bytes: u64) -> io::Result<bool> {
+        let held = self.held(key);
+        let is_long_enough = self.shared.folder.size(key)? >= bytes;
+        Ok(match held {
+            Held::Dropped => true,
+            Held::Bytes(written) if is_long_enough => {
+                written >= bytes || verify(&self.path(key), key, bytes).is_ok()
+            }
+            _ => false,
+        })
+    }
+
+    /// Makes these files durable.
+    pub(crate) fn flush_segments(&self, keys: &[SegmentKey]) -> io::Result<()> {
+        for &key in keys {
+            if let Some(file) = if_found(File::open(self.path(key)))? {
+                raftmq_platform::disk::sync_data(&file)?;
+            }
+        }
+        self.shared.folder.flush()
+    }
+
+    /// Removes the files of the segments that a later state has dropped.
+    pub(crate) fn remove_dropped_by(&self, later: &Queues) -> io::Result<()> {
+        let _changing = self.shared.changing_files.lock();
+        self.shared
+            .folder
+            .remove_strays(|key| match later.stream(key.stream) {
+                Some(stream) => key.first >= stream.first(),
+                None => key.stream.0 > later.streams_version(),
+            })
+            .map(drop)
+    }
+
+    /// Up to `bytes_max` bytes of a file, unverified.
     pub(crate) fn read_raw(
         &self,
         key: SegmentKey,
@@ -72,7 +111,7 @@ impl StreamFiles {
         memory.note_damage(key, bytes, reason);
     }
 
-    /// Durably moves a [verified](verify) file into the place of a segment, which may belong to a snapshot that is not
+    /// Durably moves a verified file into the place of a segment, which may belong to a snapshot that is not
     /// installed yet. The file holds the segment's first bytes; any later ones of the old file stay.
     pub(crate) fn put(&self, key: SegmentKey, fetched: &Path) -> io::Result<()> {
         let Shared { folder, memory, .. } = &*self.shared;

@@ -50,6 +50,7 @@ pub fn store_config(config: &Config, rpc_address: SocketAddr, dialer: Dialer) ->
         limits: Limits {
             // The store has a few proposals of its own, in addition to those of clients.
             proposals_waiting: cluster.proposal_queue + PROPOSALS_OF_THE_NODE,
+            copy_bytes_per_second: cluster.stream_copy_rate.0 as u64,
             budget: config.budget(),
             ..Limits::default()
         },

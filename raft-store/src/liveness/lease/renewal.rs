@@ -15,6 +15,7 @@ use crate::membership::local::LocalNode;
 use crate::queue_log::health::Health;
 use crate::raft::leader::{Leader, LeaderLink};
 use crate::storage::failure::Failure;
+use crate::stream_copy::StreamCopy;
 
 /// Initial backoff after a failed request; doubles with each further failure. Short, because a new leader refuses
 /// leases only for a few milliseconds.
@@ -28,6 +29,7 @@ pub(crate) struct Renewal {
     pub(crate) progress: Arc<Progress>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) queue_health: Arc<Health>,
+    pub(crate) stream_copy: Arc<StreamCopy>,
     pub(crate) failure: Failure,
     pub(crate) timing: Timing,
 }
@@ -141,6 +143,7 @@ impl Renewal {
             applied_index,
             spare_bytes,
             shares: Some(self.queue_health.shares()),
+            copy: self.stream_copy.own_progress(),
             is_stalled: self.queue_health.is_stalled(),
             flush_us: u64::try_from(self.queue_health.flush_times().average.as_micros()).ok(),
         };
@@ -152,6 +155,7 @@ impl Renewal {
         if let Some(report) = reply.queues {
             self.queue_health.heard(report);
         }
+        self.stream_copy.heard(reply.copies);
         let mut grown = false;
         for node in reply
             .progress

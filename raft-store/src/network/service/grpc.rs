@@ -133,6 +133,16 @@ impl RaftRpc for RaftService {
             .map(Response::new)
     }
 
+    async fn fetch_segment(
+        &self,
+        request: Request<proto::FetchSegmentRequest>,
+    ) -> Result<Response<proto::FetchSegmentReply>, Status> {
+        let mut request = request.into_inner();
+        self.parts.admission.member(request.header.take())?;
+        let reply = self.parts.stream_copy.serve(&request).await;
+        reply.map(Response::new)
+    }
+
     async fn campaign(
         &self,
         request: Request<proto::CampaignRequest>,

@@ -76,6 +76,16 @@ pub(crate) fn is_of_known_format<M: Replicated>(path: &Path) -> io::Result<bool>
     }
 }
 
+/// Lets `read` decode the start of the state in a file, whose checksum the caller has verified.
+pub(crate) fn read_start<T>(
+    path: &Path,
+    read: fn(&mut dyn Read) -> io::Result<T>,
+) -> io::Result<T> {
+    let mut input = BufReader::new(File::open(path)?);
+    read_meta(&mut input).map_err(io::Error::other)?;
+    read(&mut input)
+}
+
 /// Reads a snapshot file in full and checks it.
 pub(crate) fn read<M: Replicated>(
     path: &Path,

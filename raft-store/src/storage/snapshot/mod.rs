@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use self::durable::DurableSnapshot;
-pub(crate) use self::file::{FileCheck, is_of_known_format, read, write};
+pub(crate) use self::file::{FileCheck, is_of_known_format, read, read_start, write};
 use crate::raft::types::SnapshotMeta;
 
 /// A snapshot on disk. The open descriptor keeps it readable when a newer one replaces it.

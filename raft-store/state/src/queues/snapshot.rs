@@ -123,6 +123,15 @@ impl Queues {
 
     /// Reads a state, and nothing behind it.
     pub fn read_from(input: &mut impl Read) -> io::Result<Queues> {
+        Self::read_until(input, |item| item == [END])
+    }
+
+    /// Reads the streams of a state, and stops before its messages and queues.
+    pub fn read_streams_from(input: &mut impl Read) -> io::Result<Queues> {
+        Self::read_until(input, |item| matches!(item, [MESSAGE | QUEUE | END, ..]))
+    }
+
+    fn read_until(input: &mut impl Read, is_end: fn(&[u8]) -> bool) -> io::Result<Queues> {
         let (mut loader, mut item) = (Loader::default(), Vec::new());
         loop {
             let mut length = [0; 4];
@@ -132,7 +141,7 @@ impl Queues {
             if input.by_ref().take(length.into()).read_to_end(&mut item)? != length as usize {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            if item == [END] && loader.has_header {
+            if is_end(&item) && loader.has_header {
                 return Ok(loader.finish());
             }
             let loaded = loader.item(&mut Reader(&item));
