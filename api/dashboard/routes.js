@@ -78,12 +78,18 @@ async function explained(asked) {
   return [
     missing(unreachable, "It is unknown whether subscribers there get the message."),
     refused,
+    ...(body.streams ?? []).map(streamNotice),
     ways(body.topic, body.from_node, [...subscribers, ...members].filter(isReached)),
     subscribers.length + groups.length ? null : notice("idle", "No client subscribes to this topic."),
     subscribers.length ? [h("h2", {}, plural(subscribers.length, "subscriber")), outcomeTable("Subscribers", subscribers, false)] : null,
     ...groups.map(shareGroup),
     body.truncated ? notice("warn", "There are more subscribers than are shown.") : null,
   ];
+}
+
+/** @param {{ name: string, outcome: string, why: string }} stream */
+function streamNotice({ name, outcome, why }) {
+  return outcome === "captured" ? notice("idle", `Stream ${name} keeps the message.`) : notice("warn", `Stream ${name} does not keep the message: ${why}.`);
 }
 
 /** @param {any} group */

@@ -19,8 +19,9 @@ use std::net::IpAddr;
 use futures::{future::BoxFuture, stream::BoxStream};
 pub use raftmq_proto::v1::{
     AclVerdict, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply, ExplainReply,
-    ExplainedGroup, ExplainedSubscriber, FlushState, InspectReply, LinkState, LiveSubscriber,
-    MemberState, MemoryPart, MemoryState, QueueMark, QueuesState, ShareMemberState, TakeoverCount,
+    ExplainedGroup, ExplainedStream, ExplainedSubscriber, FlushState, InspectReply, LinkState,
+    LiveSubscriber, MemberState, MemoryPart, MemoryState, QueueMark, QueuesState, ShareMemberState,
+    TakeoverCount,
 };
 pub use raftmq_proto::v1::{
     AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply, LinkVitals,

@@ -5,7 +5,10 @@ use super::{explain_access, local::LocalNode, member_status::link_states, queue_
 use futures::future::join_all;
 use raftmq_api::{
     NodeError,
-    node::{ExplainQuestion, ExplainReply, ExplainedGroup, ExplainedSubscriber, LiveSubscriber},
+    node::{
+        ExplainQuestion, ExplainReply, ExplainedGroup, ExplainedStream, ExplainedSubscriber,
+        LiveSubscriber,
+    },
 };
 use raftmq_engine::{Account, DryRun, Explained, Explanation, ReceiverState, shard_of};
 use raftmq_mqtt::{
@@ -51,6 +54,7 @@ impl LocalNode {
             .await;
         let mut reply = ExplainReply {
             stranded: self.stranded(&explanation, &extensions),
+            streams: self.capturing_streams(&topic),
             queues_refuse: explanation.needs_queues && engine.are_queues_full(),
             ..reply(explanation, live, link_states(engine))
         };
@@ -64,6 +68,23 @@ impl LocalNode {
             None => explain_access::of_absent_publisher(&extensions, &question, account.as_ref()),
         });
         Ok(reply)
+    }
+
+    fn capturing_streams(&self, topic: &str) -> Vec<ExplainedStream> {
+        let log = self.engine.store.queues();
+        let (queues, table) = (log.read(), self.engine.store.table().read());
+        let explained = table.streams_matching(topic).filter_map(|id| {
+            Some(ExplainedStream {
+                name: table.stream_by_id(id)?.name.clone(),
+                is_full: queues
+                    .stream(id)
+                    .is_some_and(|it| it.refuses(topic.len() as u64)),
+                lacks_disk_space: log.lacks_disk_space_for_streams(),
+            })
+        });
+        let mut streams: Vec<_> = explained.collect();
+        streams.sort_by(|one, other| one.name.cmp(&other.name));
+        streams
     }
 
     /// The final topic of a PUBLISH with this topic name, and its delay in seconds.

@@ -1,5 +1,6 @@
 //! Streams: history on disk, readable from any point. The aids here use the same HTTP routes as `raftmq ctl stream`.
 
+mod capture;
 mod ctl;
 mod reading;
 mod workers;

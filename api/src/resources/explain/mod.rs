@@ -7,6 +7,7 @@ mod acl;
 mod difference;
 mod group;
 mod outcomes;
+mod streams;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use self::acl::Acl;
 use self::difference::NodeView;
 use self::group::Picking;
 use self::outcomes::Outcomes;
+use self::streams::StreamRow;
 use self::verdict::{Choice, Outcome, Publication, Subscriber, Verdict};
 use super::topics::topic_name;
 use crate::api::{Api, Member};
@@ -103,6 +105,9 @@ struct Explanation<'a> {
     outcomes_by_node: BTreeMap<u64, Outcomes>,
     subscribers: Vec<SubscriberRow<'a>>,
     share_groups: Vec<GroupRow<'a>>,
+    /// The streams whose filters match the topic; absent if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    streams: Vec<StreamRow<'a>>,
     /// Whether there are more subscribers than rows.
     truncated: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -310,6 +315,11 @@ fn explanation<'a>(
         outcomes_by_node,
         subscribers,
         share_groups,
+        streams: view
+            .streams
+            .iter()
+            .map(|it| streams::row(it, &scene.publication))
+            .collect(),
         truncated: view.more,
         nodes: asked
             .wants_all_nodes
@@ -349,6 +359,7 @@ impl<'a> Scene<'a> {
                 publisher: &asked.question.publisher,
                 is_denied: publish.denies(),
                 is_refused: view.queues_refuse && asked.qos > 0,
+                is_refused_by_stream: asked.qos > 0 && view.streams.iter().any(streams::is_closed),
                 avoids_links: view.publisher_is_persistent && asked.qos == 2,
             },
             publish,

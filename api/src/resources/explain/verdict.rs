@@ -51,6 +51,8 @@ pub(super) struct Publication<'a> {
     pub(super) is_denied: bool,
     /// The publication needs the replicated queues, and they are full.
     pub(super) is_refused: bool,
+    /// A stream of its topic cannot take it.
+    pub(super) is_refused_by_stream: bool,
     /// It reaches all subscribers through the log of the queues.
     pub(super) avoids_links: bool,
 }
@@ -108,6 +110,10 @@ impl Publication<'_> {
         if self.is_refused {
             let why = "the queues of persistent sessions are full: the publisher gets 0x97";
             return Some((Outcome::NotDelivered, "queues_full", why.to_owned()));
+        }
+        if self.is_refused_by_stream {
+            let why = "a stream of this topic cannot take the message: the publisher gets 0x97";
+            return Some((Outcome::NotDelivered, "stream_full", why.to_owned()));
         }
         let withholding = subscriber
             .live
@@ -311,6 +317,7 @@ mod tests {
             publisher: case.publisher,
             is_denied: case.is_denied,
             is_refused: false,
+            is_refused_by_stream: false,
             avoids_links: false,
         };
         let verdict = publication.verdict(&Subscriber {

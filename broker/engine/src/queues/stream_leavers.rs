@@ -189,3 +189,104 @@ fn lacks_subscription(queues: &Queues, table: &Table, session: SessionId, filter
     let known = queue.and_then(|queue| table.session(queue.client_id()));
     known.is_some_and(|known| known.id == session && !known.is_subscribed(filter, None))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::router::testing::Cluster;
+    use raftmq_store::streams::When;
+
+    const GROUP: ReaderKey<'static> = ReaderKey::Group {
+        name: "g",
+        filter: "",
+    };
+
+    fn add_reader(cluster: &mut Cluster, stream: StreamId, reader: ReaderKey<'_>) {
+        cluster.record(Record::Stream(StreamRecord::ReaderSet {
+            stream,
+            reader,
+            next: 1,
+            start: "",
+            when: When::New,
+        }));
+    }
+
+    #[test]
+    fn a_lease_returns_when_its_connection_is_replaced_or_its_node_is_down() {
+        let mut cluster = Cluster::up().formed();
+        let stream = cluster.add_stream("s", |_| {});
+        add_reader(&mut cluster, stream, GROUP);
+        let workers = [
+            (1, "a", 0),
+            (1, "b", 60),
+            (2, "c", 0),
+            (2, "d", 60),
+            (1, "a", 0),
+        ];
+        let claims = workers.map(|(node, id, expiry)| cluster.connect(node, id, expiry));
+        // The table of the leader can lack a claim that the queues have.
+        let epoch = Epoch::last_of(cluster.table.applied_index() + 100).0;
+        let future = Claim {
+            session: SessionId(epoch),
+            epoch,
+        };
+        for claim in claims.into_iter().chain([future]) {
+            cluster.capture(stream, 0);
+            let (reader, count) = (GROUP, 1);
+            cluster.record(Record::Stream(StreamRecord::Taken {
+                stream,
+                reader,
+                claim,
+                count,
+            }));
+        }
+        let (mut checker, mut now) = (Holders::default(), Instant::now());
+        let mut left = |cluster: &mut Cluster| {
+            for _ in 0..2 {
+                let mut records = Records::default();
+                now += LEASES_PAUSE;
+                checker.check(&cluster.queues, &cluster.table, now, &mut records);
+                cluster.apply(&records);
+            }
+            let all = holders(&cluster.queues).into_iter();
+            all.map(|(_, _, claim)| claim).collect::<Vec<_>>()
+        };
+        let [_, b, c, d, a] = claims;
+        assert_eq!(left(&mut cluster), [b, c, d, a, future]);
+        cluster.lose_node_2();
+        assert_eq!(left(&mut cluster), [b, a, future]);
+    }
+
+    #[test]
+    fn a_reader_ends_if_its_subscription_is_still_missing_after_the_grace() {
+        let mut cluster = Cluster::up().formed();
+        let stream = cluster.add_stream("s", |_| {});
+        let session = cluster.connect(1, "a", 60).session;
+        let many: Vec<_> = (0..ROUND_READERS + 10).map(|it| it.to_string()).collect();
+        for filter in many.iter().map(String::as_str).chain(["held", "late"]) {
+            add_reader(&mut cluster, stream, ReaderKey::Session { session, filter });
+        }
+        add_reader(&mut cluster, stream, GROUP);
+        cluster.subscribe("a", "held", 1, 0);
+        let (mut review, start) = (ReaderReview::default(), Instant::now());
+        let mut count_after = |cluster: &mut Cluster, waited: Duration| {
+            let mut records = Records::default();
+            review.advance(
+                &cluster.queues,
+                &cluster.table,
+                start + waited,
+                &mut records,
+            );
+            cluster.apply(&records);
+            cluster
+                .queues
+                .stream(stream)
+                .expect("a stream")
+                .reader_count()
+        };
+        assert_eq!(count_after(&mut cluster, Duration::ZERO), many.len() + 3);
+        assert_eq!(count_after(&mut cluster, GRACE), 13);
+        cluster.subscribe("a", "late", 1, 0);
+        assert_eq!(count_after(&mut cluster, 2 * GRACE), 3);
+    }
+}

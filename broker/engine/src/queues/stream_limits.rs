@@ -110,3 +110,77 @@ impl Freeing {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::router::testing::Cluster;
+    use raftmq_store::streams::{ReaderKey, When};
+
+    fn enforce_at(cluster: &mut Cluster, now_ms: u64) -> bool {
+        let mut records = Records::default();
+        enforce(&cluster.queues, &cluster.table, now_ms, &mut records);
+        cluster.apply(&records);
+        !records.is_empty()
+    }
+
+    fn first(cluster: &Cluster, id: StreamId) -> u64 {
+        cluster.queues.stream(id).expect("a stream").first()
+    }
+
+    #[test]
+    fn the_queues_get_each_definition_once_and_a_segment_goes_when_its_last_message_is_too_old() {
+        let mut cluster = Cluster::up().formed();
+        let brief = cluster.add_stream("brief", |_| {});
+        let ageless = cluster.add_stream("ageless", |it| it.max_age_seconds = 0);
+        assert!(enforce_at(&mut cluster, 0) && !enforce_at(&mut cluster, 0));
+        for at_ms in [1_000, 2_000] {
+            cluster.capture(brief, at_ms);
+            cluster.capture(ageless, at_ms);
+        }
+        for (now_ms, expected) in [(0, 1), (16_999, 1), (17_000, 2), (18_000, 3)] {
+            enforce_at(&mut cluster, now_ms);
+            assert_eq!(
+                [brief, ageless].map(|id| first(&cluster, id)),
+                [expected, 1]
+            );
+        }
+    }
+
+    #[test]
+    fn the_largest_stream_frees_disk_space_in_steps_unless_that_cannot_help() {
+        let mut cluster = Cluster::up().formed();
+        let [large, small] = ["large", "small"].map(|name| cluster.add_stream(name, |_| {}));
+        let refusing = cluster.add_stream("refusing", |it| it.refuses = true);
+        enforce_at(&mut cluster, 0);
+        for (id, count) in [(large, 6), (small, 3), (refusing, 9)] {
+            (0..count).for_each(|_| cluster.capture(id, 0));
+        }
+        cluster.record(Record::Stream(StreamRecord::ReaderSet {
+            stream: refusing,
+            reader: ReaderKey::Group {
+                name: "g",
+                filter: "",
+            },
+            next: 2,
+            start: "",
+            when: When::New,
+        }));
+        let segment_bytes = cluster.queues.stream(small).expect("a stream").bytes() / 3;
+        let (mut freeing, start) = (Freeing::default(), Instant::now());
+        for (pauses, segments, expected) in [
+            (0, 9, [1, 1, 1]),
+            (1, 2, [3, 1, 1]),
+            (1, 2, [3, 1, 1]),
+            (2, 6, [6, 3, 2]),
+        ] {
+            let (mut records, now) = (Records::default(), start + FREEING_PAUSE * pauses);
+            freeing.step(&cluster.queues, segments * segment_bytes, now, &mut records);
+            cluster.apply(&records);
+            assert_eq!(
+                [large, small, refusing].map(|id| first(&cluster, id)),
+                expected
+            );
+        }
+    }
+}

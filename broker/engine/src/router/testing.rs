@@ -2,6 +2,8 @@
 
 use super::Resolver;
 use raftmq_proto::v1::{self, op::Kind};
+use raftmq_store::queues::{Source, Target};
+use raftmq_store::streams::StreamId;
 use raftmq_store::{
     queues::{Claim, DropPolicy, Growth, Owner, QueueLimits, Queues, Record, Records},
     table::{NodeId, Table},
@@ -127,6 +129,33 @@ impl Cluster {
             ..Default::default()
         };
         self.run(node_id, Kind::Subscribe(op));
+    }
+
+    /// Adds a stream of the topic `t` to the table only. Its segments have at most 4 KiB, and span at most a second.
+    pub fn add_stream(&mut self, name: &str, change: impl FnOnce(&mut v1::Stream)) -> StreamId {
+        let mut stream = v1::Stream {
+            name: name.into(),
+            filters: vec!["t".into()],
+            max_bytes: 64 << 10,
+            max_age_seconds: 16,
+            ..Default::default()
+        };
+        change(&mut stream);
+        let (stream, is_new) = (Some(stream), true);
+        self.run(1, Kind::SetStream(v1::SetStream { stream, is_new }));
+        self.table.stream(name).expect("a stream").0
+    }
+
+    /// Appends a message that fills most of a segment.
+    pub fn capture(&mut self, stream: StreamId, at_ms: u64) {
+        let mut targets = Vec::new();
+        Target::stream(stream, "").append_to(&mut targets);
+        self.record(Record::Published {
+            source: Source::Unchecked,
+            at_ms,
+            frame: &[0; 3_000],
+            targets: &targets,
+        });
     }
 
     pub fn record(&mut self, record: Record<'_>) {

@@ -69,10 +69,10 @@ reasons! {
         "it is a bridge, and the other broker refused them, or their size or their mapped topic was not valid there",
         "raftmq ctl plugins shows the bridge's counts. See the access rules and the limits of the other broker.";
     NotStored, MessagesDroppedNotStored, Grave,
-        "it published them as retained or delayed messages, the cluster could not store them, and the client could not \
-         be told",
-        "See the limits of the retainer, mqtt.max_delayed_messages, mqtt.max_table_bytes and the free disk space. \
-         Publishers with MQTT 5 and QoS 1 get a refusal instead.";
+        "it published them as retained or delayed messages or for a stream, the cluster could not store them, and the \
+         client could not be told",
+        "See the limits of the retainer and the streams, mqtt.max_delayed_messages, mqtt.max_table_bytes and the free \
+         disk space. Publishers with MQTT 5 and QoS 1 get a refusal instead.";
     Offline, MessagesDroppedOffline, Chosen,
         "it was offline, and they had QoS 0",
         "Publish and subscribe with QoS 1.";

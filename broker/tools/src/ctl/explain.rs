@@ -90,6 +90,14 @@ fn conclusions(explanation: &Value) -> Vec<String> {
             "{getting} of {subscribers} {verb} a message on {topic} (QoS {qos}, published at node {node})."
         ),
     }];
+    for stream in list(explanation, "streams") {
+        let (title, why) = (name(&cell(&stream["name"])), cell(&stream["why"]));
+        sentences.push(match stream["outcome"].as_str() {
+            Some("captured") => format!("Stream {title} keeps the message."),
+            Some("refused") => format!("Stream {title} refuses the message: {why}."),
+            _ => format!("Stream {title} does not keep the message: {why}."),
+        });
+    }
     if explanation["acl"] == "denied" {
         let why = cell(&explanation["acl_why"]);
         sentences.push(format!("The publisher may not publish there: {why}."));
@@ -138,6 +146,19 @@ mod tests {
 
     fn row(client_id: &str, outcome: &str, why: &str) -> Value {
         json!({"clientid": client_id, "node_id": 2, "outcome": outcome, "why": why})
+    }
+
+    #[test]
+    fn the_summary_names_the_streams() {
+        let explanation = json!({"topic": "a", "qos": 1, "from_node": 1, "streams": [
+            {"name": "kept", "outcome": "captured", "why": "it matches"},
+            {"name": "small", "outcome": "refused", "why": "it is full"},
+        ]});
+        let expected = [
+            "Stream kept keeps the message.",
+            "Stream small refuses the message: it is full.",
+        ];
+        assert_eq!(conclusions(&explanation)[1..], expected);
     }
 
     #[test]
