@@ -2,6 +2,7 @@
 
 mod capture;
 mod ctl;
+mod files;
 mod reading;
 mod workers;
 

@@ -24,6 +24,8 @@ mod offline;
 mod reading;
 mod repair;
 mod space;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 use std::io;
