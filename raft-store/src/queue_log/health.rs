@@ -126,14 +126,15 @@ impl Health {
     fn judge_streams(&self, own_bytes: i64, reports: &Reports) {
         let (streams, voters) = (&self.replica.streams, self.voters());
         let majority_bytes = match voters {
-            // No other node stores the messages.
-            1 => Some(i64::MIN),
+            1 => Some(own_bytes),
             _ => reports
                 .majority_spare_bytes
                 .filter(|_| !reports.applied.is_empty()),
         };
         let space = streams.space();
-        space.judge(self.replica.snapshot_bytes(), own_bytes, majority_bytes);
+        // The writer of the only node is always needed, also between two measurements.
+        let elsewhere = majority_bytes.map(|spare| if voters == 1 { i64::MIN } else { spare });
+        space.judge(self.replica.snapshot_bytes(), own_bytes, elsewhere);
         let margin = space
             .margin_bytes()
             .saturating_add_unsigned(streams.backlog_bytes());
