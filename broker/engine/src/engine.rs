@@ -75,6 +75,8 @@ pub struct Engine {
     pub listeners: Vec<Arc<Listener>>,
     /// Executes the requests on mosquitto's control topic. The node sets it when it starts.
     pub control: std::sync::OnceLock<Box<dyn crate::control::ControlService>>,
+    /// The index of `rmqtt-message-storage`.
+    pub(crate) storage: crate::streams::storage::Storage,
     /// Whether an operator is draining this node.
     pub draining: Draining,
     /// Set when the node begins to stop: nothing new is accepted.

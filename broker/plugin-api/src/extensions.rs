@@ -35,6 +35,8 @@ pub struct Extensions {
     pub share_strategy: ShareStrategy,
     /// Limits for retained messages; `None` disables retaining.
     pub retain: Option<RetainLimits>,
+    /// The settings of `rmqtt-message-storage`, if it is loaded.
+    pub message_storage: Option<MessageStorage>,
     /// Detects clients that reconnect too often.
     pub flapping: Option<Arc<FlappingDetector>>,
     /// Plugins that are notified of client and message events.
@@ -82,6 +84,19 @@ pub struct RetainLimits {
     pub payload_bytes_max: Option<u64>,
     /// Maximum lifetime of a retained message.
     pub age_max: Option<Duration>,
+}
+
+/// Bounds of the messages that are stored for later subscriptions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MessageStorage {
+    /// The size of their stream.
+    pub max_bytes: u64,
+    /// The number of messages that a subscription can get.
+    pub messages_max: u64,
+    /// The lifetime of a message without a Message Expiry Interval.
+    pub default_expiry_seconds: u64,
+    /// The longest lifetime of any message.
+    pub max_expiry_seconds: u64,
 }
 
 /// The current extensions, shared by all threads.

@@ -59,6 +59,18 @@ pub trait Host: Send + Sync {
 
     /// Reports messages that the plugin has dropped to the counters, the log and the doctor.
     fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64);
+
+    /// Makes the stream and the node's index follow [`Extensions::message_storage`](super::Extensions::message_storage).
+    fn keep_message_storage(&self) -> BoxFuture<'_, Result<StorageCounts, String>>;
+}
+
+/// The figures of this node's index of stored messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StorageCounts {
+    /// The unexpired messages.
+    pub messages: u64,
+    /// The messages that a limit has removed before they expired.
+    pub displaced: u64,
 }
 
 /// Whether a node serves clients.

@@ -197,11 +197,11 @@ pub use authentication::{
 };
 pub use auto_subscription::AutoSubscription;
 pub use enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};
-pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, RetainLimits};
+pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, MessageStorage, RetainLimits};
 pub use flapping::{BrokenOn, FlappingDetector};
 pub use host::{
     Counters, Host, KnownClient, KnownRetained, LocalClient, Message, NodeState, NodeStatus,
-    PublishError, Receipt,
+    PublishError, Receipt, StorageCounts,
 };
 pub use ignored_settings::IgnoredSettings;
 pub use inbox::{Inbox, InboxLimits};

@@ -191,6 +191,10 @@ impl Host for TestHost {
         Ok(of_plugin)
     }
 
+    fn keep_message_storage(&self) -> BoxFuture<'_, Result<crate::StorageCounts, String>> {
+        Box::pin(ready(Ok(Default::default())))
+    }
+
     fn access_changed(&self) {
         self.state.lock().access_changes += 1;
     }

@@ -57,6 +57,9 @@ pub fn all(setup: &Setup) -> Vec<Box<dyn Plugin>> {
         Box::new(loader::built_in::BuiltIn::counter()),
         Box::new(limits::auto_subscription::AutoSubscriptionPlugin),
         Box::new(limits::flapping_detect::FlappingDetect),
+        Box::new(limits::message_storage::MessageStoragePlugin::new(
+            setup.host.clone(),
+        )),
         Box::new(limits::retainer::Retainer),
         Box::new(limits::shared_subscription::SharedSubscription { compatibility }),
         Box::new(limits::topic_rewrite::TopicRewrite),

@@ -69,7 +69,8 @@ pub(super) async fn features(engine: &Engine, plugins: &PluginRegistry) -> Featu
     let is_active = |name: &str| plugins.iter().any(|row| row.name == name && row.active);
     FeaturesReply {
         retain: settings.retain_available && engine.extensions.current().retain.is_some(),
-        message_storage: listeners.any(|listener| listener.settings.durability == Durability::Disk),
+        message_storage: engine.extensions.current().message_storage.is_some()
+            || listeners.any(|listener| listener.settings.durability == Durability::Disk),
         session_storage: true,
         delayed: settings.delayed_publish,
         shared_subscription: settings.shared_subscription_available,

@@ -134,6 +134,7 @@ impl Runner {
             listeners,
             admission: ConnectionLimit::new(connections_max(config)),
             control: Default::default(),
+            storage: Default::default(),
             stopping: stopping_seen,
             ended: ended_seen,
             held_connects: Semaphore::new(shard::connect::wait_until_serving::HELD_MAX),

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
 //! | `counts` | the messages that streams did not take |
+//! | `storage` | the stream of `rmqtt-message-storage`, and its index |
 //! | `error` | why an operation failed |
 //! | `message` | a stored message, decoded |
 //!
@@ -13,6 +14,7 @@ mod counts;
 mod error;
 mod message;
 mod operations;
+pub(crate) mod storage;
 
 pub use counts::StreamCounts;
 pub(crate) use counts::Uncaptured;

@@ -6,10 +6,12 @@
 //! | `shared_subscription` | `rmqtt-shared-subscription`; the strategies are in `raftmq_mqtt::share` |
 //! | `auto_subscription` | `rmqtt-auto-subscription` |
 //! | `topic_rewrite` | `rmqtt-topic-rewrite` |
+//! | `message_storage` | `rmqtt-message-storage` |
 //! | `flapping_detect` | `rmqtt-flapping-detect` |
 
 pub(super) mod auto_subscription;
 pub(super) mod flapping_detect;
+pub(super) mod message_storage;
 pub(super) mod retainer;
 pub(super) mod shared_subscription;
 pub(super) mod topic_rewrite;

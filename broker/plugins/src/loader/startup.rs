@@ -71,7 +71,7 @@ impl Deployment {
     /// would read their files.
     pub(super) fn has_traces_of_rmqtt(&self) -> bool {
         let built_in = WORK_OF_EVERY_NODE.iter().map(|(name, _)| *name);
-        let mut only_there = built_in.chain(["rmqtt-message-storage", "rmqtt-cluster-raft"]);
+        let mut only_there = built_in.chain(["rmqtt-cluster-raft"]);
         !self.variables.is_empty()
             || only_there
                 .any(|name| self.has_file(name) || self.startups.iter().any(|named| named == name))

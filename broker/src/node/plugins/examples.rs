@@ -94,7 +94,7 @@ pub(super) fn named(name: &str) -> Box<dyn Plugin> {
 }
 
 /// Invalid settings by plugin. The test puts each on line 3.
-const MISTAKES: [(&str, &str); 56] = [
+const MISTAKES: [(&str, &str); 60] = [
     ("raftmq-auth-scram", "users = 1"),
     ("raftmq-auth-scram", "users.ann = 'x'"),
     ("raftmq-auth-scram", "superusers = ['ann']"),
@@ -158,6 +158,10 @@ const MISTAKES: [(&str, &str); 56] = [
     ("rmqtt-http-api", "max_row_limit = 0"),
     ("rmqtt-http-api", "http_laddr = 'nowhere'"),
     ("rmqtt-http-api", "http_adr = '127.0.0.1:1'"),
+    ("rmqtt-message-storage", "storage.ram.cache_capacity = '1K'"),
+    ("rmqtt-message-storage", "storage.ram.cache_max_count = 0"),
+    ("rmqtt-message-storage", "message_expiry_interval = '0s'"),
+    ("rmqtt-message-storage", "cleanup = 1"),
     ("rmqtt-retainer", "max_payload_size = 'much'"),
     ("rmqtt-retainer", "retained_message_ttl = 'long'"),
     ("rmqtt-retainer", "max_retained_messages = -1"),

@@ -9,7 +9,7 @@ use raftmq_mqtt::{
 };
 use raftmq_plugin_api::{
     Counters, Host, KnownClient, KnownRetained, LocalClient, Message, NodeState, NodeStatus,
-    PublishError, Receipt,
+    PublishError, Receipt, StorageCounts,
 };
 use raftmq_telemetry::{clock::wall_clock_ms, counters::LossReason};
 use std::{
@@ -179,6 +179,14 @@ impl Host for NodeHost {
         let engine = self.engine();
         let engine = engine.ok_or_else(|| io::Error::other("the node does not run"))?;
         raftmq_engine::local_client::connect(&engine, &client)
+    }
+
+    fn keep_message_storage(&self) -> BoxFuture<'_, Result<StorageCounts, String>> {
+        Box::pin(async {
+            let engine = self.engine().ok_or("the node does not run")?;
+            let kept = engine.keep_message_storage().await;
+            kept.map_err(|error| error.to_string())
+        })
     }
 
     fn access_changed(&self) {

@@ -5,7 +5,7 @@ use super::examples::{named, plugins};
 use raftmq_plugin_api::ignored_settings;
 use std::collections::BTreeSet;
 
-const FILES: [(&str, &str); 13] = [
+const FILES: [(&str, &str); 14] = [
     (
         "rmqtt-acl",
         r##"
@@ -208,6 +208,22 @@ storage.type = "redb"
 storage.redb.path = "/nowhere/{node}"
 flush_interval = "5s"
 history_retention = "7d""#,
+    ),
+    (
+        "rmqtt-message-storage",
+        r#"
+storage.type = "redis"
+storage.ram = { cache_capacity = "1G512M", cache_max_count = 50_000, encode = true, workers = 4, queue_max = 9 }
+storage.redis = { url = "redis://127.0.0.1:1/", prefix = "of-{node}" }
+storage.redis-cluster = { urls = ["redis://127.0.0.1:1/"], prefix = "of-{node}" }
+cleanup_count = 100
+timeout = "1s"
+backend_timeout = "1s"
+circuit_breaker.operation_timeout = "1s"
+circuit_breaker_enabled = true
+circuit_failure_threshold = 3
+circuit_reset_timeout = "1m"
+circuit_half_open_success_threshold = 1"#,
     ),
     (
         "rmqtt-retainer",

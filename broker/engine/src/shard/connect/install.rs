@@ -179,6 +179,7 @@ impl Installer<'_> {
             )
             .map(Box::new),
             authentication: None,
+            stored: None,
             wants_reason_strings: request.wants_reason_strings,
             _counted: self.engine.gauges.counted(Stat::Connections),
             keep_alive_timeout_ms: settings.keep_alive_timeout_ms(request),

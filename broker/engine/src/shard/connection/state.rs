@@ -51,6 +51,8 @@ pub(crate) struct Connection {
     pub outbound_aliases: Option<Box<OutboundAliases>>,
     /// The state of enhanced authentication, if the client used it.
     pub authentication: Option<Box<Authentication>>,
+    /// The subscriptions that get, or have had, the messages of `rmqtt-message-storage`.
+    pub stored: Option<Box<crate::shard::deliver::stored::StoredReplay>>,
     /// Whether reason strings are sent [MQTT-3.1.2-29].
     pub wants_reason_strings: bool,
     /// Counts the connection in the gauge until it is dropped.

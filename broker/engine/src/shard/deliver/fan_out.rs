@@ -293,6 +293,8 @@ impl Deliverer<'_> {
         subscription_ids: &[SubscriptionIdentifier],
     ) {
         let now_ms = self.clock.unix_ms();
+        // The others come from `stored`.
+        let is_retained = publication.origin == Origin::Retained;
         let expiry = publication.expiry;
         // An expired message can remain in the table for a moment (§3.3.2.3.3).
         if expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none()) {
@@ -313,7 +315,7 @@ impl Deliverer<'_> {
         }
         let delivery = Delivery {
             qos: qos.min(publication.qos),
-            retain: true,
+            retain: is_retained || publication.retain,
             subscription_ids,
         };
         match offer(
@@ -341,8 +343,9 @@ impl Deliverer<'_> {
         if reporting.delivered && counts.delivered > 0 {
             counts.details().sent.push(sent_copy(key, entry, delivery));
         }
-        self.counters.add(Metric::MessagesPublishRetain, 1);
-        self.report(publication, Origin::Retained, counts);
+        self.counters
+            .add(Metric::MessagesPublishRetain, is_retained.into());
+        self.report(publication, publication.origin, counts);
     }
 
     /// Counts and reports queued messages that newer ones have displaced.

@@ -13,6 +13,7 @@
 //! | `passed` | messages that came through the queues' log for sessions without a queue |
 //! | `retained` | retained messages for new subscriptions |
 //! | `replay_order` | the subscriptions that wait for their retained messages |
+//! | `stored` | the messages of `rmqtt-message-storage` for new subscriptions |
 //! | `scarce` | holds messages back and shrinks queues when memory is scarce |
 //! | `busy_member` | passes a job of a stalled or full member of a share group to the next one |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
@@ -30,6 +31,7 @@ pub(super) mod retained;
 mod scarce;
 mod send_queued;
 pub(super) mod share_group_leavers;
+pub(super) mod stored;
 pub(super) mod subscriber;
 
 use super::{

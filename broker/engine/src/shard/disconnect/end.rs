@@ -110,6 +110,7 @@ impl Disconnector<'_> {
     /// Ends the connection and releases the session in the table.
     /// [MQTT-3.1.2-23], [MQTT-4.1.0-1]
     pub(in crate::shard) fn end_connection(&mut self, key: SessionKey, end: End) {
+        self.deliverer.end_stored(key, |_| true);
         let Some(connection) = self.deliverer.sessions.disconnect(key) else {
             return;
         };
@@ -274,6 +275,7 @@ impl Disconnector<'_> {
 
     /// Ends a connection without proposing a release, because another command updates its session in the table.
     pub(in crate::shard) fn drop_connection(&mut self, key: SessionKey, reason: ReasonCode) {
+        self.deliverer.end_stored(key, |_| true);
         let Some(connection) = self.deliverer.sessions.disconnect(key) else {
             return;
         };

@@ -197,9 +197,28 @@ impl Subscriptions<'_> {
         if replays {
             self.deliverer
                 .replay_retained(key, request.retained_requests(&existed));
+            if self.extensions.message_storage.is_some() {
+                self.replay_stored(&request, &existed);
+            }
             self.deliverer.mark_dirty(key);
         }
         codes
+    }
+
+    /// Gives the new subscriptions without a share group the messages of `rmqtt-message-storage`.
+    fn replay_stored(&mut self, request: &Request, existed: &[bool]) {
+        let entries = request.entries.iter();
+        let granted = entries.filter_map(|it| Some((it.subscription.as_ref().ok()?, it.options)));
+        for ((subscription, options), existed) in granted.zip(existed) {
+            if !existed && subscription.share.is_empty() {
+                self.deliverer.replay_stored(
+                    request.key,
+                    &subscription.filter,
+                    options,
+                    request.identifier,
+                );
+            }
+        }
     }
 
     /// Counts all filters of a request as refused, because the table could not be changed.

@@ -60,6 +60,12 @@ impl Subscriptions<'_> {
             replayed: replayed.map(|s| s.filter.clone()).collect(),
             reported: self.deliverer.reporter().to_report(&subscriptions),
         };
+        let ends = |filter: &str| {
+            subscriptions
+                .iter()
+                .any(|it| it.share.is_empty() && it.filter == filter)
+        };
+        self.deliverer.end_stored(key, ends);
         let entry = self.deliverer.sessions.get(key)?;
         let op = unsubscribe_op(&entry.client_id, entry.ownership.epoch(), subscriptions);
         Some((removal, op))

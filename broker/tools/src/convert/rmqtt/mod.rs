@@ -73,7 +73,7 @@ fn without_counterpart(key: &str) -> Option<&'static str> {
         ("listener", "mqueue_rate_limit") => "each client gets messages as fast as it reads them",
         ("listener", "message_retry_interval") => "messages are repeated only after a reconnect",
         ("listener", "message_expiry_interval") => {
-            "only messages with their own expiry interval expire"
+            "only messages with their own expiry interval expire. rmqtt-message-storage has a setting of this name"
         }
         ("listener", "proxy_protocol_timeout") => "mqtt.connect_timeout includes the PROXY header",
         ("listener", "tcp_keepalive" | "idle_timeout") => {

@@ -22,7 +22,7 @@ const ACL: &str = "rmqtt-acl";
 const HTTP_API: &str = "rmqtt-http-api";
 
 /// The plugins whose files work here.
-const COPIED: [&str; 14] = [
+const COPIED: [&str; 15] = [
     ACL,
     HTTP_API,
     "rmqtt-auth-file",
@@ -32,6 +32,7 @@ const COPIED: [&str; 14] = [
     "rmqtt-bridge-egress-mqtt",
     "rmqtt-bridge-ingress-mqtt",
     "rmqtt-flapping-detect",
+    "rmqtt-message-storage",
     "rmqtt-retainer",
     "rmqtt-shared-subscription",
     "rmqtt-sys-topic",
@@ -90,7 +91,7 @@ pub(super) fn convert(keys: &mut Keys<'_>, plan: &mut Plan) {
                 STARTUPS,
                 &format!("every node does the work of {name}. Stored data is not read"),
             ),
-            "rmqtt-message-storage" | "rmqtt-bridge-origin" => {
+            "rmqtt-bridge-origin" => {
                 keys.look(STARTUPS, &format!("RaftMQ has no {name}. It is left out"))
             }
             _ => keys.stop(
