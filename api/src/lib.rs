@@ -19,6 +19,7 @@ mod openapi;
 mod replicated;
 mod resources;
 mod router;
+pub mod streams;
 mod time;
 
 pub use api::{Api, ApiConfig, ApiParts, Phase};

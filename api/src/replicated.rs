@@ -141,6 +141,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn set_ban(&self, ban: Ban) -> BoxFuture<'_, Result<(), BanRefusal>>;
     /// Lifts a ban, and returns whether it existed.
     fn lift_ban(&self, of: BanOf, who: &str) -> BoxFuture<'_, Result<bool, ReplicationError>>;
+    /// The streams.
+    fn streams(&self) -> &dyn crate::streams::StreamsView;
     /// This node's copy of the accounts, even if it is behind.
     fn accounts(&self) -> Accounts;
     /// Changes the accounts.

@@ -69,6 +69,8 @@ codes! {
         InvalidBan = "invalid_ban",
         /// A name, rule, limit or password breaks a rule, or a link names a role or group that does not exist.
         InvalidAccount = "invalid_account",
+        /// The name, a filter or a limit of a stream breaks a rule, or the request fits several readers.
+        InvalidStream = "invalid_stream",
         /// The node refuses the request; the message says why.
         Refused = "refused",
     }
@@ -104,6 +106,10 @@ codes! {
         UnknownRole = "unknown_role",
         /// There is no token with this name.
         UnknownToken = "unknown_token",
+        /// There is no stream with this name.
+        UnknownStream = "unknown_stream",
+        /// The stream has no such durable reader.
+        UnknownReader = "unknown_reader",
     }
     METHOD_NOT_ALLOWED {
         /// The path does not answer this method; the header Allow names those that it does.
@@ -132,6 +138,8 @@ codes! {
         NoQueue = "no_queue",
         /// A user, group, role or token with this name exists already.
         AccountExists = "account_exists",
+        /// A stream with this name exists already.
+        StreamExists = "stream_exists",
         /// The change is refused; the message says why.
         ChangeRefused = "change_refused",
         /// The limit of 100,000 bans is reached, or the memory for them is used up.
@@ -179,6 +187,8 @@ codes! {
         NotKept = "not_kept",
         /// The client has a session but is not connected.
         ClientOffline = "client_offline",
+        /// This node's file of this part of the stream is damaged or missing. Another node may have it.
+        StreamUnreadable = "stream_unreadable",
         /// The node has reached its limit of event listeners.
         TooManyListeners = "too_many_listeners",
         /// The answer took too long. What was asked may still have happened.

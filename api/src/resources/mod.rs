@@ -38,6 +38,7 @@ mod retains;
 mod rmqtt_series;
 mod routes;
 mod stats;
+mod streams;
 mod subscriptions;
 mod tail;
 mod topics;
@@ -66,6 +67,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = offlines::endpoints(retains::endpoints(endpoints));
     let endpoints = flapping::endpoints(delayed::endpoints(endpoints));
     let endpoints = deletion::endpoints(queue::endpoints(endpoints));
+    let endpoints = streams::endpoints(endpoints);
     let endpoints = features::endpoints(health_check::endpoints(endpoints));
     let endpoints = prometheus::endpoints(history::endpoints(endpoints));
     tail::endpoints(log::endpoints(plugins::endpoints(endpoints)))

@@ -147,7 +147,7 @@ struct Publish {
 /// Named as in the body of `POST /mqtt/publish`.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "RetainedProperties")]
-struct Properties {
+pub(super) struct Properties {
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_format_indicator: Option<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]

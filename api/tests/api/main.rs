@@ -34,6 +34,7 @@ mod rates;
 mod read_only;
 mod replicated;
 mod retains;
+mod streams;
 mod tail;
 mod tls;
 mod tokens;

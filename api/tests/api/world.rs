@@ -58,6 +58,7 @@ pub struct View {
     pub bans: Mutex<Bans>,
     pub ban_refusal: Option<BanRefusal>,
     pub accounts: Ledger,
+    pub streams: crate::streams::Streams,
     pub token_knowledge: Mutex<TokenKnowledge>,
     pub members: BTreeMap<u64, String>,
     /// The answer to every change of the membership.
@@ -85,6 +86,7 @@ impl Default for View {
             bans: Mutex::default(),
             ban_refusal: None,
             accounts: Ledger::default(),
+            streams: crate::streams::Streams::default(),
             token_knowledge: Mutex::new(TokenKnowledge::Current),
             members: BTreeMap::new(),
             membership: Ok(MembershipChange::default()),
@@ -304,6 +306,9 @@ impl ReplicatedView for View {
     }
     fn accounts(&self) -> Accounts {
         self.accounts.read().unwrap()
+    }
+    fn streams(&self) -> &dyn raftmq_api::streams::StreamsView {
+        &self.streams
     }
     fn directory(&self) -> &dyn Directory {
         &self.accounts

@@ -36,6 +36,7 @@ mod sampling;
 mod start;
 mod start_error;
 mod stop;
+mod streams;
 mod vitals;
 
 use raftmq_api::Phase;

@@ -2,7 +2,7 @@
 
 use super::{
     accounts, api_tokens::TokenWatch, bans, cleanup, client_row, drain, listing,
-    offline_subscriptions, queue_view, retained, vitals,
+    offline_subscriptions, queue_view, retained, streams::NodeStreams, vitals,
 };
 use futures::future::BoxFuture;
 use raftmq_accounts::{Accounts, Directory};
@@ -29,6 +29,7 @@ pub(super) struct TableView {
     engine: Arc<Engine>,
     directory: Arc<dyn Directory>,
     tokens: TokenWatch,
+    streams: NodeStreams,
 }
 
 impl TableView {
@@ -36,6 +37,7 @@ impl TableView {
         TableView {
             directory: accounts::directory(&engine),
             tokens: TokenWatch::start(&engine, data_dir),
+            streams: NodeStreams(engine.clone()),
             engine,
         }
     }
@@ -247,6 +249,10 @@ impl ReplicatedView for TableView {
 
     fn accounts(&self) -> Accounts {
         self.engine.store.table().read().accounts().clone()
+    }
+
+    fn streams(&self) -> &dyn raftmq_api::streams::StreamsView {
+        &self.streams
     }
 
     fn directory(&self) -> &dyn Directory {

@@ -51,7 +51,7 @@ pub(super) fn known(message: &Arc<v1::Message>) -> KnownRetained {
 
 /// The properties were validated when the message arrived. If they cannot be parsed anyway, the message is shown
 /// without them.
-fn properties(encoded: &[u8]) -> PublishProperties {
+pub(super) fn properties(encoded: &[u8]) -> PublishProperties {
     let mut shown = PublishProperties::default();
     let Ok(decoded) = codec::PublishProperties::parse(encoded) else {
         return shown;

@@ -12,7 +12,7 @@ use crate::api::Api;
 use crate::http::{caller::Caller, code::Code, error::ApiError};
 
 /// The audit trail has a fixed size, so one large change must not displace many others.
-const ACTION_BYTES_MAX: usize = 500;
+pub(in crate::resources) const ACTION_BYTES_MAX: usize = 500;
 
 /// A caller that may change accounts. Any other is refused before its body is read.
 pub(super) struct Manager {
@@ -58,7 +58,7 @@ pub(super) fn checked(kind: Kind, version: u64) -> Result<AccountChange, String>
 }
 
 /// The fields that a request has given, for the audit trail. Secrets hide themselves.
-pub(super) fn described(action: String, body: &impl Serialize) -> String {
+pub(in crate::resources) fn described(action: String, body: &impl Serialize) -> String {
     let Ok(Value::Object(fields)) = serde_json::to_value(body) else {
         return action;
     };
@@ -72,7 +72,7 @@ pub(super) fn described(action: String, body: &impl Serialize) -> String {
     }
 }
 
-pub(super) fn shortened(mut text: String, bytes_max: usize) -> String {
+pub(in crate::resources) fn shortened(mut text: String, bytes_max: usize) -> String {
     if text.len() > bytes_max {
         let end = (0..=bytes_max).rfind(|end| text.is_char_boundary(*end));
         text.truncate(end.unwrap_or(0));

@@ -15,6 +15,8 @@ mod roles;
 mod tokens;
 mod users;
 
+pub(super) use change::{ACTION_BYTES_MAX, described, shortened};
+
 use crate::http::code::Code;
 use crate::openapi::{Header, Operation, query};
 use crate::router::Endpoints;

@@ -13,6 +13,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use raftmq_mqtt::topic;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::{Api, Member};
 use crate::http::code::Code;
@@ -57,13 +58,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 async fn tail(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
     let filter = filter(&parameters)?;
     let members = members(&api, &parameters)?;
-    let place = api.listener_place().ok_or_else(|| {
-        let message = format!(
-            "{} listen already on this node; ask another one.",
-            api.config().max_listeners
-        );
-        ApiError::new(Code::TooManyListeners, message)
-    })?;
+    let place = listener_place(&api)?;
     let told = sources::merged(&api, members, &filter);
     let lines = Lines::new(told, api.config().tail_heartbeat).into_stream();
     let lines = lines.take_until(Box::pin(api.draining()));
@@ -75,7 +70,18 @@ async fn tail(State(api): State<Api>, parameters: Parameters) -> Result<Response
     Ok(event_stream(Body::from_stream(lines)))
 }
 
-fn event_stream(body: Body) -> Response {
+/// One of the places for listeners of server-sent events.
+pub(super) fn listener_place(api: &Api) -> Result<OwnedSemaphorePermit, ApiError> {
+    api.listener_place().ok_or_else(|| {
+        let message = format!(
+            "{} listen already on this node; ask another one.",
+            api.config().max_listeners
+        );
+        ApiError::new(Code::TooManyListeners, message)
+    })
+}
+
+pub(super) fn event_stream(body: Body) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "text/event-stream; charset=utf-8"),
         (header::CACHE_CONTROL, "no-store"),

@@ -353,6 +353,51 @@ pub const CASES: &[Case] = &[
         r#"{"name": "ci", "scope": "accounts"}"#,
     ),
     ask("remove_token", "DELETE /api/v1/accounts/tokens/grafana"),
+    ask("get_streams", "GET /api/v1/streams"),
+    send(
+        "create_stream",
+        "POST /api/v1/streams",
+        r#"{"name": "orders", "topics": ["shop/#"], "max_bytes": 5000000000}"#,
+    ),
+    send(
+        "create_stream.exists",
+        "POST /api/v1/streams",
+        r#"{"name": "telemetry", "topics": ["a"]}"#,
+    ),
+    ask("get_stream", "GET /api/v1/streams/telemetry"),
+    ask("get_stream.unknown_stream", "GET /api/v1/streams/none"),
+    send(
+        "change_stream",
+        "PUT /api/v1/streams/telemetry",
+        r#"{"max_age_seconds": 60, "when_full": "refuse"}"#,
+    ),
+    ask("delete_stream", "DELETE /api/v1/streams/telemetry"),
+    ask("empty_stream", "DELETE /api/v1/streams/telemetry/messages"),
+    ask(
+        "empty_stream.narrowed",
+        "DELETE /api/v1/streams/telemetry/messages?until=4",
+    ),
+    ask(
+        "get_stream_readers",
+        "GET /api/v1/streams/telemetry/readers",
+    ),
+    send(
+        "move_stream_reader",
+        "PUT /api/v1/streams/telemetry/readers",
+        r#"{"kind": "group", "name": "workers", "from": "-2h"}"#,
+    ),
+    ask(
+        "forget_stream_reader",
+        "DELETE /api/v1/streams/telemetry/readers?kind=group&name=workers",
+    ),
+    ask(
+        "get_stream_messages",
+        "GET /api/v1/streams/telemetry/messages?from=1&limit=2",
+    ),
+    ask(
+        "follow_stream",
+        "GET /api/v1/streams/telemetry/follow?from=1&topic=t/5",
+    ),
     ask("tail", "GET /api/v1/tail?node=1"),
     ask("tail.unknown_event", "GET /api/v1/tail?event=none"),
 ];

@@ -82,6 +82,9 @@ impl FixedWorld {
         if case.name == "tail" {
             return self.head_of_tail(request).await;
         }
+        if case.name == "follow_stream" {
+            return head_of_follow(request).await;
+        }
         self.world.send(request).await
     }
 
@@ -104,6 +107,21 @@ impl FixedWorld {
             headers: response.headers().clone(),
             body: format!("{head},\"at\":\"<local time>\"{rest}"),
         }
+    }
+}
+
+/// Reads the endless stream up to the last message.
+async fn head_of_follow(request: reqwest::RequestBuilder) -> Reply {
+    let mut response = request.send().await.unwrap();
+    let mut body = String::new();
+    while !(body.contains("id: 5\n") && body.ends_with("\n\n")) {
+        let chunk = tokio::time::timeout(SOON, response.chunk()).await.unwrap();
+        body += std::str::from_utf8(&chunk.unwrap().unwrap()).unwrap();
+    }
+    Reply {
+        status: response.status().as_u16(),
+        headers: response.headers().clone(),
+        body,
     }
 }
 
@@ -262,6 +280,7 @@ fn view(started_ms: u64) -> View {
             retain: true,
             client_id: "sensor-1".into(),
         }],
+        streams: crate::streams::Streams::telemetry(3, 5),
         ..View::default()
     };
     let sessions = clients().into_iter();

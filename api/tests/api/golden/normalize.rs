@@ -46,6 +46,9 @@ fn in_object(mut object: Map<String, Value>, world: &FixedWorld) -> Map<String, 
     if object.contains_key("remaining_ms") {
         object.insert("remaining_ms".into(), "<ms left>".into());
     }
+    if object.contains_key("lag_seconds") {
+        object.insert("lag_seconds".into(), "<age>".into());
+    }
     if number(&object, "create_time") == Some(world.started_ms) {
         object.insert("create_time".into(), "<start>".into());
     }

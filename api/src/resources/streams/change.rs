@@ -1,0 +1,91 @@
+//! Changes a stream in the name of the caller, and notes the change in the log and in the audit trail.
+
+use raftmq_proto::v1::{AuditEntry, ChangeAccounts};
+
+use crate::api::Api;
+use crate::http::{caller::Caller, code::Code, error::ApiError};
+use crate::resources::accounts::{ACTION_BYTES_MAX, shortened};
+use crate::streams::{StreamChange, StreamFault, StreamRefusal};
+use crate::time;
+
+/// The errors of every change.
+pub(super) const FAILURES: [Code; 2] = [Code::ChangeRefused, Code::NoLeader];
+
+/// Makes the change that `action` describes. It has its own task, so a caller that hangs up cannot avoid the entry.
+pub(super) async fn make(
+    api: &Api,
+    caller: Caller,
+    name: &str,
+    change: StreamChange,
+    action: String,
+) -> Result<(), ApiError> {
+    caller.confirm(api)?;
+    let (api, name) = (api.clone(), name.to_owned());
+    let making = tokio::spawn(async move {
+        let made = api.replicated().streams().change(&name, change).await;
+        match &made {
+            Ok(()) => note(&api, caller, action).await,
+            Err(StreamRefusal {
+                fault: StreamFault::Unconfirmed,
+                ..
+            }) => {
+                let (by, from) = (caller.author.by, caller.author.from);
+                tracing::info!(by, from, action, "a change of a stream was not confirmed");
+            }
+            Err(_) => {}
+        }
+        made
+    });
+    let stopping = |_| {
+        ApiError::new(
+            Code::Stopping,
+            "The node stops. The change may have taken effect.",
+        )
+    };
+    Ok(making.await.map_err(stopping)??)
+}
+
+async fn note(api: &Api, caller: Caller, action: String) {
+    let (by, from, action) = (
+        caller.author.by,
+        caller.author.from,
+        shortened(action, ACTION_BYTES_MAX),
+    );
+    tracing::info!(by, from, action, "an administrator changed a stream");
+    let entry = AuditEntry {
+        number: 0,
+        at_ms: time::now_ms(),
+        by,
+        from,
+        action,
+    };
+    let only_entry = ChangeAccounts {
+        changes: Vec::new(),
+        audit: Some(entry),
+    };
+    if let Err(error) = api.replicated().directory().change(only_entry).await {
+        tracing::warn!(%error, "the audit trail may lack the change of a stream");
+    }
+}
+
+impl From<StreamRefusal> for ApiError {
+    fn from(StreamRefusal { fault, why }: StreamRefusal) -> ApiError {
+        let code = match fault {
+            StreamFault::Invalid => Code::InvalidStream,
+            StreamFault::Exists => Code::StreamExists,
+            StreamFault::NoStream => Code::UnknownStream,
+            StreamFault::NoReader => Code::UnknownReader,
+            StreamFault::Refused => Code::ChangeRefused,
+            StreamFault::Unconfirmed => {
+                let message = format!(
+                    "The change is not confirmed: {why}. Look whether it took effect, and try again."
+                );
+                return ApiError::new(Code::NoLeader, message);
+            }
+        };
+        ApiError::new(
+            code,
+            format!("Nothing was changed: {}.", why.trim_end_matches('.')),
+        )
+    }
+}

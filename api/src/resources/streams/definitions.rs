@@ -1,0 +1,296 @@
+//! `/streams` and `/streams/{name}`: the definitions with the state of their streams.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use raftmq_proto::v1;
+use raftmq_store::streams::{
+    DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, FILTERS_MAX, MAX_BYTES_MIN,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{change, find, freshen, message::precise_time, warnings::Surroundings};
+use crate::api::Api;
+use crate::http::{body::JsonBody, caller::Caller, code::Code, error::ApiError};
+use crate::http::{integer, parameters::Parameters, reply, segment::Segment};
+use crate::openapi::{Operation, Text};
+use crate::resources::accounts::described;
+use crate::router::Endpoints;
+use crate::streams::{KnownStream, StreamChange, StreamEdit};
+
+const ADDING: &str = "The stream keeps every matching message that a node receives after the answer. The first stream \
+    needs every node up and upgraded.";
+const CHANGING: &str = "Fields that are left out stay. Lower limits drop messages at once.";
+const EMPTYING: &str = "The sequence numbers go on, and the readers stay.";
+const NARROWING: [&str; 4] = ["dry_run", "from", "until", "topic"];
+
+pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
+    let listing =
+        Operation::json::<List>("get_streams", "Return the streams with their size and age")
+            .consistent();
+    let adding = Operation::json::<Row>("create_stream", "Add a stream")
+        .detail(ADDING)
+        .body::<NewStream>()
+        .fails(change::FAILURES)
+        .fails([Code::InvalidStream, Code::StreamExists, Code::UnknownStream]);
+    let showing = Operation::json::<Row>("get_stream", "Return one stream")
+        .consistent()
+        .fails([Code::UnknownStream]);
+    let changing =
+        Operation::json::<Row>("change_stream", "Change the filters or limits of a stream")
+            .detail(CHANGING)
+            .body::<Settings>()
+            .fails(change::FAILURES)
+            .fails([Code::InvalidStream, Code::UnknownStream]);
+    let removal = |id, summary| {
+        Operation::text(id, summary, Text::Ok)
+            .refuses(NARROWING)
+            .fails(change::FAILURES)
+            .fails([
+                Code::UnknownStream,
+                Code::InvalidParameter,
+                Code::DuplicateParameter,
+                Code::InvalidQuery,
+            ])
+    };
+    let deleting = removal(
+        "delete_stream",
+        "Delete a stream with its messages and readers",
+    );
+    let emptying = removal("empty_stream", "Delete all messages of a stream").detail(EMPTYING);
+    endpoints
+        .get("/streams", list, listing)
+        .post("/streams", add, adding)
+        .get("/streams/{name}", show, showing)
+        .put("/streams/{name}", edit, changing)
+        .delete("/streams/{name}", delete, deleting)
+        .delete("/streams/{name}/messages", empty, emptying)
+}
+
+/// At `max_bytes`, a stream drops its oldest messages. Or it drops only those that all durable readers have read, and
+/// otherwise refuses the publishers.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum WhenFull {
+    DropOldest,
+    Refuse,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewStream {
+    #[schemars(regex(pattern = "^[A-Za-z0-9_.-]{1,64}$"))]
+    #[serde(skip_serializing)]
+    name: String,
+    /// Topic filters.
+    #[schemars(length(min = 1, max = FILTERS_MAX))]
+    topics: Vec<String>,
+    /// 0: no limit. 7 days if left out.
+    #[serde(default, deserialize_with = "integer::optional")]
+    max_age_seconds: Option<u64>,
+    /// The size on the disk of each node. 1 GiB if left out.
+    #[schemars(range(min = MAX_BYTES_MIN))]
+    #[serde(default, deserialize_with = "integer::optional")]
+    max_bytes: Option<u64>,
+    /// `drop_oldest` if left out.
+    when_full: Option<WhenFull>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "StreamSettings")]
+struct Settings {
+    /// Replaces all topic filters.
+    #[schemars(length(min = 1, max = FILTERS_MAX))]
+    topics: Option<Vec<String>>,
+    /// 0: no limit.
+    #[serde(default, deserialize_with = "integer::optional")]
+    max_age_seconds: Option<u64>,
+    /// The size on the disk of each node.
+    #[schemars(range(min = MAX_BYTES_MIN))]
+    #[serde(default, deserialize_with = "integer::optional")]
+    max_bytes: Option<u64>,
+    when_full: Option<WhenFull>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "StreamList")]
+struct List {
+    /// By name.
+    items: Vec<Row>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Stream")]
+struct Row {
+    name: String,
+    topics: Vec<String>,
+    /// 0: no limit.
+    max_age_seconds: u64,
+    max_bytes: u64,
+    when_full: WhenFull,
+    /// RFC 3339.
+    created_at: String,
+    /// The number of the oldest message. Above `last_sequence` in an empty stream.
+    first_sequence: u64,
+    /// The number of the newest message, even if it was dropped; 0: there never was one.
+    last_sequence: u64,
+    messages: u64,
+    /// The size on the disk of each node.
+    bytes: u64,
+    /// RFC 3339; null in an empty stream.
+    oldest_at: Option<String>,
+    /// RFC 3339; null in an empty stream.
+    newest_at: Option<String>,
+    /// The messages that were dropped before a durable reader had read them.
+    lost_unread: u64,
+    /// The number of durable readers.
+    readers: u64,
+    /// The unread messages of the slowest durable reader.
+    lag_max: u64,
+    /// The nodes that fetch streams from other nodes. Each copy covers all streams.
+    copying: Vec<Copying>,
+    /// Sentences for the operator.
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "StreamCopy")]
+struct Copying {
+    node_id: u64,
+    done_bytes: u64,
+    total_bytes: u64,
+}
+
+impl Row {
+    fn new(stream: KnownStream, surroundings: &Surroundings) -> Row {
+        let warnings = surroundings.warnings(&stream);
+        let definition = stream.definition;
+        Row {
+            name: definition.name,
+            topics: definition.filters,
+            max_age_seconds: definition.max_age_seconds,
+            max_bytes: definition.max_bytes,
+            when_full: match definition.refuses {
+                true => WhenFull::Refuse,
+                false => WhenFull::DropOldest,
+            },
+            created_at: precise_time(definition.created_at_ms),
+            first_sequence: stream.first,
+            last_sequence: stream.next.saturating_sub(1),
+            messages: stream.next.saturating_sub(stream.first),
+            bytes: stream.bytes,
+            oldest_at: stream.period_ms.map(|(oldest, _)| precise_time(oldest)),
+            newest_at: stream.period_ms.map(|(_, newest)| precise_time(newest)),
+            lost_unread: stream.lost_unread,
+            readers: stream.readers,
+            lag_max: stream.backlog.messages,
+            copying: Vec::new(),
+            warnings,
+        }
+    }
+}
+
+async fn list(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
+    freshen(&api, parameters.consistency()?).await?;
+    let mut streams = api.replicated().streams().all();
+    streams.sort_by(|a, b| a.definition.name.cmp(&b.definition.name));
+    let surroundings = Surroundings::new(&api, &streams);
+    let rows = streams
+        .into_iter()
+        .map(|stream| Row::new(stream, &surroundings));
+    Ok(reply::json(&List {
+        items: rows.collect(),
+    }))
+}
+
+async fn show(
+    State(api): State<Api>,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    freshen(&api, parameters.consistency()?).await?;
+    shown(&api, &name)
+}
+
+fn shown(api: &Api, name: &str) -> Result<Response, ApiError> {
+    let stream = find(api, name)?;
+    let surroundings = Surroundings::new(api, &api.replicated().streams().all());
+    Ok(reply::json(&Row::new(stream, &surroundings)))
+}
+
+async fn add(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(new): JsonBody<NewStream>,
+) -> Result<Response, ApiError> {
+    let action = described(format!("created stream {:?}", new.name), &new);
+    let stream = v1::Stream {
+        name: new.name.clone(),
+        filters: new.topics,
+        max_bytes: new.max_bytes.unwrap_or(DEFAULT_MAX_BYTES),
+        max_age_seconds: new.max_age_seconds.unwrap_or(DEFAULT_MAX_AGE_SECONDS),
+        refuses: new.when_full == Some(WhenFull::Refuse),
+        ..v1::Stream::default()
+    };
+    change::make(&api, caller, &new.name, StreamChange::Add(stream), action).await?;
+    shown(&api, &new.name)
+}
+
+async fn edit(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(name): Segment,
+    JsonBody(settings): JsonBody<Settings>,
+) -> Result<Response, ApiError> {
+    let action = described(format!("changed stream {name:?}"), &settings);
+    let edit = StreamEdit {
+        filters: settings.topics,
+        max_age_seconds: settings.max_age_seconds,
+        max_bytes: settings.max_bytes,
+        refuses: settings.when_full.map(|policy| policy == WhenFull::Refuse),
+    };
+    change::make(&api, caller, &name, StreamChange::Edit(edit), action).await?;
+    shown(&api, &name)
+}
+
+async fn delete(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    refuse_narrowing(&parameters)?;
+    let action = format!("deleted stream {name:?}");
+    change::make(&api, caller, &name, StreamChange::Delete, action).await?;
+    Ok(reply::text("ok"))
+}
+
+async fn empty(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    refuse_narrowing(&parameters)?;
+    let action = format!("emptied stream {name:?}");
+    change::make(&api, caller, &name, StreamChange::Empty, action).await?;
+    Ok(reply::text("ok"))
+}
+
+/// Ignoring one of these parameters would delete more than the caller meant.
+fn refuse_narrowing(parameters: &Parameters) -> Result<(), ApiError> {
+    match NARROWING
+        .into_iter()
+        .find(|name| parameters.text(name).is_some())
+    {
+        None => Ok(()),
+        Some(name) => {
+            let message = format!(
+                "This request deletes all messages of the stream, so it takes no '{name}'."
+            );
+            Err(ApiError::new(Code::InvalidParameter, message))
+        }
+    }
+}

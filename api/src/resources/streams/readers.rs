@@ -1,0 +1,273 @@
+//! `/streams/{name}/readers`: the persistent sessions and the groups whose positions the cluster keeps.
+
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use raftmq_mqtt::topic::validate_share_name;
+use raftmq_store::ReadLimits;
+use raftmq_store::streams::StreamId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
+
+use super::{change, find, freshen, place};
+use crate::api::Api;
+use crate::http::{body::JsonBody, caller::Caller, code::Code, error::ApiError};
+use crate::http::{parameters::Parameters, reply, segment::Segment};
+use crate::openapi::{Operation, Text, query};
+use crate::resources::topics::plain_filter;
+use crate::router::Endpoints;
+use crate::streams::{Backlog, ReaderChoice, ReaderKind, StreamChange};
+use crate::time;
+
+/// One request looks up at most this many times of messages. Each may cost a read of 128 KiB.
+const LOOKUPS_MAX: usize = 256;
+/// The time for all of them.
+const LOOKUP_TIME: Duration = Duration::from_secs(1);
+/// The longest name and filter of a group that an operator adds.
+const TEXT_BYTES_MAX: usize = 65_535;
+
+const SEEKING: &str =
+    "A group that does not exist is added. Messages in flight may be delivered again.";
+const FILTER: &str = "As in the list of readers. A session needs it only if it has several readers; for a group, it is \
+    empty if left out.";
+
+pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
+    let listing = Operation::json::<List>(
+        "get_stream_readers",
+        "Return the readers of a stream, the slowest first",
+    )
+    .query([query::limit("limit")])
+    .consistent()
+    .fails([Code::UnknownStream]);
+    let failures = [
+        Code::UnknownStream,
+        Code::UnknownReader,
+        Code::InvalidStream,
+    ];
+    let seeking = Operation::text(
+        "move_stream_reader",
+        "Move a reader of a stream, or add a group",
+        Text::Ok,
+    )
+    .detail(SEEKING)
+    .body::<Move>()
+    .fails(change::FAILURES)
+    .fails(failures)
+    .fails([Code::InvalidParameter, Code::InvalidTopic]);
+    let forgetting = Operation::text(
+        "forget_stream_reader",
+        "Remove the position of a reader",
+        Text::Ok,
+    )
+    .query([
+        query::one_of("kind", &["session", "group"], "The owner of the position.").required(),
+        query::text("name", "The client identifier, or the name of the group.").required(),
+        query::text("filter", FILTER),
+    ])
+    .fails(change::FAILURES)
+    .fails(failures);
+    endpoints
+        .get("/streams/{name}/readers", list, listing)
+        .put("/streams/{name}/readers", seek, seeking)
+        .delete("/streams/{name}/readers", forget, forgetting)
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "StreamReaderList")]
+struct List {
+    /// All durable readers of the stream.
+    count: u64,
+    items: Vec<Row>,
+    has_more: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "StreamReader")]
+struct Row {
+    kind: ReaderKind,
+    /// The client identifier, or the name of the group.
+    name: String,
+    /// The subscribed filter of a session. For a group, the part behind the stream's name; may be empty.
+    filter: String,
+    /// The lowest sequence number that it has not finished.
+    position: u64,
+    /// The messages from there on, whether they match its filter or not.
+    lag: u64,
+    /// The age of the message at its position. Beyond the 256 slowest readers, it can be too low.
+    lag_seconds: u64,
+    /// The messages that were dropped before it had read them.
+    missed: u64,
+    /// The messages that were handed out and are not acknowledged.
+    in_flight: u64,
+    /// Whether the client, or a member of the group, is connected.
+    connected: bool,
+    /// Whether its unread messages have reached 80 % of the limit for the size or for the age.
+    at_risk: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "StreamReaderMove")]
+struct Move {
+    kind: ReaderKind,
+    /// The client identifier, or the name of the group.
+    name: String,
+    #[schemars(description = FILTER)]
+    filter: Option<String>,
+    /// Its next message: `earliest`, `latest`, a sequence number, an RFC 3339 time, or a time ago such as `-2h`.
+    from: String,
+}
+
+/// Finds the ages of unread messages, with a bounded effort.
+pub(super) struct Ages<'a> {
+    api: &'a Api,
+    lookups_left: usize,
+    deadline: Instant,
+}
+
+impl Ages<'_> {
+    pub(super) fn new(api: &Api) -> Ages<'_> {
+        Ages {
+            api,
+            lookups_left: LOOKUPS_MAX,
+            deadline: Instant::now() + LOOKUP_TIME,
+        }
+    }
+
+    /// The age of the oldest unread message. If that is not read, the age of the last message in its segment.
+    pub(super) async fn seconds(&mut self, stream: StreamId, backlog: Backlog) -> u64 {
+        let Some(mut at_ms) = backlog.oldest_ms else {
+            return 0;
+        };
+        if self.lookups_left > 0 && Instant::now() < self.deadline {
+            self.lookups_left -= 1;
+            let one = ReadLimits {
+                messages: 1,
+                bytes: 0,
+            };
+            let reading = self
+                .api
+                .replicated()
+                .streams()
+                .read(stream, backlog.position, one);
+            if let Ok(Ok(batch)) = timeout_at(self.deadline, reading).await {
+                at_ms = batch.entries.first().map_or(at_ms, |entry| entry.at_ms);
+            }
+        }
+        time::now_ms().saturating_sub(at_ms) / 1_000
+    }
+}
+
+async fn list(
+    State(api): State<Api>,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let limit = parameters.bounded("limit")? as usize;
+    freshen(&api, parameters.consistency()?).await?;
+    let stream = find(&api, &name)?;
+    let readers = api.replicated().streams().slowest_readers(stream.id, limit);
+    let (mut items, mut ages, now_ms) = (Vec::new(), Ages::new(&api), time::now_ms());
+    for reader in readers {
+        items.push(Row {
+            kind: reader.kind,
+            name: reader.name,
+            filter: reader.filter,
+            position: reader.backlog.position,
+            lag: reader.backlog.messages,
+            lag_seconds: ages.seconds(stream.id, reader.backlog).await,
+            missed: reader.missed,
+            in_flight: reader.in_flight,
+            connected: reader.is_connected,
+            at_risk: reader.backlog.is_at_risk(stream.limits(), now_ms),
+        });
+    }
+    let count = stream.readers.max(items.len() as u64);
+    let has_more = count > items.len() as u64;
+    Ok(reply::json(&List {
+        count,
+        items,
+        has_more,
+    }))
+}
+
+async fn seek(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(stream): Segment,
+    JsonBody(Move {
+        kind,
+        name,
+        filter,
+        from,
+    }): JsonBody<Move>,
+) -> Result<Response, ApiError> {
+    let (start, reader) = (place("from", &from)?, ReaderChoice { kind, name, filter });
+    if kind == ReaderKind::Group {
+        check_group(&reader)?;
+    }
+    let action = format!("moved {} of stream {stream:?} to {from}", title(&reader));
+    change::make(
+        &api,
+        caller,
+        &stream,
+        StreamChange::Seek(reader, start),
+        action,
+    )
+    .await?;
+    Ok(reply::text("ok"))
+}
+
+/// Refuses a group that no client could join.
+fn check_group(group: &ReaderChoice) -> Result<(), ApiError> {
+    let invalid = |why: String| {
+        ApiError::new(
+            Code::InvalidTopic,
+            format!("The name of the group is not valid: {why}."),
+        )
+    };
+    validate_share_name(&group.name).map_err(|why| invalid(why.to_string()))?;
+    if group.name.len() > TEXT_BYTES_MAX {
+        return Err(invalid(format!("it has more than {TEXT_BYTES_MAX} bytes")));
+    }
+    let filter = group.filter.as_deref().filter(|filter| !filter.is_empty());
+    filter.map(plain_filter).transpose().map(drop)
+}
+
+async fn forget(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(stream): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let kind = match parameters.required("kind")?.as_str() {
+        "session" => ReaderKind::Session,
+        "group" => ReaderKind::Group,
+        _ => {
+            return Err(ApiError::new(
+                Code::InvalidParameter,
+                "The parameter 'kind' has to be session or group.",
+            ));
+        }
+    };
+    let reader = ReaderChoice {
+        kind,
+        name: parameters.required("name")?,
+        filter: parameters.text("filter"),
+    };
+    let action = format!("removed {} from stream {stream:?}", title(&reader));
+    change::make(&api, caller, &stream, StreamChange::Forget(reader), action).await?;
+    Ok(reply::text("ok"))
+}
+
+/// `group "workers" ("a/#")`.
+fn title(reader: &ReaderChoice) -> String {
+    let (kind, name) = (reader.kind.as_str(), &reader.name);
+    match reader.filter.as_deref() {
+        None | Some("") => format!("{kind} {name:?}"),
+        Some(filter) => format!("{kind} {name:?} ({filter:?})"),
+    }
+}

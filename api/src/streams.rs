@@ -1,0 +1,271 @@
+//! The streams as the handlers read and change them. Every node has all of them.
+
+use futures::future::BoxFuture;
+use raftmq_mqtt::stream_filter::Start;
+use raftmq_proto::v1;
+use raftmq_store::stream_files::DiskSpace;
+use raftmq_store::streams::{Limits, Segment, Stream, StreamId};
+use raftmq_store::{Batch, ReadLimits, StreamReadError};
+
+use crate::node::PublishProperties;
+
+/// A reader is at risk once its unread messages have reached this part of a limit. `deploy/alerts.yml` has it, too.
+const AT_RISK: f64 = 0.8;
+
+/// The handlers' interface to the streams.
+pub trait StreamsView: Send + Sync {
+    /// All streams, in any order.
+    fn all(&self) -> Vec<KnownStream>;
+    /// The stream of this name.
+    fn named(&self, name: &str) -> Option<KnownStream>;
+    /// The `count` durable readers with the lowest positions, the lowest first.
+    fn slowest_readers(&self, stream: StreamId, count: usize) -> Vec<KnownReader>;
+    /// The state of the files.
+    fn storage(&self) -> StreamStorage;
+    /// Completes when the change is committed, and applied here.
+    fn change<'a>(
+        &'a self,
+        name: &'a str,
+        change: StreamChange,
+    ) -> BoxFuture<'a, Result<(), StreamRefusal>>;
+    /// Completes when this node has every message and position that was committed before the call.
+    fn caught_up(&self) -> BoxFuture<'_, ()>;
+    /// The sequence number of a start; at most that of the next message.
+    fn resolve(
+        &self,
+        stream: StreamId,
+        start: Start,
+    ) -> BoxFuture<'_, Result<u64, StreamReadError>>;
+    /// The messages from a sequence number on.
+    fn read(
+        &self,
+        stream: StreamId,
+        from: u64,
+        limits: ReadLimits,
+    ) -> BoxFuture<'_, Result<Batch, StreamReadError>>;
+    /// Completes when this node has the message with this number, or has dropped it.
+    fn wait_for(
+        &self,
+        stream: StreamId,
+        sequence: u64,
+    ) -> BoxFuture<'_, Result<(), StreamReadError>>;
+    /// Decodes the MQTT 5 properties of a stored message.
+    fn properties(&self, encoded: &[u8]) -> PublishProperties;
+}
+
+/// A stream: its definition, and a summary of its state.
+#[derive(Debug, Clone, PartialEq)]
+pub struct KnownStream {
+    /// Differs from that of an earlier stream of the same name.
+    pub id: StreamId,
+    /// Name, filters and limits.
+    pub definition: v1::Stream,
+    /// The number of its oldest message; `next` if it is empty.
+    pub first: u64,
+    /// The number of its next message.
+    pub next: u64,
+    /// Its size on the disk.
+    pub bytes: u64,
+    /// The times of its oldest and its newest message, in Unix milliseconds.
+    pub period_ms: Option<(u64, u64)>,
+    /// The messages that it dropped before a durable reader had read them.
+    pub lost_unread: u64,
+    /// The number of its durable readers.
+    pub readers: u64,
+    /// The unread messages of the slowest one.
+    pub backlog: Backlog,
+    /// Whether it refuses even the smallest message, because it is full.
+    pub is_refusing: bool,
+}
+
+impl KnownStream {
+    /// Summarizes a state.
+    pub fn new(id: StreamId, definition: v1::Stream, state: &Stream) -> KnownStream {
+        let ends = state.segments().front().zip(state.segments().back());
+        KnownStream {
+            id,
+            definition,
+            first: state.first(),
+            next: state.next(),
+            bytes: state.bytes(),
+            period_ms: ends.map(|(oldest, newest)| (oldest.first_ms, newest.last_ms)),
+            lost_unread: state.lost_unread(),
+            readers: state.reader_count() as u64,
+            backlog: Backlog::behind(state, state.lowest_position().unwrap_or(state.next())),
+            is_refusing: state.refuses(0),
+        }
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        Limits::from(&self.definition)
+    }
+}
+
+/// The messages from a reader's position on. A stream drops whole segments, so `bytes` and `oldest_ms` are about the
+/// whole segment of the position.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// The number of the oldest unread message that the stream has, or of its next message.
+    pub position: u64,
+    /// The number of unread messages.
+    pub messages: u64,
+    /// The size of the segments from that of the position on.
+    pub bytes: u64,
+    /// The time of the last message in the segment of the position. `None`: nothing is unread.
+    pub oldest_ms: Option<u64>,
+}
+
+impl Backlog {
+    /// The backlog of a reader at `position`.
+    pub fn behind(state: &Stream, position: u64) -> Backlog {
+        let (segments, position) = (state.segments(), position.max(state.first()));
+        let read = segments.partition_point(|segment| segment.end() <= position);
+        Backlog {
+            position,
+            messages: state.next().saturating_sub(position),
+            bytes: segments.range(read..).map(|segment| segment.bytes).sum(),
+            oldest_ms: segments.get(read).map(|segment: &Segment| segment.last_ms),
+        }
+    }
+
+    /// How much of the nearer limit the backlog has used. At 1, the stream drops unread messages or refuses new ones.
+    pub(crate) fn fill(&self, limits: Limits, now_ms: u64) -> f64 {
+        let of_age = match (self.oldest_ms, limits.max_age_ms) {
+            (None, _) | (_, 0) => 0.0,
+            (Some(at_ms), max_ms) => now_ms.saturating_sub(at_ms) as f64 / max_ms as f64,
+        };
+        of_age.max(self.bytes as f64 / limits.max_bytes.max(1) as f64)
+    }
+
+    pub(crate) fn is_at_risk(&self, limits: Limits, now_ms: u64) -> bool {
+        self.fill(limits, now_ms) >= AT_RISK
+    }
+}
+
+/// The owner of a durable position.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum ReaderKind {
+    /// A persistent session.
+    Session,
+    /// A share group.
+    Group,
+}
+
+impl ReaderKind {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            ReaderKind::Session => "session",
+            ReaderKind::Group => "group",
+        }
+    }
+}
+
+/// A durable reader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KnownReader {
+    /// Its owner.
+    pub kind: ReaderKind,
+    /// The client identifier, or the share name.
+    pub name: String,
+    /// The whole subscribed filter of a session. For a group, the part behind the stream's name; may be empty.
+    pub filter: String,
+    /// Its unread messages.
+    pub backlog: Backlog,
+    /// The messages that were dropped before it had read them.
+    pub missed: u64,
+    /// The messages that were handed out and are not acknowledged.
+    pub in_flight: u64,
+    /// Whether the client, or a member of the group, is connected.
+    pub is_connected: bool,
+}
+
+/// A reader, as an operator names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReaderChoice {
+    /// Its owner.
+    pub kind: ReaderKind,
+    /// The client identifier, or the share name.
+    pub name: String,
+    /// As in [`KnownReader`]. `None`: the only reader of the session, or the group's reader without a filter.
+    pub filter: Option<String>,
+}
+
+/// The files of the streams on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamStorage {
+    /// The disk of the data directory.
+    pub disk: DiskSpace,
+    /// Whether messages for streams are refused, because the disks are nearly full.
+    pub lacks_space: bool,
+}
+
+/// The fields of a definition that a request gives.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StreamEdit {
+    /// Replaces all topic filters.
+    pub filters: Option<Vec<String>>,
+    /// 0: no limit.
+    pub max_age_seconds: Option<u64>,
+    /// The size on each disk.
+    pub max_bytes: Option<u64>,
+    /// Whether a full stream refuses publishers.
+    pub refuses: Option<bool>,
+}
+
+impl StreamEdit {
+    /// Replaces the given fields.
+    pub fn apply_to(self, stream: &mut v1::Stream) {
+        if let Some(filters) = self.filters {
+            stream.filters = filters;
+        }
+        stream.max_age_seconds = self.max_age_seconds.unwrap_or(stream.max_age_seconds);
+        stream.max_bytes = self.max_bytes.unwrap_or(stream.max_bytes);
+        stream.refuses = self.refuses.unwrap_or(stream.refuses);
+    }
+}
+
+/// An operator's change of one stream.
+#[derive(Debug, Clone, PartialEq)]
+pub enum StreamChange {
+    /// Adds the stream.
+    Add(v1::Stream),
+    /// Changes its filters or limits.
+    Edit(StreamEdit),
+    /// Drops its messages.
+    Empty,
+    /// Removes it.
+    Delete,
+    /// Moves a reader. Creates a group that does not exist.
+    Seek(ReaderChoice, Start),
+    /// Removes a reader.
+    Forget(ReaderChoice),
+}
+
+/// Why a change failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StreamFault {
+    /// The request breaks a rule.
+    Invalid,
+    /// The name is taken.
+    Exists,
+    /// There is no such stream.
+    NoStream,
+    /// There is no such reader.
+    NoReader,
+    /// A limit is reached, or a member is too old.
+    Refused,
+    /// The cluster did not confirm the change, which may have taken effect.
+    Unconfirmed,
+}
+
+/// A failed change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamRefusal {
+    /// The kind of failure.
+    pub fault: StreamFault,
+    /// The reason, for the operator.
+    pub why: String,
+}

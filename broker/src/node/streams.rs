@@ -1,0 +1,312 @@
+//! The streams of this node, as the HTTP API reads and changes them.
+
+use super::retained;
+use futures::future::BoxFuture;
+use raftmq_api::{
+    node::PublishProperties,
+    streams::{
+        Backlog, KnownReader, KnownStream, ReaderChoice, ReaderKind, StreamChange, StreamFault,
+        StreamRefusal, StreamStorage, StreamsView,
+    },
+};
+use raftmq_engine::{Engine, streams::StreamError};
+use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
+use raftmq_proto::v1;
+use raftmq_store::{
+    Batch, ReadLimits, StreamReadError,
+    queues::{Queues, SessionId},
+    streams::{Reader, ReaderKey, Stream, StreamId},
+    table::{Direction, Table},
+};
+use raftmq_telemetry::clock::wall_clock_ms;
+use std::{sync::Arc, time::Duration};
+
+/// A list of readers ends once its names and filters have this size.
+const READER_TEXT_BYTES_MAX: usize = 4 << 20;
+/// How long a change of a reader waits for this node's copy of the queues.
+const CATCH_UP_TIME: Duration = Duration::from_secs(10);
+/// Readers described per lock, so that neither log waits for long.
+const PIECE_READERS: usize = 256;
+
+/// Reads the store of this node.
+pub(super) struct NodeStreams(pub Arc<Engine>);
+
+impl NodeStreams {
+    fn known(&self, (id, definition): (StreamId, v1::Stream)) -> KnownStream {
+        // The record of a definition follows its command.
+        let (queues, empty) = (self.0.store.queues().read(), Stream::default());
+        KnownStream::new(id, definition, queues.stream(id).unwrap_or(&empty))
+    }
+
+    async fn make(&self, name: &str, change: StreamChange) -> Result<(), StreamError> {
+        let streams = self.0.streams();
+        match change {
+            StreamChange::Add(stream) => streams.add(stream).await.map(drop),
+            StreamChange::Edit(edit) => streams
+                .change(name, |stream| edit.apply_to(stream))
+                .await
+                .map(drop),
+            StreamChange::Empty => streams.empty(name).await,
+            StreamChange::Delete => streams.delete(name).await,
+            StreamChange::Seek(choice, start) => {
+                let stream = self.current(name).await?;
+                let (session, filter) = self.chosen(stream, &choice)?;
+                let next = self.resolve(stream, start).await;
+                let next = next.map_err(|error| StreamError::Full(error.to_string()))?;
+                streams
+                    .seek(name, key(&choice, session, &filter), next)
+                    .await
+            }
+            StreamChange::Forget(choice) => {
+                let (session, filter) = self.chosen(self.current(name).await?, &choice)?;
+                streams.forget(name, key(&choice, session, &filter)).await
+            }
+        }
+    }
+
+    /// The stream of this name, once this node has all that was committed before the call.
+    async fn current(&self, name: &str) -> Result<StreamId, StreamError> {
+        let store = &self.0.store;
+        store.read_barrier().await?;
+        let caught_up = tokio::time::timeout(CATCH_UP_TIME, store.queues().caught_up()).await;
+        caught_up
+            .map_err(|_| StreamError::Unavailable("this node has not caught up".to_owned()))?;
+        let found = store.table().read().stream(name).map(|(id, _)| id);
+        found.ok_or_else(|| StreamError::NoStream(name.to_owned()))
+    }
+
+    /// The session, if the reader has one, and the filter. Only a group need not exist.
+    fn chosen(
+        &self,
+        stream: StreamId,
+        choice: &ReaderChoice,
+    ) -> Result<(Option<SessionId>, String), StreamError> {
+        if choice.kind == ReaderKind::Group {
+            return Ok((None, choice.filter.clone().unwrap_or_default()));
+        }
+        let session = self
+            .0
+            .store
+            .table()
+            .read()
+            .session(&choice.name)
+            .map(|it| it.id);
+        let session = session.ok_or(StreamError::NoReader)?;
+        let queues = self.0.store.queues().read();
+        let readers = queues
+            .stream(stream)
+            .into_iter()
+            .flat_map(|it| it.readers_of(session));
+        let mut filters = readers.map(|(key, _)| filter_of(key)).filter(|filter| {
+            choice
+                .filter
+                .as_deref()
+                .is_none_or(|wanted| wanted == *filter)
+        });
+        match (filters.next(), filters.next()) {
+            (None, _) => Err(StreamError::NoReader),
+            (Some(filter), None) => Ok((Some(session), filter.to_owned())),
+            _ => Err(StreamError::Invalid(
+                "the session has several readers, so name the filter".to_owned(),
+            )),
+        }
+    }
+}
+
+fn key<'a>(choice: &'a ReaderChoice, session: Option<SessionId>, filter: &'a str) -> ReaderKey<'a> {
+    match session {
+        Some(session) => ReaderKey::Session { session, filter },
+        None => ReaderKey::Group {
+            name: &choice.name,
+            filter,
+        },
+    }
+}
+
+fn filter_of(key: ReaderKey<'_>) -> &str {
+    let (ReaderKey::Session { filter, .. } | ReaderKey::Group { filter, .. }) = key;
+    filter
+}
+
+/// The filters that connected clients have for a stream, each with its part behind the stream's name.
+fn subscribed_filters(table: &Table, stream: StreamId) -> Vec<(Arc<str>, String)> {
+    let Some(name) = table.stream_by_id(stream).map(|it| it.name.as_str()) else {
+        return Vec::new();
+    };
+    let prefix = format!("{PREFIX}{name}");
+    let routes = table.routes_from(Direction::Ascending, Some((&prefix, 0.into())));
+    let filters = routes
+        .map(|(filter, _)| filter)
+        .take_while(|filter| filter.starts_with(&prefix));
+    let of_stream = filters.filter_map(|whole| {
+        let parts = StreamFilter::parse(whole)?
+            .ok()
+            .filter(|parts| parts.name == name)?;
+        Some((whole.clone(), parts.filter.unwrap_or_default().to_owned()))
+    });
+    of_stream.collect()
+}
+
+/// `None`: the session has ended meanwhile.
+fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownReader> {
+    let (kind, name, is_connected, in_flight) = match reader.key() {
+        ReaderKey::Session { session, .. } => {
+            let queue = queues.queue(session)?;
+            let in_flight = queue.counts().in_flight.into();
+            (
+                ReaderKind::Session,
+                queue.client_id().to_string(),
+                queue.is_connected(),
+                in_flight,
+            )
+        }
+        ReaderKey::Group { name, .. } => {
+            let leased = reader.leases().map(|lease| lease.last - lease.first + 1);
+            (ReaderKind::Group, name.to_owned(), false, leased.sum())
+        }
+    };
+    Some(KnownReader {
+        kind,
+        name,
+        filter: filter_of(reader.key()).to_owned(),
+        backlog: Backlog::behind(state, reader.position()),
+        missed: reader.missed_in(state),
+        in_flight,
+        is_connected,
+    })
+}
+
+impl StreamsView for NodeStreams {
+    fn all(&self) -> Vec<KnownStream> {
+        let table = self.0.store.table().read();
+        let defined: Vec<_> = table.streams().map(|(id, it)| (id, it.clone())).collect();
+        drop(table);
+        defined.into_iter().map(|it| self.known(it)).collect()
+    }
+
+    fn named(&self, name: &str) -> Option<KnownStream> {
+        let defined = self
+            .0
+            .store
+            .table()
+            .read()
+            .stream(name)
+            .map(|(id, it)| (id, it.clone()));
+        Some(self.known(defined?))
+    }
+
+    fn slowest_readers(&self, stream: StreamId, count: usize) -> Vec<KnownReader> {
+        // The copy shares its readers with the state, and is searched without the lock.
+        let state = self
+            .0
+            .store
+            .queues()
+            .read()
+            .stream(stream)
+            .cloned()
+            .unwrap_or_default();
+        let mut readers: Vec<_> = state
+            .readers()
+            .map(|(key, reader)| (reader.position(), key, reader))
+            .collect();
+        if count < readers.len() {
+            readers.select_nth_unstable_by_key(count, |(position, key, _)| (*position, *key));
+            readers.truncate(count);
+        }
+        readers.sort_unstable_by_key(|(position, key, _)| (*position, *key));
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for piece in readers.chunks(PIECE_READERS) {
+            let queues = self.0.store.queues().read();
+            let known = piece
+                .iter()
+                .filter_map(|(.., reader)| described(&queues, &state, reader));
+            found.extend(known.take_while(|reader| {
+                bytes += reader.name.len() + reader.filter.len();
+                bytes <= READER_TEXT_BYTES_MAX
+            }));
+        }
+        if found.iter().any(|reader| reader.kind == ReaderKind::Group) {
+            let table = self.0.store.table().read();
+            let subscribed = subscribed_filters(&table, stream);
+            for group in found
+                .iter_mut()
+                .filter(|reader| reader.kind == ReaderKind::Group)
+            {
+                let mut filters = subscribed.iter().filter(|(_, part)| *part == group.filter);
+                group.is_connected =
+                    filters.any(|(whole, _)| table.share_candidates(whole, &group.name) > 0);
+            }
+        }
+        found
+    }
+
+    fn storage(&self) -> StreamStorage {
+        let log = self.0.store.queues();
+        StreamStorage {
+            disk: log.streams().disk_space(),
+            lacks_space: log.lacks_disk_space_for_streams(),
+        }
+    }
+
+    fn change<'a>(
+        &'a self,
+        name: &'a str,
+        change: StreamChange,
+    ) -> BoxFuture<'a, Result<(), StreamRefusal>> {
+        Box::pin(async move { self.make(name, change).await.map_err(refusal) })
+    }
+
+    fn caught_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.0.store.queues().caught_up())
+    }
+
+    fn resolve(
+        &self,
+        stream: StreamId,
+        start: Start,
+    ) -> BoxFuture<'_, Result<u64, StreamReadError>> {
+        Box::pin(
+            self.0
+                .store
+                .queues()
+                .streams()
+                .resolve(stream, start, wall_clock_ms()),
+        )
+    }
+
+    fn read(
+        &self,
+        stream: StreamId,
+        from: u64,
+        limits: ReadLimits,
+    ) -> BoxFuture<'_, Result<Batch, StreamReadError>> {
+        Box::pin(self.0.store.queues().streams().read(stream, from, limits))
+    }
+
+    fn wait_for(
+        &self,
+        stream: StreamId,
+        sequence: u64,
+    ) -> BoxFuture<'_, Result<(), StreamReadError>> {
+        Box::pin(self.0.store.queues().streams().wait_for(stream, sequence))
+    }
+
+    fn properties(&self, encoded: &[u8]) -> PublishProperties {
+        retained::properties(encoded)
+    }
+}
+
+fn refusal(error: StreamError) -> StreamRefusal {
+    let fault = match error {
+        StreamError::Invalid(_) => StreamFault::Invalid,
+        StreamError::Exists(_) => StreamFault::Exists,
+        StreamError::NoStream(_) => StreamFault::NoStream,
+        StreamError::NoReader => StreamFault::NoReader,
+        StreamError::Full(_) | StreamError::NotUpgraded(_) => StreamFault::Refused,
+        StreamError::Unavailable(_) => StreamFault::Unconfirmed,
+    };
+    StreamRefusal {
+        fault,
+        why: error.to_string(),
+    }
+}
