@@ -96,6 +96,12 @@ impl QueueLog {
         self.waiting_bytes() > self.waiting_bytes_max
     }
 
+    /// Whether QoS 0 messages must stay out of the log. Their publishers never pause, so they would otherwise keep it
+    /// [congested](QueueLog::is_congested) for all others.
+    pub fn is_half_congested(&self) -> bool {
+        self.waiting_bytes() > self.waiting_bytes_max / 2
+    }
+
     /// The bytes of this node's proposals that are not applied yet.
     pub fn waiting_bytes(&self) -> u64 {
         self.replica.proposals.waiting_bytes()

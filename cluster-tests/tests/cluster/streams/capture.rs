@@ -205,6 +205,31 @@ async fn the_acknowledgement_waits_for_a_majority_also_with_sessions_in_memory()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn qos_0_for_a_congested_log_is_dropped_and_counted_but_reaches_subscribers() {
+    const COUNT: u64 = 24;
+    let cluster = Setup::nodes(3)
+        .linked()
+        .set("RAFTMQ_CLUSTER_LEASE", "10s")
+        .start()
+        .await;
+    add_stream(&cluster, "s", "a").await;
+    let node = cluster.roles().await.followers[0];
+    let mut client = cluster.connect(node, "publisher").open().await;
+    client.subscribed("a", 0).await;
+    cluster.set_links_of(node, LinkState::BlackHole);
+    for _ in 0..COUNT {
+        assert_eq!(client.publish("a", 0, vec![0; 500_000]).await, Ok(0));
+        client.next_message(SOON).await;
+    }
+    cluster.heal();
+    assert_eq!(client.publish("a", 1, "last").await, Ok(0));
+    let dropped = cluster
+        .reported_loss("messages.dropped.not_stored", "publisher")
+        .await;
+    wait_for_last(&cluster, node, "s", COUNT + 1 - dropped).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn qos_2_that_a_persistent_publisher_repeats_after_the_death_of_its_node_is_captured_once() {
     const PUBREC: u8 = 5;
     let mut cluster = Cluster::start(3).await;

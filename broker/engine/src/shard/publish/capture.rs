@@ -65,7 +65,7 @@ impl Publishing<'_> {
             return;
         }
         let client = reply_to.client();
-        let closed = match self.engine.store.queues().is_congested() {
+        let closed = match self.engine.store.queues().is_half_congested() {
             true => captors.ids.clone(),
             false => self.closed_streams(publication, captors, client),
         };
