@@ -1,8 +1,10 @@
 //! Streams: history on disk, readable from any point. The aids here use the same HTTP routes as `raftmq ctl stream`.
 
+mod backup;
 mod capture;
 mod ctl;
 mod files;
+mod message_storage;
 mod reading;
 mod workers;
 
