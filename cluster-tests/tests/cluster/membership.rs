@@ -1,6 +1,6 @@
 //! Nodes start, stop, drain, join and leave.
 
-mod changes;
+pub(crate) mod changes;
 mod drain;
 mod graceful_stop;
 mod replacement_log;

@@ -3,6 +3,7 @@
 mod backup;
 mod capture;
 mod ctl;
+mod durability;
 mod files;
 mod message_storage;
 mod reading;

@@ -17,6 +17,7 @@ mod recovery;
 mod restart;
 mod rollback;
 mod snapshots;
+mod stream_copy;
 mod versions;
 
 mod timed {

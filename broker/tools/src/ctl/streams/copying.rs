@@ -48,7 +48,7 @@ pub async fn with_copy_progress<T>(
             changed = &mut change => {
                 let changed = changed?;
                 if let Some(copy) = progress(server, node).await {
-                    note(&format!("{copy} 'raftmq ctl stream list' shows the progress."));
+                    note(&format!("{copy} 'raftmq ctl stream list' shows the progress. Replace no other disk before the copy has ended."));
                 }
                 return Ok(changed);
             }
