@@ -80,6 +80,11 @@ impl Role {
         matches!(self.work, Work::Stream(_) | Work::StreamJob)
     }
 
+    /// Whether the cluster keeps the client's position in the stream.
+    pub fn is_durable_reader(&self) -> bool {
+        self.reads_stream() && (self.session == Session::Persistent || self.work == Work::StreamJob)
+    }
+
     pub fn user(&self) -> Option<usize> {
         match self.work {
             Work::ReadAs(user) => user,

@@ -111,7 +111,7 @@ pub struct Stored {
 pub struct Trim {
     pub first: u64,
     pub bytes: u64,
-    pub unix_ms: u64,
+    pub at_ms: u64,
 }
 
 /// All that any node has shown of the stream.
@@ -134,7 +134,13 @@ impl StreamHistory {
     }
 
     pub fn first(&self) -> u64 {
-        self.trims.last().map_or(1, |trim| trim.first)
+        self.first_at(u64::MAX)
+    }
+
+    /// No node had dropped this number at this time.
+    pub fn first_at(&self, time_ms: u64) -> u64 {
+        let latest = self.trims.iter().rfind(|trim| trim.at_ms <= time_ms);
+        latest.map_or(1, |trim| trim.first)
     }
 
     pub fn next(&self) -> u64 {

@@ -46,9 +46,9 @@ pub fn now_ms() -> u64 {
     NOW_MS.load(Ordering::Relaxed)
 }
 
-/// The true wall time.
-pub fn unix_ms() -> u64 {
-    START.as_millis() as u64 + now_ms()
+/// The true wall time at a time of the run.
+pub fn unix_ms_at(time_ms: u64) -> u64 {
+    START.as_millis() as u64 + time_ms
 }
 
 pub fn tick() {

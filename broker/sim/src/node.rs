@@ -101,6 +101,8 @@ impl Setup {
             segment_bytes: self.segment_bytes,
             batch_bytes: self.batch_bytes,
             packet_ids: self.packet_ids,
+            // From 256 KiB a second, so that faults meet a copy of the streams.
+            copy_bytes_per_second: 256 * self.batch_bytes as u64,
             ..usual
         }
     }

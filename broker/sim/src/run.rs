@@ -274,6 +274,7 @@ impl Run {
                 faults.step(&mut self.cluster);
             }
             self.cluster.step();
+            self.stream_watch.look(&mut self.cluster);
             if let Some(administrator) = &mut self.administrator {
                 administrator.step(&mut self.cluster, self.fleet.is_calm);
             }
@@ -288,7 +289,6 @@ impl Run {
             }
             if now_ms().is_multiple_of(LOOK_INTERVAL_MS) {
                 self.retained.look(&mut self.cluster);
-                self.stream_watch.look(&mut self.cluster);
             }
         }
         self.cluster

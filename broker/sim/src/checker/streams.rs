@@ -9,7 +9,7 @@ use super::Checker;
 use crate::{
     fleet::{Session, Topics, Work},
     history::{ClientIndex, Delivery, Item, Place, Start, StreamHistory},
-    machine::SKEW_MS_MAX,
+    machine::{SKEW_MS_MAX, unix_ms_at},
 };
 use rumqttc::v5::mqttbytes::QoS;
 use std::{
@@ -19,6 +19,9 @@ use std::{
 
 /// Above the size of the largest message in a segment.
 const ENTRY_BYTES_MAX: u64 = 7000;
+
+/// A delivery with its time.
+type Arrival = (Place, u64);
 
 pub(super) fn check(checker: &mut Checker<'_>) {
     let (history, roles) = (checker.history, checker.roles);
@@ -154,7 +157,9 @@ impl StreamChecker<'_, '_> {
             let was_full = trim.bytes + (max_bytes / 16).max(ENTRY_BYTES_MAX) > max_bytes;
             let newest = self.stream.messages.range(..trim.first).next_back();
             let was_old = age_ms > 0
-                && newest.is_none_or(|(_, it)| it.unix_ms + age_ms <= trim.unix_ms + SKEW_MS_MAX);
+                && newest.is_none_or(|(_, it)| {
+                    it.unix_ms + age_ms <= unix_ms_at(trim.at_ms) + SKEW_MS_MAX
+                });
             // Exception: a full disk trims.
             if !was_full && !was_old && !self.checker.history.has_lacked_space {
                 self.report(format!("no limit explains {trim:?}"));
@@ -167,48 +172,69 @@ impl StreamChecker<'_, '_> {
             || matches!(item, Item::Message(..))
     }
 
+    /// Exceptions: a message expires. One of QoS 0 is delivered with QoS 0, so it can end with a connection of a durable
+    /// reader.
+    fn may_lose(&self, reader: ClientIndex, item: Item) -> bool {
+        let (Item::Message(from, _) | Item::Will(from, _)) = item;
+        let roles = self.checker.roles;
+        (roles[from].work == Work::Expire && matches!(item, Item::Message(..)))
+            || (roles[from].qos == QoS::AtMostOnce && roles[reader].is_durable_reader())
+    }
+
     /// The numbers of the messages that this reader may not skip.
     fn owed(&self, reader: ClientIndex, numbers: Range<u64>) -> Vec<u64> {
-        let roles = self.checker.roles;
-        // Exception: a message expires.
-        let expires =
-            |item| matches!(item, Item::Message(from, _) if roles[from].work == Work::Expire);
         let items = self
             .items
             .range(numbers.start..numbers.end.max(numbers.start));
-        let owed = items.filter(|(_, item)| self.matches(reader, **item) && !expires(**item));
+        let owed =
+            items.filter(|(_, it)| self.matches(reader, **it) && !self.may_lose(reader, **it));
         owed.map(|(sequence, _)| *sequence).collect()
     }
 
     /// The number from which a reader must get each message, or be told of the gap.
     fn due_from(&self, start: Start, subscribed_at_ms: u64) -> u64 {
-        let first = match start {
-            Start::Sequence(sequence) => return sequence,
-            Start::Earliest => return self.stream.first(),
+        let first = self.stream.first_at(subscribed_at_ms);
+        match start {
+            Start::Sequence(sequence) => sequence,
+            Start::Earliest => first,
             Start::UnixMs(at_ms) => {
-                let mut kept = self.stream.messages.range(self.stream.first()..);
-                kept.find(|(_, it)| it.unix_ms >= at_ms).map(|(at, _)| *at)
+                let mut kept = self.stream.messages.range(first..);
+                let found = kept.find(|(_, it)| it.unix_ms >= at_ms);
+                found.map_or(u64::MAX, |(sequence, _)| *sequence)
             }
-            Start::Latest => self.items.iter().find_map(|(at, item)| match *item {
-                Item::Message(from, number) => {
-                    (self.checker.sent(from, number).at_ms > subscribed_at_ms).then_some(*at)
-                }
-                Item::Will(..) => None,
-            }),
-        };
-        first.unwrap_or(u64::MAX)
+            Start::Latest => self.stream.next_before(subscribed_at_ms + 1),
+        }
+    }
+
+    /// The same for the members of a group, or for one persistent session.
+    fn durable_from(&self, readers: &[ClientIndex]) -> u64 {
+        let connections = readers
+            .iter()
+            .flat_map(|it| &self.checker.record(*it).connections);
+        let since_ms = connections.filter_map(|it| it.subscribed_at_ms).min();
+        self.stream.first_at(since_ms.unwrap_or(u64::MAX))
     }
 
     /// The numbers ascend from `next`, and each skipped message is dropped and told. Returns the next number.
-    fn series(&mut self, reader: ClientIndex, mut next: u64, places: &[Place]) -> u64 {
-        for &Place { sequence, gap } in places {
-            let skipped = self.owed(reader, next..sequence);
-            let is_kept = skipped.last().is_some_and(|it| *it >= self.stream.first());
+    fn series(&mut self, reader: ClientIndex, mut next: u64, arrivals: &[Arrival]) -> u64 {
+        for &(Place { sequence, gap }, at_ms) in arrivals {
+            let (skipped, first) = (
+                self.owed(reader, next..sequence),
+                self.stream.first_at(at_ms),
+            );
+            // Exception: the notice of a gap is lost with the delivery that carries it.
+            let is_lost = |number: &u64| {
+                let item = self.items.get(number);
+                item.is_none_or(|item| self.may_lose(reader, *item))
+            };
+            let carrier = (next..sequence).rev().find(is_lost);
+            let carrier = carrier.filter(|_| self.checker.roles[reader].is_durable_reader());
+            let untold = skipped.iter().filter(|it| Some(**it) > carrier).count() as u64;
             if sequence < next {
                 self.report_of(reader, format!("has {sequence} where {next} is next"));
-            } else if skipped.len() as u64 > gap || is_kept {
+            } else if untold > gap || skipped.last() >= Some(&first) {
                 self.report_of(reader, format!("skips {skipped:?} with a gap of {gap}"));
-            } else if gap > sequence - next {
+            } else if gap > sequence.min(first).saturating_sub(next) {
                 self.report_of(
                     reader,
                     format!("is told a gap of {gap} in {next}..{sequence}"),
@@ -239,12 +265,12 @@ impl StreamChecker<'_, '_> {
                 .deliveries
                 .iter()
                 .filter(|it| it.connection == number);
-            let places: Vec<_> = deliveries.filter_map(|it| it.place).collect();
+            let arrivals = Vec::from_iter(deliveries.filter_map(|it| Some((it.place?, it.at_ms))));
             let from = match start {
                 Start::Sequence(sequence) => sequence,
-                _ => self.due_from(start, since_ms).min(begin_of(&places)),
+                _ => self.due_from(start, since_ms).min(begin_of(&arrivals)),
             };
-            let next = self.series(reader, from, &places);
+            let next = self.series(reader, from, &arrivals);
             if !connection.has_ended && !connection.is_unsubscribing {
                 self.end(reader, next);
             }
@@ -253,23 +279,25 @@ impl StreamChecker<'_, '_> {
 
     /// All connections together read one series.
     fn persistent(&mut self, reader: ClientIndex) {
-        let (mut seen, mut places) = (BTreeMap::new(), Vec::new());
+        let (mut seen, mut arrivals) = (BTreeMap::new(), Vec::new());
         for delivery in &self.checker.record(reader).deliveries {
             let Some(place) = delivery.place else {
                 continue;
             };
             match seen.insert(place.sequence, delivery.connection) {
-                None => places.push(place),
+                None => arrivals.push((place, delivery.at_ms)),
                 // Exception: a later connection can get a QoS 1 message again.
                 Some(earlier)
                     if earlier < delivery.connection && delivery.qos == QoS::AtLeastOnce => {}
                 Some(_) => self.report_of(reader, format!("has {} twice", place.sequence)),
             }
         }
-        let from = self.stream.first().min(begin_of(&places));
-        let next = self.series(reader, from, &places);
+        let from = self.durable_from(&[reader]).min(begin_of(&arrivals));
+        let next = self.series(reader, from, &arrivals);
         self.end(reader, next);
-        if self.stream.definition.refuses && places.iter().any(|place| place.gap > 0) {
+        // Exception: the stream can drop messages while the reader's subscription is under way.
+        if self.stream.definition.refuses && arrivals.iter().skip(1).any(|(place, _)| place.gap > 0)
+        {
             self.report_of(reader, "has a gap in a stream that refuses".to_owned());
         }
     }
@@ -286,8 +314,7 @@ impl StreamChecker<'_, '_> {
             .filter_map(|it| Some(it.place?.sequence))
             .collect();
         let first = self.stream.first();
-        let from = received.first().map_or(first, |lowest| first.min(*lowest));
-        let mut lacking = self.owed(member, from..u64::MAX);
+        let mut lacking = self.owed(member, self.durable_from(members)..u64::MAX);
         lacking.retain(|sequence| !received.contains(sequence));
         let missed = match self.stream.definition.refuses {
             true => 0,
@@ -302,8 +329,8 @@ impl StreamChecker<'_, '_> {
 }
 
 /// The number at which the first delivery says that the reader began.
-fn begin_of(places: &[Place]) -> u64 {
-    places
+fn begin_of(arrivals: &[Arrival]) -> u64 {
+    arrivals
         .first()
-        .map_or(u64::MAX, |it| it.sequence.saturating_sub(it.gap))
+        .map_or(u64::MAX, |(it, _)| it.sequence.saturating_sub(it.gap))
 }

@@ -4,7 +4,7 @@ use super::{Client, Link};
 use crate::{
     fleet::{Session, Topics, Work},
     history::{History, Place, Start},
-    machine::unix_ms,
+    machine::{now_ms, unix_ms_at},
     streams::NAME,
 };
 use rand::RngExt;
@@ -17,17 +17,15 @@ impl Client {
         link: &Link,
         history: &mut History,
     ) -> (String, Option<SubscribeProperties>) {
-        let is_durable =
-            self.role.session == Session::Persistent || self.role.work == Work::StreamJob;
         let last = history
             .of(self.index)
             .deliveries
             .last()
             .and_then(|it| it.place);
         let start = match (self.dice.random_range(0..8), last) {
-            _ if is_durable => Start::Earliest,
+            _ if self.role.is_durable_reader() => Start::Earliest,
             (0, _) => Start::Latest,
-            (1, _) => Start::UnixMs(unix_ms() - self.dice.random_range(0..3000)),
+            (1, _) => Start::UnixMs(unix_ms_at(now_ms()) - self.dice.random_range(0..3000)),
             (2, _) | (_, None) => Start::Earliest,
             (_, Some(last)) => Start::Sequence(last.sequence + 1),
         };

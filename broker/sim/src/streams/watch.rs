@@ -3,7 +3,7 @@
 use crate::{
     cluster::Cluster,
     history::{History, Item, Stored, StreamHistory, Trim},
-    machine::{now_ms, unix_ms},
+    machine::now_ms,
     run::{RECOVERY_MS, Run, Stuck},
 };
 use raftmq_engine::{Engine, streams::StreamMessage};
@@ -40,6 +40,7 @@ struct Cursor {
 }
 
 impl StreamWatch {
+    /// Follows each step of the nodes, so that no client knows more than the history.
     pub fn look(&mut self, cluster: &mut Cluster) {
         let created = cluster.history.stream.as_ref().and_then(|it| it.created);
         let Some((stream, _)) = created else {
@@ -98,7 +99,7 @@ impl Cursor {
             let trim = Trim {
                 first: state.first(),
                 bytes: state.bytes(),
-                unix_ms: unix_ms(),
+                at_ms: now_ms(),
             };
             Some((trim, state.next(), missed.sum::<u64>()))
         };

@@ -6,6 +6,7 @@ use crate::{
     history::{
         Connection, Delivery, History, Item, Place, Sent, Start, Stored, StreamHistory, Trim,
     },
+    machine::unix_ms_at,
 };
 use raftmq_proto::v1;
 use raftmq_store::streams::StreamId;
@@ -67,7 +68,7 @@ fn sound() -> History {
         });
         let stored = Stored {
             item,
-            unix_ms: at_ms,
+            unix_ms: unix_ms_at(at_ms),
             checksum: 0,
         };
         stream(&mut history).messages.insert(sequence, stored);
@@ -94,7 +95,7 @@ fn trim(history: &mut History, first: u64, bytes: u64) {
     stream(history).trims.push(Trim {
         first,
         bytes,
-        unix_ms: 100,
+        at_ms: 25,
     });
 }
 
