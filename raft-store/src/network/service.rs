@@ -26,6 +26,7 @@ use crate::raft::abdication::Served;
 use crate::raft::groups::Groups;
 use crate::raft::leader::LeaderSeen;
 use crate::raft::read_index::Scope;
+use crate::raft::silence::Silence;
 use crate::raft::types::{LogEntry, LogId, Raft, TABLE_GROUP, TypeConfig, Vote};
 use crate::raft::wire::{Incomplete, ToRaft, ToWire};
 use crate::rollback::contradiction;
@@ -55,6 +56,9 @@ pub(crate) struct ServiceParts {
     pub(crate) settled: Arc<Settled>,
     pub(crate) queue_health: Arc<Health>,
     pub(crate) stream_copy: Arc<StreamCopy>,
+    pub(crate) queue_silence: Silence,
+    /// How long a candidate waits for a vote.
+    pub(crate) vote_timeout: Duration,
     pub(crate) groups: Groups,
     pub(crate) failure: Failure,
     pub(crate) members: Arc<Members>,
@@ -314,7 +318,12 @@ impl ServiceParts {
 
     async fn probe(&self, request: proto::ProbeRequest) -> Result<proto::ProbeReply, Status> {
         self.working()?;
-        let group = self.groups.of(&self.admission.raft(request.header)?)?;
+        let header = self.admission.raft(request.header)?;
+        let group = self.groups.of(&header)?;
+        // A candidate counts on the vote of each node that answers, and would depose the interim leader in vain.
+        if header.group_id != TABLE_GROUP && self.queue_silence.measure() > self.vote_timeout {
+            return Err(Status::unavailable("this node waits for its disk"));
+        }
         // Has no effect unless this node leads.
         let sent = group.leader.raft.trigger().heartbeat().await;
         sent.map_err(|error| unavailable(&error))?;

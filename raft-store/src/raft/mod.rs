@@ -8,6 +8,7 @@
 //! | `election`, `heartbeats`, `abdication` | the timers of group 0, the table |
 //! | `leader`, `leadership_transfer` | requests to the current leader; changing the leader on purpose |
 //! | `read_index` | linearizable reads |
+//! | `silence` | how long a Raft has taken no request |
 
 pub(crate) mod abdication;
 pub(crate) mod election;
@@ -18,6 +19,7 @@ pub(crate) mod leadership_transfer;
 pub(crate) mod read_index;
 pub(crate) mod replicated;
 pub(crate) mod runtime;
+pub(crate) mod silence;
 pub(crate) mod state_machine;
 pub(crate) mod types;
 pub(crate) mod wire;

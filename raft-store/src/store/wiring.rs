@@ -39,6 +39,7 @@ use crate::raft::groups::{Group, Groups};
 use crate::raft::heartbeats;
 use crate::raft::leader::LeaderSeen;
 use crate::raft::leadership_transfer::LeadershipTransfer;
+use crate::raft::silence::Silence;
 use crate::raft::types::{Raft, TABLE_GROUP};
 use crate::rollback::origin::Origin;
 use crate::rollback::review::Review;
@@ -212,6 +213,8 @@ impl Parts {
             settled: Arc::clone(&self.followers.settled),
             queue_health: Arc::clone(&self.queues.health),
             stream_copy: Arc::clone(&self.queues.copy),
+            queue_silence: Silence::of(self.queues.group.leader.raft.clone()),
+            vote_timeout: self.config.timing.answer(),
             groups: Groups::default()
                 .with(self.table.clone())
                 .with(self.queues.group.clone()),
