@@ -1,8 +1,10 @@
 //! Topic filters that read a stream: `$stream/<name>[@<start>][/<filter>]`. This is an extension that EMQX also has,
 //! without the start; MQTT leaves such filters to the server (§4.7.2).
 
+mod stamps;
 mod time;
 
+pub use stamps::Stamps;
 pub use time::write_rfc3339;
 
 use crate::topic::{TopicError, validate_filter};

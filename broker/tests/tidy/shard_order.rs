@@ -12,12 +12,13 @@ use crate::tree::{code_lines, is_test, read, report, sources_in};
 const SHARD: &str = "broker/engine/src/shard";
 
 /// Folders and single files, from the top to the bottom.
-const ORDER: [&str; 15] = [
+const ORDER: [&str; 16] = [
     "event_loop",
     "admin",
     "connect",
     "connection",
     "subscribe",
+    "stream_readers",
     "publish",
     "disconnect",
     "proposals",

@@ -24,6 +24,7 @@
 //! | [`connect`] | from a socket to CONNACK: handshakes, authentication, bans, claim |
 //! | [`connection`] | packets in, bytes out, back-pressure |
 //! | [`subscribe`] | SUBSCRIBE and UNSUBSCRIBE |
+//! | [`stream_readers`] | subscriptions that read a stream |
 //! | [`publish`] | from PUBLISH to its destinations; acknowledgements; share groups; retained and delayed messages; wills |
 //! | [`disconnect`] | the end of a connection, and the release of its session |
 //! | [`proposals`] | the commands of a turn for the replicated table |
@@ -51,6 +52,7 @@ mod publish;
 mod records;
 mod report;
 mod sessions;
+mod stream_readers;
 mod subscribe;
 #[cfg(test)]
 mod testing;

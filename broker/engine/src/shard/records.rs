@@ -69,9 +69,13 @@ impl Default for RecordBuffer {
 }
 
 impl RecordBuffer {
-    /// Stages a record. Nothing waits for `Done`, so that record alone is not worth a commit.
+    /// Stages a record. Nothing waits for `Done` or `Finished`, so those alone are not worth a commit.
     pub fn push(&mut self, record: &Record<'_>) {
-        if !matches!(record, Record::Done { .. }) {
+        if !matches!(
+            record,
+            Record::Done { .. }
+                | Record::Stream(raftmq_store::streams::StreamRecord::Finished { .. })
+        ) {
             self.urgency = Urgency::Awaited;
         }
         self.staged.push(record);

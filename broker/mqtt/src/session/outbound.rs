@@ -429,7 +429,7 @@ impl Outbound {
     /// still gets the others.
     /// [MQTT-2.2.1-4], [MQTT-4.3.2-1], [MQTT-4.3.3-1], [MQTT-4.9.0-1], [MQTT-4.9.0-2]
     #[inline]
-    fn next_packet_id(&mut self, window: u16) -> Option<u16> {
+    pub fn next_packet_id(&mut self, window: u16) -> Option<u16> {
         // A window that is not full leaves a free identifier, so the search below ends.
         if self.inflight.len() >= usize::from(window) {
             return None;

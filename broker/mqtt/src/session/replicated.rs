@@ -81,6 +81,14 @@ impl Outbound {
         first.map(|d| d.number)
     }
 
+    /// The numbers of the deliveries in flight that have one, ascending.
+    pub fn numbers_in_flight(&self) -> impl Iterator<Item = u64> {
+        self.inflight
+            .iter()
+            .map(|d| d.number)
+            .filter(|number| *number != 0)
+    }
+
     /// Forgets the deliveries in flight when the connection ends. The replicated queue still has them.
     pub fn abandon_inflight(&mut self) {
         self.inflight = Default::default();

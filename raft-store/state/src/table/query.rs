@@ -68,13 +68,12 @@ pub trait Visitor {
 impl Table {
     /// Passes the destinations of a topic name to `visitor`, as seen from node `me`.
     pub fn resolve(&self, topic: &str, me: NodeId, visitor: &mut impl Visitor) {
-        self.subscribers
-            .for_each_match(topic, |entry| self.resolve_entry(entry, me, visitor));
+        self.for_each_routed(topic, |entry| self.resolve_entry(entry, me, visitor));
     }
 
     /// Visits the filters that match a topic name, without visiting their subscribers.
     pub fn for_each_filter(&self, topic: &str, mut visit: impl FnMut(MatchingFilter)) {
-        self.subscribers.for_each_match(topic, |entry| {
+        self.for_each_routed(topic, |entry| {
             let (ordinary, shared) = entry.counts();
             visit(MatchingFilter {
                 id: FilterId(entry.filter.as_ptr().addr()),
@@ -147,7 +146,7 @@ impl Table {
         topic: &str,
         mut visit: impl FnMut(&Arc<str>, ShareMember<'_>),
     ) {
-        self.subscribers.for_each_match(topic, |entry| {
+        self.for_each_routed(topic, |entry| {
             for group in entry.groups() {
                 for member in &group.members {
                     visit(&group.share, self.share_member(entry, member));
@@ -184,7 +183,7 @@ impl Table {
         is_meant: impl Fn(NodeId) -> bool,
         mut visit: impl FnMut(Subscriber<'_>),
     ) {
-        self.subscribers.for_each_match(topic, |entry| {
+        self.for_each_routed(topic, |entry| {
             for (_, clients) in entry.nodes().filter(|(node, _)| is_meant(*node)) {
                 clients.for_each(|client_id, granted| {
                     visit(Subscriber {
@@ -286,7 +285,7 @@ impl Table {
 
     /// Routes whose filter matches a topic name, in no particular order.
     pub fn for_each_route_matching(&self, topic: &str, mut visit: impl FnMut(&Arc<str>, NodeId)) {
-        self.subscribers.for_each_match(topic, |entry| {
+        self.for_each_routed(topic, |entry| {
             for node in self.up_nodes_of(entry) {
                 visit(entry.filter, node);
             }

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_mqtt::stream_filter::StreamFilter;
 use raftmq_mqtt::topic::FilterTree;
 use raftmq_proto::v1;
 
+use super::subscribers::Entry;
 use super::{Epoch, Frozen, Refusal, Table, bytes};
 use crate::streams::{self, STREAMS_MAX, StreamId};
 
@@ -107,6 +109,22 @@ impl Table {
     pub fn stream(&self, name: &str) -> Option<(StreamId, &v1::Stream)> {
         let id = *self.streams.by_name.get(name)?;
         Some((id, self.stream_by_id(id)?))
+    }
+
+    /// The stream that a subscription with this filter reads.
+    pub fn stream_read_by(&self, filter: &str) -> Option<StreamId> {
+        let name = StreamFilter::parse(filter)?.ok()?.name;
+        self.streams.by_name.get(name).copied()
+    }
+
+    /// Visits the filters that match a topic name, except those that read a stream.
+    pub(super) fn for_each_routed<'a>(&'a self, topic: &str, mut visit: impl FnMut(Entry<'a>)) {
+        let may_name_stream = StreamFilter::is_one(topic);
+        self.subscribers.for_each_match(topic, |entry| {
+            if !may_name_stream || self.stream_read_by(entry.filter).is_none() {
+                visit(entry);
+            }
+        });
     }
 
     /// The stream with this id.

@@ -54,7 +54,7 @@ impl Table {
     /// Sorted by session and subscription identifier, because the order of the routing index differs between nodes.
     fn persistent_matches(&self, message: &Message) -> Vec<Match<'_>> {
         let mut matches: Vec<Match<'_>> = Vec::new();
-        self.subscribers.for_each_match(&message.topic, |entry| {
+        self.for_each_routed(&message.topic, |entry| {
             for (_, clients) in entry.nodes() {
                 clients.for_each(|client_id, granted| {
                     // [MQTT-3.8.3-3]

@@ -58,7 +58,7 @@ impl Table {
     /// Chooses one member of each group. The strategy is a setting of each node, so it cannot decide here.
     fn choose_members(&self, topic: &str, turn: u64, large: &mut Candidates) -> Vec<ChosenMember> {
         let mut chosen: Vec<ChosenMember> = Vec::new();
-        self.subscribers.for_each_match(topic, |entry| {
+        self.for_each_routed(topic, |entry| {
             for group in entry.groups() {
                 let member = if group.members.len() > SCANNED_MAX {
                     let able = |client_id: &str| self.able_member(entry, group.member(client_id)?);

@@ -171,7 +171,7 @@ pub async fn subscribe(
     let begun =
         Shard::enter(&shard)
             .subscriptions()
-            .begin_subscribe(key, Source::Api, filters, None);
+            .begin_subscribe(key, Source::Api, filters, None, None);
     let (request, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
     // If the rules change meanwhile, the session's review waits for this subscription.
     shard.lock().subscriptions().request_begun(key);

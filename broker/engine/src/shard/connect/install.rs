@@ -17,6 +17,7 @@ use crate::{
         deliver::{Deliverer, borrow_deliverer},
         policy::{access::ClientIdentity, retain_limits::retain_available},
         sessions::ownership::ClaimInFlight,
+        stream_readers::Feeder,
     },
 };
 use raftmq_mqtt::{
@@ -137,6 +138,8 @@ impl Installer<'_> {
         // Otherwise the caller ends the connection.
         if is_login_valid {
             self.claimant.deliverer.resume_deliveries(key);
+            let deliverer = self.claimant.deliverer.reborrow();
+            Feeder { deliverer }.resume(key);
         }
         self.claimant.deliverer.mark_dirty(key);
         Some(id)

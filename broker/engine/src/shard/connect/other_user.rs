@@ -18,7 +18,7 @@ use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::listener::Listener;
 use raftmq_plugin_api::{Extensions, Logins, ReadFilter};
 use raftmq_proto::v1::UserGuard;
-use raftmq_store::table::Session;
+use raftmq_store::table::{Session, Subscription, Table};
 use raftmq_telemetry::clock::wall_clock_ms;
 use std::{sync::Arc, time::Duration};
 
@@ -56,13 +56,13 @@ pub(super) async fn guard_for_claim(
         return Err(Refusal::new(ReasonCode::NotAuthorized, why));
     }
     let is_bound = newcomer.engine.settings.bind_sessions_to_users
-        || newcomer.with_session(Session::is_of_table_user) == Some(true);
+        || newcomer.with_session(|_, session| session.is_of_table_user()) == Some(true);
     let is_limited =
         identity.is_restricted(&newcomer.extensions) || !listener.settings.mount_point.is_empty();
     if listener.is_internal || !(is_bound || is_limited) {
         return Ok(None);
     }
-    if newcomer.with_session(|_| ()).is_none() {
+    if newcomer.with_session(|_, _| ()).is_none() {
         return Ok(Some(UserGuard::default()));
     }
     if !is_bound && !newcomer.are_logins_checked() {
@@ -81,13 +81,13 @@ fn unknown_session() -> Refusal {
 
 impl Newcomer<'_> {
     /// Looks at the session, if another user has it.
-    fn with_session<T>(&self, look: impl FnOnce(&Session) -> T) -> Option<T> {
+    fn with_session<T>(&self, look: impl FnOnce(&Table, &Session) -> T) -> Option<T> {
         let user_name = self.identity.user_name.as_deref().unwrap_or_default();
         let table = self.engine.store.table().read();
         let session = table.session(self.client_id)?;
         session
             .is_of_other_user(user_name, wall_clock_ms())
-            .then(|| look(session))
+            .then(|| look(&table, session))
     }
 
     /// Whether any client of this node has to prove its user name. The newcomer itself may be anonymous.
@@ -122,7 +122,7 @@ impl Newcomer<'_> {
         if self.engine.settings.bind_sessions_to_users {
             let why = "another user has the session of this client identifier (mqtt.bind_sessions_to_users)";
             return self
-                .with_session(|_| Err(refused(why)))
+                .with_session(|_, _| Err(refused(why)))
                 .unwrap_or(Ok(UserGuard::default()));
         }
         let mount_point = self.identity.mount_point(self.listener);
@@ -134,10 +134,13 @@ impl Newcomer<'_> {
             self.identity.clone(),
             self.extensions.clone(),
         );
-        let found = self.with_session(|session| {
+        let found = self.with_session(|table, session| {
             let owners = self.filter_of_owner(session);
             let mut subscriptions = session.subscriptions().iter();
-            let gets_all = rights.judge(session).subscriptions.is_empty()
+            // A reader moves past the messages that its client may not read, so the owner would lose them.
+            let reads_stream = |it: &Subscription| table.stream_read_by(&it.filter).is_some();
+            let gets_all = rights.judge(table, session).subscriptions.is_empty()
+                && !session.subscriptions().iter().any(reads_stream)
                 && own.as_ref().is_none_or(|own| {
                     subscriptions.all(|it| own.includes(owners.as_ref(), &it.filter))
                 });

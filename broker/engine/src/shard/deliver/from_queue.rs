@@ -69,6 +69,7 @@ impl Deliverer<'_> {
 
     /// Forgets the packets in flight of a connection that has ended. A persistent session records how far it came.
     pub(in crate::shard) fn record_connection_end(&mut self, key: SessionKey) {
+        self.end_stream_readers(key);
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };

@@ -10,6 +10,7 @@
 //! | `cursor` | a connection's progress in the replicated queue of its persistent session |
 //! | `from_queue` | sends from that queue |
 //! | `output_hold` | keeps PUBREL and PUBCOMP back until their record is applied |
+//! | `paced` | messages of streams, while the client takes them |
 //! | `passed` | messages that came through the queues' log for sessions without a queue |
 //! | `retained` | retained messages for new subscriptions |
 //! | `replay_order` | the subscriptions that wait for their retained messages |
@@ -25,6 +26,7 @@ mod enqueue;
 pub(super) mod fan_out;
 mod from_queue;
 mod output_hold;
+mod paced;
 mod passed;
 mod replay_order;
 pub(super) mod retained;

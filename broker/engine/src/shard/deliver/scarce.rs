@@ -18,7 +18,7 @@ use raftmq_telemetry::log_limit::LogLimit;
 use std::collections::BinaryHeap;
 
 /// A tight shard fills an out-buffer only up to this size, plus one message.
-const TIGHT_OUT_BYTES: usize = 4 << 10;
+pub(super) const TIGHT_OUT_BYTES: usize = 4 << 10;
 
 static REPLAY_ENDED: LogLimit = LogLimit::new(10);
 

@@ -58,12 +58,16 @@ impl Dequeued {
 impl Deliverer<'_> {
     /// Sends queued messages, then retained messages, as far as the in-flight window and the out-buffer allow.
     pub(in crate::shard) fn send_pending(&mut self, key: SessionKey) {
-        if !self.sessions.get(key).is_some_and(|it| it.has_pending()) {
+        let Some(entry) = self.sessions.get(key).filter(|it| it.has_pending()) else {
             return;
-        }
+        };
+        let reads_streams = entry.stream_readers.is_some();
         match self.has_room_for(0) {
             true => self.send_all_pending(key),
             false => self.send_little(key),
+        }
+        if reads_streams {
+            self.serve_stream_readers(key);
         }
     }
 

@@ -167,7 +167,7 @@ impl ClientIdentity {
     }
 
     /// The client's own rules come first, then the node's.
-    fn judge<'r>(
+    pub(super) fn judge<'r>(
         &'r self,
         client_id: &str,
         nodes: Option<&'r AccessRules>,
@@ -231,7 +231,7 @@ impl ClientIdentity {
 }
 
 /// The decision of the access rules on one request.
-enum AccessDecision<'r> {
+pub(super) enum AccessDecision<'r> {
     Allowed,
     DeniedBy(&'r AccessRules),
     Silent,

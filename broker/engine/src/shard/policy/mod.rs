@@ -8,6 +8,7 @@
 //! | `reading` | the topics that a client may receive |
 //! | `retain_limits` | the limits for retained messages |
 //! | `rights` | judges the subscriptions, the will and the messages that a session already has |
+//! | `streams` | the rules for reading a stream |
 
 pub(super) mod access;
 pub(super) mod disk_full;
@@ -15,6 +16,7 @@ pub(super) mod login;
 pub(super) mod reading;
 pub(super) mod retain_limits;
 pub(super) mod rights;
+pub(super) mod streams;
 
 use super::sessions::SessionEntry;
 use crate::{engine::Engine, metrics::counters::ShardCounters};

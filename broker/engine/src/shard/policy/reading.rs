@@ -178,7 +178,9 @@ impl SessionEntry {
         let table = engine.store.table().read();
         let session = table.session(&self.client_id);
         let own = session.filter(|session| session.epoch.0 == self.ownership.epoch());
-        let denied = own.map(|session| rights.judge(session)).unwrap_or_default();
+        let denied = own
+            .map(|session| rights.judge(&table, session))
+            .unwrap_or_default();
         self.note_will(&denied);
         denied
     }

@@ -1,13 +1,17 @@
 //! Judges what a session already has, by the present rules: its subscriptions, its will and its messages.
 
-use super::access::ClientIdentity;
+use super::{
+    access::ClientIdentity,
+    streams::{StreamAccess, TopicCheck},
+};
 use raftmq_mqtt::{
     codec::QoS,
+    stream_filter::StreamFilter,
     topic::{self, SharedFilter},
 };
 use raftmq_plugin_api::{AccessRequest, Extensions};
 use raftmq_proto::v1;
-use raftmq_store::table::{Session, accounts::Request};
+use raftmq_store::table::{Session, Table, accounts::Request};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The QoS in the options of a subscription.
@@ -68,18 +72,26 @@ impl Rights {
     }
 
     /// Finds the denied parts of the session, and [grants](Rights::grant) its other subscriptions.
-    pub fn judge(&mut self, session: &Session) -> Denied {
+    pub fn judge(&mut self, table: &Table, session: &Session) -> Denied {
         let qos_of = |number| QoS::from_number(number).unwrap_or(QoS::AtMostOnce);
         let mut subscriptions = Vec::new();
         for subscription in session.subscriptions() {
             let filter = &subscription.filter;
             let share = subscription.share().map_or("", |share| &**share);
-            let request = AccessRequest::subscribe(filter, qos_of(subscription.options & QOS_BITS));
             let is_automatic = self
                 .automatic
                 .iter()
                 .any(|(given, group)| given == filter && group == share);
-            match is_automatic || self.allows(request.in_group(share)) {
+            let qos = qos_of(subscription.options & QOS_BITS);
+            let stream = StreamFilter::parse(filter).and_then(Result::ok);
+            let stream = stream.filter(|_| table.streams_version() != 0);
+            let is_allowed = match stream.map(|it| self.judge_stream(it, share, qos)) {
+                Some(is_allowed) if is_allowed || table.stream_read_by(filter).is_some() => {
+                    is_allowed
+                }
+                _ => self.allows(AccessRequest::subscribe(filter, qos).in_group(share)),
+            };
+            match is_automatic || is_allowed {
                 true => self.grant(filter.clone()),
                 false => subscriptions.push(v1::Subscription {
                     filter: filter.to_string(),
@@ -100,6 +112,21 @@ impl Rights {
             subscriptions,
             will,
         }
+    }
+
+    /// Whether the client may read the stream. Grants the filter for its topics, if the rules allow that as a whole.
+    pub fn judge_stream(&mut self, stream: StreamFilter<'_>, share: &str, qos: QoS) -> bool {
+        let access = StreamAccess {
+            name: stream.name,
+            topics: stream.filter.unwrap_or_default(),
+            share,
+            qos,
+        };
+        let check = access.check(&self.client_id, &self.identity, &self.extensions);
+        if let (Some(TopicCheck::Receiving), Some(topics)) = (check, stream.filter) {
+            self.grant(topics.into());
+        }
+        check.is_some()
     }
 
     /// The verdict of the client's roles on a delivery. `None` leaves it to the plugins' rules.

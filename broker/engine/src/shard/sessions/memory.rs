@@ -37,11 +37,15 @@ pub(in crate::shard) struct Weight {
 impl Weight {
     pub fn of(entry: &SessionEntry) -> Weight {
         let replay = entry.replay.as_ref().map_or(0, |it| it.heap_bytes());
+        let readers = entry
+            .stream_readers
+            .as_ref()
+            .map_or(0, |it| it.heap_bytes());
         let connection = entry.connection.as_deref();
         Weight {
             input: connection.map_or(0, input_bytes) as u64,
             output: connection.map_or(0, output_bytes) as u64,
-            session: (entry.session.heap_bytes() + replay) as u64,
+            session: (entry.session.heap_bytes() + replay + readers) as u64,
         }
     }
 

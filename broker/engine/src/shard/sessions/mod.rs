@@ -9,6 +9,7 @@ use super::{
     deliver::{cursor::Cursor, retained::Replay},
     policy::reading::{LastLogin, Readable},
     report::gauges::{self, Held, Load},
+    stream_readers::state::StreamReaders,
 };
 use crate::ids::publisher_key;
 use memory::Weight;
@@ -37,6 +38,8 @@ pub(crate) struct SessionEntry {
     pub connection: Option<Box<Connection>>,
     /// Retained messages still to be sent for new subscriptions.
     pub replay: Option<Box<Replay>>,
+    /// Set while the connection reads streams.
+    pub stream_readers: Option<Box<StreamReaders>>,
     /// The topics that the client may receive, as of its latest connection. `None` allows all.
     pub read_filter: Option<Box<Readable>>,
     /// `None` if the client has not connected to this entry under its present claim.
@@ -56,6 +59,7 @@ impl SessionEntry {
             session,
             connection: None,
             replay: None,
+            stream_readers: None,
             read_filter: None,
             last_login: None,
             publisher_key: OnceCell::new(),
@@ -89,6 +93,7 @@ impl SessionEntry {
     pub fn has_pending(&self) -> bool {
         self.session.outbound.has_waiting()
             || self.replay.is_some()
+            || self.stream_readers.is_some()
             || self.cursor.as_ref().is_some_and(|cursor| cursor.has_more)
     }
 }

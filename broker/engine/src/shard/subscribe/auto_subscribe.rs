@@ -18,7 +18,7 @@ impl Subscriptions<'_> {
             .iter()
             .map(|(filter, options)| (filter.as_str(), *options));
         let Some((request, op @ Some(_))) =
-            self.begin_subscribe(key, Source::Automatic, filters, None)
+            self.begin_subscribe(key, Source::Automatic, filters, None, None)
         else {
             return;
         };

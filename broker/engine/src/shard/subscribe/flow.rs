@@ -4,7 +4,7 @@
 //! 2. The table decides. Commands of clients go with the batch of their turn, the others through [`Request::propose`].
 //! 3. [`Subscriptions::finish_subscribe`] consumes the request: it counts, reports, answers, and replays retained messages.
 
-use super::{Subscriptions, suback};
+use super::{Subscriptions, streams::StreamRequest, suback};
 use crate::{
     engine::Engine,
     shard::{
@@ -49,6 +49,7 @@ pub(in crate::shard) struct Request {
     /// The position at which these subscriptions began to get live messages. `None` if they get no
     /// messages until the table has them.
     live_since: Option<LiveMark>,
+    pub streams: StreamRequest,
 }
 
 impl Request {
@@ -65,7 +66,7 @@ impl Request {
             .entries
             .iter()
             .flat_map(|checked_filter| &checked_filter.subscription);
-        granted.filter(|subscription| subscription.limit == 0)
+        granted.filter(|it| it.limit == 0 && !self.streams.has(&it.filter))
     }
 
     /// Proposes the command alone. Then waits until the table has the retained messages that were routed without the
@@ -101,7 +102,7 @@ impl Request {
                 RetainHandling::SendIfNew => !had,
                 RetainHandling::DoNotSend => false,
             };
-            if !wanted || !subscription.share.is_empty() {
+            if !wanted || !subscription.share.is_empty() || self.streams.has(&subscription.filter) {
                 continue;
             }
             replayed.push(RetainedRequest {
@@ -123,7 +124,9 @@ impl Subscriptions<'_> {
         source: Source,
         filters: impl Iterator<Item = (&'f str, SubscriptionOptions)>,
         identifier: Option<SubscriptionIdentifier>,
+        stream_offset: Option<&str>,
     ) -> Option<(Request, Option<v1::Op>)> {
+        let mut streams = StreamRequest::starting_at(stream_offset);
         // Most packets have one filter, and `collect` would reserve space for four.
         let mut entries = Vec::with_capacity(1);
         for (filter, options) in filters {
@@ -135,13 +138,20 @@ impl Subscriptions<'_> {
                 .reporter()
                 .notify_subscribe(key, filter, options, identifier);
             self.counters.add(Metric::ClientSubscribe, 1);
-            entries.push(self.checked_filter(key, filter, options, identifier));
+            let stream =
+                self.checked_stream_filter(key, (filter, options), identifier, &mut streams);
+            entries.push(
+                stream.unwrap_or_else(|| self.checked_filter(key, filter, options, identifier)),
+            );
         }
         let live_since = matches!(source, Source::Client(_)).then(|| self.deliverer.live_mark(key));
         let entry = self.deliverer.sessions.get_mut(key)?;
         if let Some(rights) = entry.reviewed_rights() {
             let granted = entries.iter().flat_map(|filter| &filter.subscription);
-            granted.for_each(|subscription| rights.grant(subscription.filter.as_str().into()));
+            for it in granted {
+                rights.grant(it.filter.as_str().into());
+            }
+            streams.grant_topics(rights);
         }
         let connection = entry.connection.as_deref()?;
         let max = match source {
@@ -157,6 +167,7 @@ impl Subscriptions<'_> {
             entries,
             identifier,
             live_since,
+            streams,
         };
         Some((request, op))
     }
@@ -168,6 +179,7 @@ impl Subscriptions<'_> {
         each: &[Subscribed],
     ) -> Vec<ReasonCode> {
         let (key, source) = (request.key, request.source);
+        request.keep_granted_readers(each);
         let existed = suback::settle(&mut request.entries, each);
         let codes: Vec<_> = request.entries.iter().map(suback::reason_code).collect();
         let failed = codes.iter().filter(|code| code.is_failure()).count();
@@ -201,6 +213,9 @@ impl Subscriptions<'_> {
                 self.replay_stored(&request, &existed);
             }
             self.deliverer.mark_dirty(key);
+        }
+        if replays && is_connected {
+            self.start_readers(request);
         }
         codes
     }
@@ -271,7 +286,7 @@ impl Subscriptions<'_> {
     }
 
     /// Parses the topic filter, and checks it against the client's settings.
-    fn checked<'f>(
+    pub(super) fn checked<'f>(
         &self,
         key: SessionKey,
         filter: &'f str,
@@ -346,6 +361,7 @@ mod tests {
             entries: entries.into(),
             identifier: None,
             live_since: None,
+            streams: StreamRequest::default(),
         };
         let replayed = request.retained_requests(&existed);
         assert_eq!(Vec::from_iter(replayed.iter().map(|r| &*r.filter)), ["new"]);

@@ -11,6 +11,7 @@
 //! | `auto_subscribe` | subscriptions that every client gets |
 //! | `revoke` | ends the logins, subscriptions and wills that the plugins or accounts no longer allow |
 //! | `revoke_offline` | the same for offline sessions, and their queued messages |
+//! | `streams` | filters that read a stream |
 //! | `flow` | the steps that all new subscriptions take |
 //! | `removal` | the steps that all removals take |
 
@@ -20,6 +21,7 @@ pub(super) mod removal;
 pub(super) mod request;
 pub(super) mod revoke;
 mod revoke_offline;
+mod streams;
 pub(super) mod suback;
 pub(super) mod unsubscribe;
 

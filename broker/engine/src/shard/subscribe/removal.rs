@@ -5,8 +5,8 @@
 //! 3. [`Subscriptions::finish_removal`] consumes the [`Removal`]: it stops retained messages, reports and counts.
 
 use super::Subscriptions;
-use crate::shard::sessions::SessionKey;
-use raftmq_mqtt::topic;
+use crate::shard::{sessions::SessionKey, stream_readers::state::Source};
+use raftmq_mqtt::{stream_filter::StreamFilter, topic};
 use raftmq_proto::v1;
 use raftmq_telemetry::counters::Metric;
 
@@ -25,6 +25,8 @@ pub(in crate::shard) struct Removal {
     key: SessionKey,
     /// The filters whose retained messages stop.
     replayed: Vec<String>,
+    /// The readers of streams that stop.
+    streams: Vec<Source>,
     /// Empty if nobody listens.
     reported: Vec<v1::Subscription>,
 }
@@ -58,6 +60,11 @@ impl Subscriptions<'_> {
         let removal = Removal {
             key,
             replayed: replayed.map(|s| s.filter.clone()).collect(),
+            streams: Vec::from_iter(
+                subscriptions
+                    .iter()
+                    .filter_map(|s| Source::new(&s.share, &s.filter)),
+            ),
             reported: self.deliverer.reporter().to_report(&subscriptions),
         };
         let ends = |filter: &str| {
@@ -73,6 +80,9 @@ impl Subscriptions<'_> {
 
     /// Applies the table's outcome, which says for each subscription whether it existed.
     pub(in crate::shard) fn finish_removal(&mut self, removal: Removal, existed: &[bool]) {
+        for source in &removal.streams {
+            self.feeder().stop(removal.key, source);
+        }
         self.deliverer
             .stop_replaying(removal.key, removal.replayed.iter().map(String::as_str));
         self.deliverer
@@ -82,26 +92,34 @@ impl Subscriptions<'_> {
         self.counters.add(Metric::SessionUnsubscribed, gone);
     }
 
-    /// Whether the session has an ordinary subscription with this text. Version 0.2.0 stored `$queue/<filter>` so.
-    fn has_literally(&self, key: SessionKey, filter: &str) -> bool {
+    /// Whether the session has a subscription with exactly this text.
+    fn has_literally(&self, key: SessionKey, filter: &str, share: Option<&str>) -> bool {
         let (entry, table) = (
             self.deliverer.sessions.get(key),
             self.engine.store.table().read(),
         );
         let session = entry.and_then(|entry| table.session(&entry.client_id));
-        session.is_some_and(|session| session.is_subscribed(filter, None))
+        session.is_some_and(|session| session.is_subscribed(filter, share))
     }
 
     /// The subscription to remove for a filter. An invalid filter is passed on, and the table reports that it did not
     /// exist.
     fn unsubscription(&self, key: SessionKey, filter: &str) -> v1::Subscription {
         let (share, filter) = match topic::SharedFilter::parse(filter) {
-            Ok(parsed) if parsed.share.is_some() && self.has_literally(key, filter) => ("", filter),
+            // Version 0.2.0 stored `$queue/<filter>` as an ordinary filter.
+            Ok(parsed) if parsed.share.is_some() && self.has_literally(key, filter, None) => {
+                ("", filter)
+            }
             Ok(parsed) => (parsed.share.unwrap_or_default(), parsed.filter),
             Err(_) => ("", filter),
         };
+        let stream = StreamFilter::parse(filter).and_then(Result::ok);
+        let stream = stream.map(|parsed| self.policy(key).mounted_stream_filter(parsed));
+        let group = Some(share).filter(|share| !share.is_empty());
+        let stream = stream.filter(|filter| self.has_literally(key, filter, group));
         v1::Subscription {
-            filter: self.policy(key).rewritten_filter(filter).into_owned(),
+            filter: stream
+                .unwrap_or_else(|| self.policy(key).rewritten_filter(filter).into_owned()),
             share: share.to_owned(),
             ..Default::default()
         }

@@ -11,7 +11,10 @@ use crate::shard::{
     proposals::Continuation,
     sessions::SessionKey,
 };
-use raftmq_mqtt::codec::{ReasonCode, Subscribe, Version};
+use raftmq_mqtt::{
+    codec::{ReasonCode, Subscribe, Version},
+    stream_filter::OFFSET_PROPERTY,
+};
 use raftmq_store::{ProposeError, table::Outcome};
 use raftmq_telemetry::log_limit::LogLimit;
 
@@ -51,7 +54,11 @@ impl Subscriptions<'_> {
             .iter()
             .map(|wanted| (wanted.filter, wanted.options));
         let source = Source::Client(subscribe.packet_id);
-        let Some((request, op)) = self.begin_subscribe(key, source, filters, identifier) else {
+        let mut properties = subscribe.user_properties.iter();
+        let offset =
+            properties.find_map(|(name, value)| (name == OFFSET_PROPERTY).then_some(value));
+        let Some((request, op)) = self.begin_subscribe(key, source, filters, identifier, offset)
+        else {
             return Next::More;
         };
         let (table, pending) = (self.engine.store.table(), request.pending_subscriptions());
@@ -123,6 +130,9 @@ impl Subscriptions<'_> {
                 return self.refuse_subscribe(&request);
             }
         };
+        if request.keep_granted_readers(&each) {
+            return self.finish_when_placed(request, each);
+        }
         self.finish_subscribe(request, &each);
     }
 

@@ -186,7 +186,7 @@ fn judge_absent(
         is_judged.then(|| Rights::new(client_id.clone(), identity, extensions.clone()));
     let mut denied = rights
         .as_mut()
-        .map(|rights| rights.judge(session))
+        .map(|rights| rights.judge(table, session))
         .unwrap_or_default();
     denied.will |= loses_will;
     (is_judged || loses_will).then(|| Absent {

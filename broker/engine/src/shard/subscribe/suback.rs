@@ -94,7 +94,7 @@ impl Subscriptions<'_> {
         };
         let suback = SubAck {
             packet_id,
-            diagnostics: diagnostics(connection, codes),
+            diagnostics: diagnostics(connection, request, codes),
             reason_codes: ReasonCodes::new(codes),
         };
         let written = suback.encode(
@@ -110,8 +110,9 @@ impl Subscriptions<'_> {
 }
 
 /// The Reason String for the first refused filter [MQTT-3.1.2-29].
-pub(in crate::shard) fn diagnostics<'a>(
+fn diagnostics<'a>(
     connection: &Connection,
+    request: &Request,
     codes: &[ReasonCode],
 ) -> Diagnostics<'a> {
     let failed = codes.iter().find(|code| code.is_failure());
@@ -123,6 +124,9 @@ pub(in crate::shard) fn diagnostics<'a>(
         }
         _ => "refused",
     });
+    let text = failed
+        .and_then(|code| request.streams.reason_for(*code))
+        .or(text);
     Diagnostics {
         reason_string: text.and_then(|text| connection.reason_string(text)),
         ..Diagnostics::default()

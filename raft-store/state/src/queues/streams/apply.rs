@@ -266,7 +266,7 @@ impl Queues {
                 reader.feed(numbers.end, all.len() as u64, first)
             })
         });
-        if has_moved.is_none() {
+        if has_moved.is_none() && !filter.is_empty() {
             return Ok(());
         }
         let queue = Arc::make_mut(queue);

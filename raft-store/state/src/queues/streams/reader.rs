@@ -173,6 +173,15 @@ impl Reader {
             || (has_new && self.spans.iter().filter(kept).count() < spans_max(stream))
     }
 
+    /// The number of the stream's messages that are neither leased nor finished.
+    pub fn unleased(&self, stream: &Stream) -> u64 {
+        let first = stream.first();
+        let returned = self
+            .returned()
+            .map(|span| span.end.saturating_sub(span.first.max(first)));
+        returned.sum::<u64>() + stream.next().saturating_sub(self.next.max(first))
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         let texts = self.name.len() + self.filter.len() + self.start.len();
         READER_BYTES + texts as u64 + SPAN_BYTES * self.spans.len() as u64

@@ -44,7 +44,8 @@ pub enum StreamRecord<'a> {
         reader: ReaderKey<'a>,
     },
     /// Appends encoded [`ImportedDelivery`](crate::queues::ImportedDelivery)s to the session's own queue, and moves its
-    /// reader to `next`. Counts if the claim is the latest, and the reader is at `from`.
+    /// reader to `next`. Counts if the claim is the latest, and the reader is at `from`. With an empty `filter` it moves
+    /// no reader: the deliveries are the jobs of a member of a group.
     ///
     /// No limit drops such a delivery, so the proposer must bound [`Queue::fed`](crate::queues::Queue::fed).
     Fed {

@@ -1,0 +1,142 @@
+//! The access rules for streams.
+//!
+//! A reader needs the right to subscribe to `$stream/<name>`. It then gets the messages that an ordinary subscription
+//! could bring it: it must be allowed to subscribe to their topics, and to receive them.
+
+use super::{
+    Policy,
+    access::{AccessDecision, ClientIdentity},
+};
+use crate::shard::sessions::SessionEntry;
+use raftmq_mqtt::{
+    codec::QoS,
+    stream_filter::{PREFIX, StreamFilter},
+};
+use raftmq_plugin_api::{AccessRequest, Extensions};
+use raftmq_store::table::accounts::Request;
+use raftmq_telemetry::{counters::Metric, log_limit::LogLimit};
+
+static DENIED: LogLimit = LogLimit::new(10);
+
+/// A subscription to a stream, as the rules see it.
+#[derive(Clone, Copy)]
+pub(in crate::shard) struct StreamAccess<'a> {
+    pub name: &'a str,
+    /// The filter for the topics, with the mount point; empty: all topics.
+    pub topics: &'a str,
+    /// The share name; empty: none.
+    pub share: &'a str,
+    pub qos: QoS,
+}
+
+/// The rules that must judge the topic of each message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::shard) enum TopicCheck {
+    /// The client may subscribe to all topics of its filter.
+    Receiving,
+    SubscribingAndReceiving,
+}
+
+impl StreamAccess<'_> {
+    fn request<'r>(&'r self, filter: &'r str) -> AccessRequest<'r> {
+        AccessRequest::subscribe(filter, self.qos).in_group(self.share)
+    }
+
+    /// `None` if the client may not read the stream. A stream's name has no mount point.
+    pub(super) fn check(
+        &self,
+        client_id: &str,
+        identity: &ClientIdentity,
+        extensions: &Extensions,
+    ) -> Option<TopicCheck> {
+        if !identity.is_restricted(extensions) {
+            return Some(TopicCheck::Receiving);
+        }
+        let stream = [PREFIX, self.name].concat();
+        let request = self.request(&stream);
+        // Roles remove the mount point from each request.
+        let of_roles = identity.account().and_then(|account| {
+            account.verdict(Request::Subscribe(
+                &[account.mount_point(), &stream].concat(),
+            ))
+        });
+        let of_rules = || {
+            let decision = identity.judge(client_id, extensions.access.as_ref(), &request);
+            !matches!(decision, AccessDecision::DeniedBy(_))
+        };
+        let is_guarded = extensions
+            .refusal(&identity.who(client_id), &request)
+            .is_some();
+        if is_guarded || !of_roles.unwrap_or_else(of_rules) {
+            return None;
+        }
+        let allows_all = !self.topics.is_empty()
+            && identity.allows(client_id, extensions, &self.request(self.topics));
+        Some(match allows_all {
+            true => TopicCheck::Receiving,
+            false => TopicCheck::SubscribingAndReceiving,
+        })
+    }
+
+    /// Like `check`, for the session's present connection.
+    pub fn check_for(&self, entry: &SessionEntry, extensions: &Extensions) -> Option<TopicCheck> {
+        self.check(
+            &entry.client_id,
+            &entry.connection.as_ref()?.identity,
+            extensions,
+        )
+    }
+
+    /// Whether the client may get a message with this topic name.
+    pub fn allows(
+        &self,
+        check: TopicCheck,
+        entry: &SessionEntry,
+        extensions: &Extensions,
+        topic: &str,
+    ) -> bool {
+        let may_subscribe = || {
+            let identity = entry.connection.as_ref().map(|it| &it.identity);
+            identity.is_some_and(|it| it.allows(&entry.client_id, extensions, &self.request(topic)))
+        };
+        entry.may_read(topic) && (check == TopicCheck::Receiving || may_subscribe())
+    }
+}
+
+impl Policy<'_> {
+    /// The filter for the table. The mount point and the rewrite rules apply to the part for the topics, so groups of
+    /// different tenants have different positions.
+    pub(in crate::shard) fn mounted_stream_filter(&self, parsed: StreamFilter<'_>) -> String {
+        let topics = self.rewritten_filter(parsed.filter.unwrap_or("#"));
+        let mut filter = [PREFIX, parsed.name].concat();
+        filter.extend(parsed.start.into_iter().flat_map(|start| ["@", start]));
+        if parsed.filter.is_some() || topics != "#" {
+            filter.extend(["/", &*topics]);
+        }
+        filter
+    }
+
+    /// Whether the client may subscribe to the stream.
+    pub(in crate::shard) fn may_read_stream(&self, access: StreamAccess<'_>) -> bool {
+        let Some(entry) = self.entry else {
+            return false;
+        };
+        let connection = entry.connection.as_ref();
+        if connection.is_some_and(|it| it.identity.is_restricted(self.extensions)) {
+            self.counters.add(Metric::ClientSubscribeCheckAcl, 1);
+        }
+        if access.check_for(entry, self.extensions).is_some() {
+            return true;
+        }
+        self.counters.add(Metric::ClientSubscribeAuthError, 1);
+        if let Some(left_out) = DENIED.admit(std::time::Instant::now()) {
+            tracing::info!(
+                client_id = &*entry.client_id,
+                stream = access.name,
+                left_out = Some(left_out).filter(|count| *count > 0),
+                "a subscription was denied: access rules do not allow $stream/<name>"
+            );
+        }
+        false
+    }
+}

@@ -1,0 +1,226 @@
+//! The readers of one connection, and the jobs that its groups have not acknowledged.
+
+use crate::shard::records::RecordBuffer;
+use raftmq_mqtt::{
+    codec::{SubscriptionIdentifier, SubscriptionOptions},
+    session::Outbound,
+    stream_filter::StreamFilter,
+};
+use raftmq_store::{
+    queues::{Claim, Record, SessionId},
+    streams::{ReaderKey, StreamId, StreamRecord},
+};
+use std::{ops::Range, sync::Arc};
+use tokio::sync::{Mutex, Notify, oneshot};
+
+/// A subscription to a stream, as the table has it.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::shard) struct Source {
+    /// The share name; empty: none.
+    pub share: String,
+    /// The whole filter, from `$stream/` on.
+    pub filter: String,
+    /// The name of the stream.
+    pub name: String,
+    /// The filter for the topics, with the mount point; empty: all topics.
+    pub topics: String,
+}
+
+impl Source {
+    /// `None` unless the filter is a valid one for a stream.
+    pub fn new(share: &str, filter: &str) -> Option<Source> {
+        let parsed = StreamFilter::parse(filter)?.ok()?;
+        Some(Source {
+            share: share.to_owned(),
+            filter: filter.to_owned(),
+            name: parsed.name.to_owned(),
+            topics: parsed.filter.unwrap_or_default().to_owned(),
+        })
+    }
+
+    pub fn group(&self) -> Option<&str> {
+        Some(&*self.share).filter(|share| !share.is_empty())
+    }
+
+    /// The name of its durable position.
+    pub fn key(&self, session: SessionId) -> ReaderKey<'_> {
+        match self.group() {
+            Some(name) => ReaderKey::Group {
+                name,
+                filter: &self.topics,
+            },
+            None => ReaderKey::Session {
+                session,
+                filter: &self.filter,
+            },
+        }
+    }
+}
+
+/// The options of a subscription.
+#[derive(Clone, Copy)]
+pub(in crate::shard) struct Granted {
+    pub options: SubscriptionOptions,
+    pub id: Option<SubscriptionIdentifier>,
+}
+
+/// One delivery to a member of a group.
+pub(super) struct Job {
+    /// Its number in the session; 0: all these messages were skipped.
+    pub number: u64,
+    /// The skipped messages before it, and then its own.
+    pub sequences: Range<u64>,
+}
+
+/// One subscription with a running task.
+pub(super) struct Reader {
+    pub source: Arc<Source>,
+    pub granted: Granted,
+    /// The stream in which a member has taken leases.
+    pub leased_in: Option<StreamId>,
+    /// By ascending number.
+    pub jobs: Vec<Job>,
+    /// The number of all jobs so far.
+    pub jobs_added: u64,
+    /// The task ends when this is dropped.
+    _running: oneshot::Sender<()>,
+}
+
+/// The signals that the tasks of one connection share.
+#[derive(Default)]
+pub(super) struct Signals {
+    /// The connection may be able to take more.
+    pub room: Notify,
+    /// Held from the check of the queue until `Fed` is applied. So the latest fed deliveries are the holder's.
+    pub feeding: Mutex<()>,
+}
+
+/// The readers of one connection.
+pub(crate) struct StreamReaders {
+    claim: Claim,
+    all: Vec<Reader>,
+    pub(super) signals: Arc<Signals>,
+    /// The number of the last job of an ordinary session. A persistent session has the numbers of its queue.
+    pub(super) last_number: u64,
+}
+
+impl StreamReaders {
+    pub(super) fn new(claim: Claim) -> StreamReaders {
+        StreamReaders {
+            claim,
+            all: Vec::new(),
+            signals: Arc::default(),
+            last_number: 0,
+        }
+    }
+
+    pub(in crate::shard) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn find(&mut self, source: &Source) -> Option<&mut Reader> {
+        self.all.iter_mut().find(|it| *it.source == *source)
+    }
+
+    /// The result resolves when the reader is removed.
+    pub(super) fn add(&mut self, source: Arc<Source>, granted: Granted) -> oneshot::Receiver<()> {
+        let (running, stopped) = oneshot::channel();
+        self.all.push(Reader {
+            source,
+            granted,
+            leased_in: None,
+            jobs: Vec::new(),
+            jobs_added: 0,
+            _running: running,
+        });
+        stopped
+    }
+
+    pub(super) fn remove(&mut self, source: &Source, records: &mut RecordBuffer) {
+        for reader in self.all.extract_if(.., |it| *it.source == *source) {
+            reader.give_back(self.claim, records);
+        }
+    }
+
+    /// Removes the reader with the same position. Filters that differ only in their start name the same group.
+    pub(super) fn remove_rival(&mut self, source: &Source, records: &mut RecordBuffer) {
+        let session = self.claim.session;
+        let is_rival = |it: &mut Reader| {
+            it.source.name == source.name && it.source.key(session) == source.key(session)
+        };
+        for reader in self.all.extract_if(.., is_rival) {
+            reader.give_back(self.claim, records);
+        }
+    }
+
+    /// Ends all readers with their connection. Other members get the unfinished jobs.
+    pub(in crate::shard) fn end(&mut self, records: &mut RecordBuffer) {
+        for reader in self.all.drain(..) {
+            reader.give_back(self.claim, records);
+        }
+    }
+
+    pub(in crate::shard) fn wake(&self) {
+        self.signals.room.notify_waiters();
+    }
+
+    pub(in crate::shard) fn has_jobs(&self) -> bool {
+        self.all.iter().any(|reader| !reader.jobs.is_empty())
+    }
+
+    /// Records the jobs up to the number `sent_upto` that are not in flight: the client has acknowledged them, or the
+    /// session has dropped them.
+    pub(in crate::shard) fn finish_jobs(
+        &mut self,
+        outbound: &Outbound,
+        sent_upto: u64,
+        records: &mut RecordBuffer,
+    ) {
+        for reader in &mut self.all {
+            let Some(stream) = reader.leased_in else {
+                continue;
+            };
+            let key = reader.source.key(self.claim.session);
+            let mut record = |sequences: Range<u64>| {
+                records.push(&Record::Stream(StreamRecord::Finished {
+                    stream,
+                    reader: key,
+                    first: sequences.start,
+                    last: sequences.end - 1,
+                }));
+            };
+            let mut in_flight = outbound.numbers_in_flight().peekable();
+            let is_finished = |job: &mut Job| {
+                while in_flight.next_if(|number| *number < job.number).is_some() {}
+                job.number <= sent_upto && in_flight.peek() != Some(&job.number)
+            };
+            let mut run: Option<Range<u64>> = None;
+            for Job { sequences, .. } in reader.jobs.extract_if(.., is_finished) {
+                match &mut run {
+                    Some(run) if run.end == sequences.start => run.end = sequences.end,
+                    _ => run.replace(sequences).into_iter().for_each(&mut record),
+                }
+            }
+            run.into_iter().for_each(record);
+        }
+    }
+
+    /// The memory of the readers and their tasks.
+    pub(in crate::shard) fn heap_bytes(&self) -> usize {
+        const READER_BYTES: usize = 2048;
+        let of = |it: &Reader| 2 * it.source.filter.len() + it.jobs.capacity() * size_of::<Job>();
+        self.all.iter().map(|it| READER_BYTES + of(it)).sum()
+    }
+}
+
+impl Reader {
+    fn give_back(&self, claim: Claim, records: &mut RecordBuffer) {
+        if let Some(stream) = self.leased_in {
+            records.push(&Record::Stream(StreamRecord::Returned {
+                stream,
+                reader: self.source.key(claim.session),
+                claim,
+            }));
+        }
+    }
+}
