@@ -201,6 +201,51 @@ groups:
           summary: "The bridge {{ $labels.bridge }} has dropped messages: {{ $labels.reason }}"
           description: The log and last_dropped in the plugin's attributes name the topic.
 
+      - alert: RaftmqStreamReaderAtRisk
+        # At 1, the stream drops unread messages or refuses publishers.
+        expr: max by (stream) (raftmq_stream_backlog_ratio) >= 0.8
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "A reader of the stream {{ $labels.stream }} is about to lose messages, or to block publishers"
+          description: raftmq ctl stream readers names it. Start it, remove it, or raise the limits of the stream.
+
+      - alert: RaftmqStreamLosesUnread
+        # Every node counts the same messages. A start replays them, so only the highest count is compared.
+        expr: max by (stream) (raftmq_stream_lost_unread_total) > max by (stream) (max_over_time(raftmq_stream_lost_unread_total[1m] offset 14m))
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The stream {{ $labels.stream }} has dropped messages that a reader had not read"
+          description: raftmq ctl stream readers shows how many each reader has missed.
+
+      - alert: RaftmqStreamRefuses
+        expr: sum by (stream) (increase(raftmq_stream_refused_total[5m])) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "The stream {{ $labels.stream }} refuses publishers"
+          description: The stream or the disks are full. raftmq ctl doctor says which.
+
+      - alert: RaftmqStreamDrops
+        expr: sum by (stream) (increase(raftmq_stream_dropped_total[15m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The stream {{ $labels.stream }} has left out QoS 0 messages or wills"
+          description: The stream or the disks were full, or the log was congested.
+
+      - alert: RaftmqStreamDamaged
+        # A node repairs a file within moments, unless no member has it intact.
+        expr: raftmq_streams_damaged_segments > 0
+        for: 15m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair {{ $value }} files of streams"
+          description: Its log names the files. raftmq ctl doctor shows whether it is still fetching them.
+
       - alert: RaftmqDiskNearlyFull
         expr: raftmq_disk_free_bytes < 0.1 * raftmq_disk_bytes
         for: 5m

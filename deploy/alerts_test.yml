@@ -586,3 +586,76 @@ tests:
       - alertname: RaftmqRestarts
         eval_time: 50m
         exp_alerts: []
+
+  - name: a reader that has stopped is reported before it loses messages; a restart is no loss
+    interval: 1m
+    input_series:
+      - series: raftmq_stream_backlog_ratio{instance="m1:6060",stream="slow"}
+        values: 0+0.05x19 1x20
+      - series: raftmq_stream_lost_unread_total{instance="m1:6060",stream="slow"}
+        values: 0x20 100+100x19
+      - series: raftmq_stream_backlog_ratio{instance="m1:6060",stream="fine"}
+        values: 0.06x40
+      - series: raftmq_stream_lost_unread_total{instance="m1:6060",stream="fine"}
+        values: 7x40
+      - series: raftmq_stream_lost_unread_total{instance="m2:6060",stream="fine"}
+        values: 7x20 3 7x18
+    alert_rule_test:
+      - alertname: RaftmqStreamReaderAtRisk
+        eval_time: 15m
+        exp_alerts: []
+      - alertname: RaftmqStreamReaderAtRisk
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { severity: page, stream: slow }
+            exp_annotations:
+              summary: "A reader of the stream slow is about to lose messages, or to block publishers"
+              description: raftmq ctl stream readers names it. Start it, remove it, or raise the limits of the stream.
+      - alertname: RaftmqStreamLosesUnread
+        eval_time: 18m
+        exp_alerts: []
+      - alertname: RaftmqStreamLosesUnread
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: ticket, stream: slow }
+            exp_annotations:
+              summary: "The stream slow has dropped messages that a reader had not read"
+              description: raftmq ctl stream readers shows how many each reader has missed.
+
+  - name: a stream that refuses and drops, and a node that cannot repair, beside ones that are well
+    interval: 1m
+    input_series:
+      - series: raftmq_stream_refused_total{instance="m1:6060",stream="slow"}
+        values: 0+1x20
+      - series: raftmq_stream_refused_total{instance="m1:6060",stream="fine"}
+        values: 5x20
+      - series: raftmq_stream_dropped_total{instance="m1:6060",stream="slow"}
+        values: 0+1x20
+      - series: raftmq_stream_dropped_total{instance="m1:6060",stream="fine"}
+        values: 5x20
+      - series: raftmq_streams_damaged_segments{instance="m1:6060"}
+        values: 2x20
+      - series: raftmq_streams_damaged_segments{instance="m2:6060"}
+        values: 0 1 0x18
+    alert_rule_test:
+      - alertname: RaftmqStreamRefuses
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: page, stream: slow }
+            exp_annotations:
+              summary: "The stream slow refuses publishers"
+              description: The stream or the disks are full. raftmq ctl doctor says which.
+      - alertname: RaftmqStreamDrops
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, stream: slow }
+            exp_annotations:
+              summary: "The stream slow has left out QoS 0 messages or wills"
+              description: The stream or the disks were full, or the log was congested.
+      - alertname: RaftmqStreamDamaged
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: page, instance: "m1:6060" }
+            exp_annotations:
+              summary: "m1:6060 cannot repair 2 files of streams"
+              description: Its log names the files. raftmq ctl doctor shows whether it is still fetching them.

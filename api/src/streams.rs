@@ -1,11 +1,14 @@
 //! The streams as the handlers read and change them. Every node has all of them.
 
+use std::net::IpAddr;
+use std::sync::Arc;
+
 use futures::future::BoxFuture;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_proto::v1;
 use raftmq_store::stream_files::DiskSpace;
-use raftmq_store::streams::{Limits, Segment, Stream, StreamId};
-use raftmq_store::{Batch, ReadLimits, StreamReadError};
+use raftmq_store::streams::{Limits, Stream, StreamId};
+use raftmq_store::{Batch, ReadLimits, StreamCopyProgress, StreamReadError, StreamRepairs};
 
 use crate::node::PublishProperties;
 
@@ -51,6 +54,43 @@ pub trait StreamsView: Send + Sync {
     ) -> BoxFuture<'_, Result<(), StreamReadError>>;
     /// Decodes the MQTT 5 properties of a stored message.
     fn properties(&self, encoded: &[u8]) -> PublishProperties;
+    /// Checks the MQTT user name and password of a reader.
+    fn log_in(
+        &self,
+        user: String,
+        password: Vec<u8>,
+        from: IpAddr,
+    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginRefusal>>;
+}
+
+/// A user of the broker whose password was right.
+pub trait UserLogin: Send + Sync {
+    /// Its present rights for the messages of a stream that match `filter`.
+    ///
+    /// # Errors
+    /// [`LoginRefusal`] if the login has ended meanwhile, or if the user may not read the stream.
+    fn rights(
+        &self,
+        stream: &str,
+        filter: Option<&str>,
+    ) -> Result<Box<dyn UserRights>, LoginRefusal>;
+}
+
+/// The rights of a user at one moment.
+pub trait UserRights: Send {
+    /// The topic as the user sees it; `None` if the user may not get its messages.
+    fn visible<'t>(&self, topic: &'t str) -> Option<&'t str>;
+}
+
+/// Why a user may not read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LoginRefusal {
+    /// The login is wrong, or no longer holds.
+    Wrong(String),
+    /// The rules do not allow the request.
+    Denied(String),
+    /// This node cannot tell at present.
+    Undecided(String),
 }
 
 /// A stream: its definition, and a summary of its state.
@@ -76,10 +116,14 @@ pub struct KnownStream {
     pub backlog: Backlog,
     /// Whether it refuses even the smallest message, because it is full.
     pub is_refusing: bool,
+    /// The QoS 1 and 2 messages that this node has refused for it since its start.
+    pub refused: u64,
+    /// The QoS 0 messages and wills that this node has left out.
+    pub dropped: u64,
 }
 
 impl KnownStream {
-    /// Summarizes a state.
+    /// Summarizes a state. The counts of this node are 0.
     pub fn new(id: StreamId, definition: v1::Stream, state: &Stream) -> KnownStream {
         let ends = state.segments().front().zip(state.segments().back());
         KnownStream {
@@ -93,12 +137,22 @@ impl KnownStream {
             readers: state.reader_count() as u64,
             backlog: Backlog::behind(state, state.lowest_position().unwrap_or(state.next())),
             is_refusing: state.refuses(0),
+            refused: 0,
+            dropped: 0,
         }
     }
 
     pub(crate) fn limits(&self) -> Limits {
         Limits::from(&self.definition)
     }
+}
+
+/// How much the limits let these streams grow, together.
+pub(crate) fn growth_bytes(streams: &[KnownStream]) -> u64 {
+    let each = streams
+        .iter()
+        .map(|stream| stream.definition.max_bytes.saturating_sub(stream.bytes));
+    each.fold(0, u64::saturating_add)
 }
 
 /// The messages from a reader's position on. A stream drops whole segments, so `bytes` and `oldest_ms` are about the
@@ -124,7 +178,7 @@ impl Backlog {
             position,
             messages: state.next().saturating_sub(position),
             bytes: segments.range(read..).map(|segment| segment.bytes).sum(),
-            oldest_ms: segments.get(read).map(|segment: &Segment| segment.last_ms),
+            oldest_ms: segments.get(read).map(|segment| segment.last_ms),
         }
     }
 
@@ -200,6 +254,10 @@ pub struct StreamStorage {
     pub disk: DiskSpace,
     /// Whether messages for streams are refused, because the disks are nearly full.
     pub lacks_space: bool,
+    /// The nodes of the cluster that fetch streams.
+    pub copies: Vec<StreamCopyProgress>,
+    /// The damage on this node.
+    pub repairs: StreamRepairs,
 }
 
 /// The fields of a definition that a request gives.

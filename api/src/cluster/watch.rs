@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::doctor::{Evidence, Finding, Logins, diagnose};
+use super::doctor::{Evidence, Finding, Logins, Streams, diagnose};
 use super::evidence;
 use super::table_hashes::Comparison;
 use crate::api::Api;
@@ -28,6 +28,7 @@ pub async fn watch(api: Api) {
             }),
             queues: None,
             logins: Logins::of(&api.replicated().accounts()),
+            streams: Streams::of(&api),
         });
         let mut known = api.findings();
         // Each node logs its own mistakes.

@@ -1,5 +1,5 @@
 //! The scopes of tokens. A read-only token changes nothing, and reads nothing that may be a secret. An accounts token
-//! reaches only users, groups and roles.
+//! reaches only users, groups and roles. The login of a user reaches only the messages of streams.
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -15,6 +15,8 @@ use super::reply;
 pub(crate) enum Access {
     ReadOnly,
     Accounts,
+    /// No token, but the login of an MQTT user.
+    User,
     Full,
 }
 
@@ -23,6 +25,7 @@ pub(crate) enum Access {
 pub(crate) struct Admitted {
     pub(crate) read_only: bool,
     pub(crate) accounts: bool,
+    pub(crate) users: bool,
 }
 
 tokio::task_local! {
@@ -37,8 +40,13 @@ pub(super) async fn serve(caller: Caller, mut request: Request, next: Next) -> R
     match granted {
         Access::ReadOnly => reply::with_access(response, "read-only"),
         Access::Accounts => reply::with_access(response, "accounts"),
-        Access::Full => response,
+        Access::User | Access::Full => response,
     }
+}
+
+/// Serves a request that has the login of a user among its extensions.
+pub(super) async fn serve_user(request: Request, next: Next) -> Response {
+    GRANTED.scope(Access::User, next.run(request)).await
 }
 
 /// A task that serves no request has the lower rights, so that a mistake reveals nothing.
@@ -60,6 +68,7 @@ pub(crate) async fn require(
         Access::Accounts if !admitted.accounts => {
             "This token only manages users, groups and roles. The request needs a full token."
         }
+        Access::User if !admitted.users => "The request needs a token.",
         _ => return next.run(request).await,
     };
     ApiError::new(Code::Forbidden, message).into_response()
@@ -70,7 +79,7 @@ pub(crate) async fn require(
 pub(crate) fn visible(text: &str) -> String {
     match granted() {
         Access::Full => text.to_owned(),
-        Access::ReadOnly | Access::Accounts => without_url_paths(text),
+        Access::ReadOnly | Access::Accounts | Access::User => without_url_paths(text),
     }
 }
 

@@ -1,5 +1,5 @@
 //! Admits requests and their streams. If there is a token, everything but `/live`, `/ready` and the files of the
-//! dashboard needs one.
+//! dashboard needs one. For the messages of streams, the login of a user can take its place.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 
-use super::access;
 use super::caller::{Caller, Rejection};
 use super::connection::ClientAddress;
 use super::rate::{UNLIMITED, Verdict};
+use super::{access, login};
 use crate::api::Api;
 use crate::dashboard;
 
@@ -29,8 +29,11 @@ pub(crate) async fn check(State(api): State<Api>, request: Request, next: Next) 
     if OPEN.contains(&path) || dashboard::is_part(path) {
         return next.run(request).await;
     }
-    let given = request.headers().get(header::AUTHORIZATION);
     let from = ClientAddress::of(&request, &api);
+    if let Some(credentials) = login::offered(&request) {
+        return login::serve(api, credentials, from, request, next).await;
+    }
+    let given = request.headers().get(header::AUTHORIZATION);
     let identified = Caller::identify(&api, given.map(|value| value.as_bytes()), from);
     let is_guess = matches!(identified, Err(Rejection::Wrong(_)));
     match api.rate_limits().judge(from, Instant::now(), || !is_guess) {

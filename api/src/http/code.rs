@@ -75,12 +75,12 @@ codes! {
         Refused = "refused",
     }
     UNAUTHORIZED {
-        /// The bearer token is missing or wrong.
+        /// The bearer token is missing or wrong, or the login of a reader is wrong.
         Unauthorized = "unauthorized",
     }
     FORBIDDEN {
         /// The token's scope does not cover the request. Or there is no token, and the request may come from a foreign
-        /// web page, or concerns accounts while other machines can reach the API.
+        /// web page, or concerns accounts while other machines can reach the API. Or a user may not read the stream.
         Forbidden = "forbidden",
     }
     NOT_FOUND {

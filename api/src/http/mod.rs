@@ -16,6 +16,7 @@ pub(crate) mod error;
 pub(crate) mod foreign_pages;
 pub(crate) mod head;
 pub(crate) mod integer;
+mod login;
 pub(crate) mod metered;
 pub(crate) mod page;
 pub(crate) mod parameters;

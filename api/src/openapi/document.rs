@@ -27,6 +27,7 @@ const TOKEN: &str = "The setting http.bearer_token, or a token from /accounts/to
     token is needed. Operations that do not list the status 403 also accept a read-only token, such as the setting \
     http.read_only_token. A token with the scope accounts reaches this document, /api/v1, and /accounts apart from \
     its tokens; everywhere else it gets 403.";
+const USER: &str = "The MQTT user name and password of a reader of a stream. Its access rules apply to each message.";
 
 /// Separate generators, because a field that is optional in a request is always present in a response.
 struct Shapes {
@@ -69,6 +70,7 @@ pub(crate) fn document(endpoints: &[Endpoint]) -> Value {
             "schemas": components(shapes),
             "securitySchemes": {
                 "bearer": {"type": "http", "scheme": "bearer", "description": TOKEN},
+                "user": {"type": "http", "scheme": "basic", "description": USER},
             },
         },
     })
@@ -117,6 +119,9 @@ fn operation(endpoint: &Endpoint, shapes: &mut Shapes) -> Value {
         let schema = shape(&mut shapes.read);
         json["requestBody"] =
             json!({"required": true, "content": {"application/json": {"schema": schema}}});
+    }
+    if operation.admitted.users {
+        json["security"] = json!([{"bearer": []}, {"user": []}]);
     }
     if !operation.needs_token {
         json["security"] = json!([]);

@@ -160,6 +160,7 @@ impl Operation {
             admitted: Admitted {
                 read_only: true,
                 accounts: false,
+                users: false,
             },
         }
         .fails([Code::Unauthorized, Code::TooManyRequests, Code::NotReady])
@@ -189,6 +190,12 @@ impl Operation {
     /// Admits a token with the scope `accounts`.
     pub(crate) fn for_accounts_tokens(mut self) -> Self {
         self.admitted.accounts = true;
+        self
+    }
+
+    /// Admits the Basic login of an MQTT user. The handler must apply the user's rights.
+    pub(crate) fn for_users(mut self) -> Self {
+        self.admitted.users = true;
         self
     }
 

@@ -10,7 +10,7 @@ use super::drain::Progress;
 use super::{Missing, Row};
 use crate::api::Api;
 use crate::cluster::certificates::{self, CertificateRow};
-use crate::cluster::doctor::{Evidence, Finding, Logins, Severity, diagnose};
+use crate::cluster::doctor::{Evidence, Finding, Logins, Severity, Streams, diagnose};
 use crate::cluster::evidence::{self, NodeEvidence};
 use crate::cluster::memory::MemoryBudget;
 use crate::cluster::queues::{QueuesGroup, QueuesReplica};
@@ -358,6 +358,7 @@ async fn examine(api: &Api) -> Evidence {
         tables,
         queues,
         logins: Logins::of(&api.replicated().accounts()),
+        streams: Streams::of(api),
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Scrape each node at `/metrics`, outside `/api/v1`. Names are those of `/stats` and `/metrics` with
 //! `raftmq_` before them and `_` for `.`; where a message comes from is the label `origin`. Labels are
-//! from closed sets: nodes, origins, bridges and parts of the memory budget, never clients or topics.
+//! from closed sets: nodes, origins, bridges, streams and parts of the memory budget. Only a bounded number of
+//! readers of streams have labels that a client chooses.
 //! `rmqtt_series` has RMQTT's names for the same numbers.
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use super::doctor_series::tell_findings;
 use super::exposition::{Exposition, Labels};
 use super::memory_series::{tell_backlog, tell_memory};
 use super::rmqtt_series::{self, Series};
+use super::streams::tell_streams;
 use crate::api::{Api, Asked, Member};
 use crate::http::code::Code;
 use crate::http::error::ApiError;
@@ -148,6 +150,7 @@ async fn all(State(api): State<Api>) -> Response {
     together.tell(&mut exposition, "all");
     tell_findings(&mut exposition, &api);
     tell_accounts(&mut exposition, &api);
+    tell_streams(&mut exposition, &api).await;
     qualifiers.attach(answer(exposition))
 }
 
@@ -167,6 +170,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
     if id == api.own_id() {
         tell_findings(&mut exposition, &api);
         tell_accounts(&mut exposition, &api);
+        tell_streams(&mut exposition, &api).await;
     }
     Ok(answer(exposition))
 }

@@ -34,6 +34,7 @@ mod rates;
 mod read_only;
 mod replicated;
 mod retains;
+mod stream_reading;
 mod streams;
 mod tail;
 mod tls;

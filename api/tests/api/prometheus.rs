@@ -8,7 +8,8 @@ use raftmq_api::node::{LinkVitals, PluginRow, VitalsReply};
 use raftmq_telemetry::counters::{Metric, Stat};
 
 use crate::exposition::{Family, parse};
-use crate::world::{Reply, Setup, TestNode, World, dead_peer, serve_peer};
+use crate::streams::Streams;
+use crate::world::{Reply, Setup, TestNode, View, World, dead_peer, serve_peer};
 
 fn node(id: u64) -> Arc<TestNode> {
     let mut node = TestNode::with_rows(Vec::new());
@@ -52,6 +53,10 @@ fn node(id: u64) -> Arc<TestNode> {
 async fn world() -> World {
     let setup = Setup {
         local: node(1),
+        view: Arc::new(View {
+            streams: Streams::telemetry(3, 5),
+            ..View::default()
+        }),
         peers: vec![(2, serve_peer(2, node(2)).await), (3, dead_peer().await)],
         ..Setup::default()
     };
@@ -257,6 +262,9 @@ fn the_dashboard_is_json_whose_panels_do_not_overlap() {
             for y in at("y")..at("y") + at("h") {
                 assert!(taken.insert((x, y)), "{}", panel["title"]);
             }
+        }
+        if panel["type"] == "row" {
+            continue;
         }
         let targets = panel["targets"].as_array().unwrap();
         assert!(targets.iter().all(|target| target["expr"].is_string()));

@@ -1,12 +1,13 @@
 //! Streams in memory. The cluster tests have the real files, the changes and the logins.
 
-use std::sync::Mutex;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
 
 use futures::future::{BoxFuture, pending, ready};
 use raftmq_api::node::PublishProperties;
 use raftmq_api::streams::{
-    Backlog, KnownReader, KnownStream, ReaderKind, StreamChange, StreamFault, StreamRefusal,
-    StreamStorage, StreamsView,
+    Backlog, KnownReader, KnownStream, LoginRefusal, ReaderKind, StreamChange, StreamFault,
+    StreamRefusal, StreamStorage, StreamsView, UserLogin,
 };
 use raftmq_mqtt::codec::QoS;
 use raftmq_mqtt::publication::{Origin, Publication};
@@ -14,7 +15,9 @@ use raftmq_mqtt::stream_filter::Start;
 use raftmq_proto::v1;
 use raftmq_store::stream_files::DiskSpace;
 use raftmq_store::streams::{Stream, StreamId};
-use raftmq_store::{Batch, ReadLimits, StoredEntry, StreamReadError};
+use raftmq_store::{
+    Batch, ReadLimits, StoredEntry, StreamCopyProgress, StreamReadError, StreamRepairs,
+};
 
 use crate::world::CONNECTED_AT_MS;
 
@@ -25,6 +28,7 @@ pub struct Streams {
     pub payload: Vec<u8>,
     /// The number from which the files cannot be read.
     pub damaged_from: Option<u64>,
+    pub copies: Vec<StreamCopyProgress>,
 }
 
 fn time_of(sequence: u64) -> u64 {
@@ -59,7 +63,7 @@ impl Streams {
         Streams {
             all: Mutex::new(vec![stream]),
             payload: b"21.5".into(),
-            damaged_from: None,
+            ..Streams::default()
         }
     }
 
@@ -159,6 +163,8 @@ impl StreamsView for Streams {
                 usable_bytes: 4 << 30,
             },
             lacks_space: false,
+            copies: self.copies.clone(),
+            repairs: StreamRepairs::default(),
         }
     }
     fn change<'a>(
@@ -202,5 +208,13 @@ impl StreamsView for Streams {
     }
     fn properties(&self, _: &[u8]) -> PublishProperties {
         PublishProperties::default()
+    }
+    fn log_in(
+        &self,
+        _: String,
+        _: Vec<u8>,
+        _: IpAddr,
+    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginRefusal>> {
+        Box::pin(ready(Err(LoginRefusal::Wrong("there are no users".into()))))
     }
 }

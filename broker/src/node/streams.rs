@@ -5,11 +5,14 @@ use futures::future::BoxFuture;
 use raftmq_api::{
     node::PublishProperties,
     streams::{
-        Backlog, KnownReader, KnownStream, ReaderChoice, ReaderKind, StreamChange, StreamFault,
-        StreamRefusal, StreamStorage, StreamsView,
+        Backlog, KnownReader, KnownStream, LoginRefusal, ReaderChoice, ReaderKind, StreamChange,
+        StreamFault, StreamRefusal, StreamStorage, StreamsView, UserLogin, UserRights,
     },
 };
-use raftmq_engine::{Engine, streams::StreamError};
+use raftmq_engine::{
+    Engine,
+    streams::{LoginError, StreamError, StreamLogin, StreamRights},
+};
 use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
 use raftmq_proto::v1;
 use raftmq_store::{
@@ -19,7 +22,7 @@ use raftmq_store::{
     table::{Direction, Table},
 };
 use raftmq_telemetry::clock::wall_clock_ms;
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// A list of readers ends once its names and filters have this size.
 const READER_TEXT_BYTES_MAX: usize = 4 << 20;
@@ -33,9 +36,14 @@ pub(super) struct NodeStreams(pub Arc<Engine>);
 
 impl NodeStreams {
     fn known(&self, (id, definition): (StreamId, v1::Stream)) -> KnownStream {
+        let counts = self.0.streams().counts(id);
         // The record of a definition follows its command.
         let (queues, empty) = (self.0.store.queues().read(), Stream::default());
-        KnownStream::new(id, definition, queues.stream(id).unwrap_or(&empty))
+        KnownStream {
+            refused: counts.refused,
+            dropped: counts.dropped,
+            ..KnownStream::new(id, definition, queues.stream(id).unwrap_or(&empty))
+        }
     }
 
     async fn make(&self, name: &str, change: StreamChange) -> Result<(), StreamError> {
@@ -245,6 +253,8 @@ impl StreamsView for NodeStreams {
         StreamStorage {
             disk: log.streams().disk_space(),
             lacks_space: log.lacks_disk_space_for_streams(),
+            copies: log.stream_copies(),
+            repairs: log.stream_repairs(),
         }
     }
 
@@ -293,6 +303,47 @@ impl StreamsView for NodeStreams {
 
     fn properties(&self, encoded: &[u8]) -> PublishProperties {
         retained::properties(encoded)
+    }
+
+    fn log_in(
+        &self,
+        user: String,
+        password: Vec<u8>,
+        from: IpAddr,
+    ) -> BoxFuture<'_, Result<Arc<dyn UserLogin>, LoginRefusal>> {
+        Box::pin(async move {
+            let login = StreamLogin::new(self.0.clone(), user, password, from).await;
+            Ok(Arc::new(Login(login.map_err(login_refusal)?)) as Arc<dyn UserLogin>)
+        })
+    }
+}
+
+struct Login(StreamLogin);
+
+impl UserLogin for Login {
+    fn rights(
+        &self,
+        stream: &str,
+        filter: Option<&str>,
+    ) -> Result<Box<dyn UserRights>, LoginRefusal> {
+        let rights = self.0.rights(stream, filter).map_err(login_refusal)?;
+        Ok(Box::new(Rights(rights)))
+    }
+}
+
+struct Rights(StreamRights);
+
+impl UserRights for Rights {
+    fn visible<'t>(&self, topic: &'t str) -> Option<&'t str> {
+        self.0.visible(topic)
+    }
+}
+
+fn login_refusal(error: LoginError) -> LoginRefusal {
+    match error {
+        LoginError::Wrong(why) => LoginRefusal::Wrong(why),
+        LoginError::Denied(why) => LoginRefusal::Denied(why),
+        LoginError::Undecided(why) => LoginRefusal::Undecided(why),
     }
 }
 

@@ -5,6 +5,7 @@ mod capture;
 mod ctl;
 mod durability;
 mod files;
+mod http;
 mod message_storage;
 mod reading;
 mod workers;

@@ -28,6 +28,7 @@ mod queues;
 mod quorum;
 mod settings;
 mod share_groups;
+mod streams;
 mod table_hashes;
 mod takeovers;
 #[cfg(test)]
@@ -40,6 +41,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 pub(crate) use self::logins::Logins;
+pub(crate) use self::streams::Streams;
 use super::evidence::NodeEvidence;
 use super::service::Service;
 use super::table_hashes::Comparison;
@@ -53,6 +55,8 @@ pub(crate) struct Evidence {
     /// The same for the queues; `None` if no comparison was tried.
     pub(crate) queues: Option<Result<Comparison, String>>,
     pub(crate) logins: Logins,
+    /// `None`: there is no stream.
+    pub(crate) streams: Option<Streams>,
 }
 
 impl Evidence {
@@ -137,7 +141,7 @@ const PASSING_MS: u64 = 2_000;
 type Rule = fn(&Evidence) -> Vec<Finding>;
 
 /// Rules about the members and their shared state. The finding that explains the most comes first.
-const OF_MEMBERS: [Rule; 12] = [
+const OF_MEMBERS: [Rule; 13] = [
     quorum::findings,
     nodes::findings,
     peers::findings,
@@ -150,6 +154,7 @@ const OF_MEMBERS: [Rule; 12] = [
     plugins::findings,
     links::findings,
     cluster_port::findings,
+    streams::findings,
 ];
 
 /// Rules about single nodes and their clients.
@@ -184,6 +189,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
                 tables: evidence.tables.clone(),
                 queues: None,
                 logins: evidence.logins,
+                streams: None,
             };
             let mut findings = apply(&OF_NODES, &alone);
             findings.insert(0, finding);

@@ -125,6 +125,7 @@ pub(crate) fn healthy() -> Evidence {
         logins: super::Logins::default(),
         nodes: (1..=3).map(|id| node(id, |_| {})).collect(),
         queues: None,
+        streams: None,
         tables: Ok(Comparison {
             index: 50,
             nodes: (1..=3).map(|id| (id, Ok(7))).collect(),

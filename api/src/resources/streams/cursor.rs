@@ -1,5 +1,8 @@
 //! The place of one request in a stream, and the selection of its messages.
 
+use std::sync::Arc;
+
+use axum::Extension;
 use raftmq_mqtt::publication::Publication;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_mqtt::topic;
@@ -12,7 +15,7 @@ use crate::api::Api;
 use crate::http::{code::Code, error::ApiError, parameters::Parameters};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::resources::topics::plain_filter;
-use crate::streams::StreamsView;
+use crate::streams::{StreamsView, UserLogin, UserRights};
 
 /// One read. It takes about a millisecond to write as JSON.
 const BATCH: ReadLimits = ReadLimits {
@@ -35,6 +38,7 @@ pub(super) fn reading(operation: Operation, default_start: &'static str) -> Oper
             ),
         ])
         .needs_full_token()
+        .for_users()
         .fails([
             Code::InvalidTopic,
             Code::UnknownStream,
@@ -51,11 +55,42 @@ pub(super) fn start(parameters: &Parameters) -> Result<Option<Start>, ApiError> 
         .transpose()
 }
 
-/// The parameter `topic`.
-pub(super) fn filter(parameters: &Parameters) -> Result<Option<String>, ApiError> {
-    let filter = parameters.text("topic");
-    filter.as_deref().map(plain_filter).transpose()?;
-    Ok(filter)
+/// The login of a request without a token, as the middleware has checked it.
+pub(super) type Login = Option<Extension<Arc<dyn UserLogin>>>;
+
+/// The messages that a request asks for, and may get.
+pub(super) struct Selection {
+    name: String,
+    filter: Option<String>,
+    login: Login,
+}
+
+impl Selection {
+    /// Refuses a user that may not read the stream, whether it exists or not.
+    pub(super) fn new(
+        name: &str,
+        parameters: &Parameters,
+        login: Login,
+    ) -> Result<Selection, ApiError> {
+        let filter = parameters.text("topic");
+        filter.as_deref().map(plain_filter).transpose()?;
+        let selection = Selection {
+            name: name.to_owned(),
+            filter,
+            login,
+        };
+        selection.rights()?;
+        Ok(selection)
+    }
+
+    /// The present rights of the user. `None`: a token reads all messages.
+    pub(super) fn rights(&self) -> Result<Option<Box<dyn UserRights>>, ApiError> {
+        let rights = self
+            .login
+            .as_ref()
+            .map(|login| login.0.rights(&self.name, self.filter.as_deref()));
+        Ok(rights.transpose()?)
+    }
 }
 
 /// Reads one stream forwards.
@@ -64,17 +99,16 @@ pub(super) struct Cursor {
     pub(super) stream: StreamId,
     /// The number of the next message to examine. The caller advances it.
     pub(super) next: u64,
-    filter: Option<String>,
+    pub(super) selection: Selection,
 }
 
 impl Cursor {
     pub(super) async fn open(
         api: Api,
-        name: &str,
+        selection: Selection,
         start: Start,
-        filter: Option<String>,
     ) -> Result<Cursor, ApiError> {
-        let stream = find(&api, name)?.id;
+        let stream = find(&api, &selection.name)?.id;
         let next = match start {
             // Resolving would lower the number on a node that is behind, and the caller would get messages twice.
             Start::Sequence(sequence) => sequence.max(1),
@@ -84,7 +118,7 @@ impl Cursor {
             api,
             stream,
             next,
-            filter,
+            selection,
         })
     }
 
@@ -99,16 +133,19 @@ impl Cursor {
     }
 
     /// The message as JSON; `None` if it is not selected.
-    pub(super) fn select(&self, entry: &StoredEntry) -> Result<Option<Box<RawValue>>, ApiError> {
+    pub(super) fn select(
+        &self,
+        entry: &StoredEntry,
+        rights: Option<&dyn UserRights>,
+    ) -> Result<Option<Box<RawValue>>, ApiError> {
         let damaged =
             |why| StreamReadError::Unavailable(format!("message {}: {why}", entry.sequence));
-        let (publication, _) = Publication::parse(&entry.frame).map_err(damaged)?;
-        if self
-            .filter
-            .as_ref()
-            .is_some_and(|filter| !topic::matches(filter, publication.topic))
-        {
-            return Ok(None);
+        let (mut publication, _) = Publication::parse(&entry.frame).map_err(damaged)?;
+        let topic = rights.map_or(Some(publication.topic), |it| it.visible(publication.topic));
+        let filter = self.selection.filter.as_deref();
+        match topic.filter(|name| filter.is_none_or(|filter| topic::matches(filter, name))) {
+            Some(topic) => publication.topic = topic,
+            None => return Ok(None),
         }
         let properties = self.streams().properties(publication.properties);
         let json = to_raw_value(&Message::new(entry, publication, properties));

@@ -166,6 +166,11 @@ struct Copying {
 impl Row {
     fn new(stream: KnownStream, surroundings: &Surroundings) -> Row {
         let warnings = surroundings.warnings(&stream);
+        let copies = surroundings.storage.copies.iter().map(|copy| Copying {
+            node_id: copy.node_id,
+            done_bytes: copy.done_bytes,
+            total_bytes: copy.total_bytes,
+        });
         let definition = stream.definition;
         Row {
             name: definition.name,
@@ -186,7 +191,7 @@ impl Row {
             lost_unread: stream.lost_unread,
             readers: stream.readers,
             lag_max: stream.backlog.messages,
-            copying: Vec::new(),
+            copying: copies.collect(),
             warnings,
         }
     }

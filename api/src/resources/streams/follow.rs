@@ -17,7 +17,7 @@ use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
-use super::cursor::{self, Cursor};
+use super::cursor::{self, Cursor, Login, Selection};
 use super::{find, freshen, message::Message, serving};
 use crate::api::{Api, Phase};
 use crate::http::{
@@ -27,8 +27,10 @@ use crate::openapi::Operation;
 use crate::resources::tail::{event_stream, listener_place};
 use crate::router::Endpoints;
 
-/// How soon an idle listener learns that its node drains or has lost the cluster.
+/// How soon an idle listener learns that its node drains or has lost the cluster, or that its login has ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Users leave one in so many places for listeners to the holders of tokens.
+const OPERATORS_SHARE: usize = 4;
 
 const DETAIL: &str = "The events are `message`, `gap` if the stream has dropped messages that were not sent, and \
     `ended` before the node closes the connection. The `id` is the sequence number. The header `Last-Event-ID` \
@@ -76,17 +78,27 @@ async fn follow(
     Segment(name): Segment,
     headers: HeaderMap,
     parameters: Parameters,
+    login: Login,
 ) -> Result<Response, ApiError> {
-    let (start, filter) = (cursor::start(&parameters)?, cursor::filter(&parameters)?);
+    let start = cursor::start(&parameters)?;
+    let is_user = login.is_some();
+    let selection = Selection::new(&name, &parameters, login)?;
     let last = last_event_id(&headers)?;
     may_go_on(&api)?;
     let place = listener_place(&api)?;
+    if is_user
+        && place.semaphore().available_permits() < api.config().max_listeners / OPERATORS_SHARE
+    {
+        let message =
+            "This node has as many users that follow a stream as it may have; ask another one.";
+        return Err(ApiError::new(Code::TooManyListeners, message));
+    }
     let start = match last {
         Some(last) => resumed(&api, &name, last).await?,
         None => start.unwrap_or(Start::Latest),
     };
     let listener = Listener {
-        cursor: Cursor::open(api, &name, start, filter).await?,
+        cursor: Cursor::open(api, selection, start).await?,
         heartbeat_at: Instant::now(),
         _place: place,
     };
@@ -165,6 +177,7 @@ impl Listener {
     async fn write_next(&mut self, text: &mut String) -> Result<(), ApiError> {
         while text.is_empty() {
             may_go_on(&self.cursor.api)?;
+            self.cursor.selection.rights()?;
             if Instant::now() >= self.heartbeat_at {
                 // An id without data moves the place at which a browser resumes (§9.2.6), also past filtered messages.
                 let _ = write!(text, ": waiting\nid: {}\n\n", self.cursor.next - 1);
@@ -188,12 +201,13 @@ impl Listener {
 
     async fn write_batch(&mut self, text: &mut String) -> Result<(), ApiError> {
         let batch = self.cursor.read().await?;
+        let rights = self.cursor.selection.rights()?;
         if batch.gap > 0 {
             let _ = writeln!(text, "id: {}", self.cursor.next + batch.gap - 1);
             write_event(text, "gap", &Gap { count: batch.gap });
         }
         for entry in &batch.entries {
-            if let Some(json) = self.cursor.select(entry)? {
+            if let Some(json) = self.cursor.select(entry, rights.as_deref())? {
                 let _ = write!(
                     text,
                     "id: {}\nevent: message\ndata: {json}\n\n",

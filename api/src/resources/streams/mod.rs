@@ -7,6 +7,7 @@
 //! | `change` | makes a change, and notes it in the audit trail |
 //! | `cursor`, `message` | the selection of messages; one message as JSON |
 //! | `pages`, `follow` | reading in pages, and as server-sent events |
+//! | `series` | Prometheus |
 
 mod change;
 mod cursor;
@@ -15,7 +16,10 @@ mod follow;
 mod message;
 mod pages;
 mod readers;
+mod series;
 mod warnings;
+
+pub(super) use series::tell_streams;
 
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_store::StreamReadError;

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::cursor::{self, Cursor};
+use super::cursor::{self, Cursor, Login, Selection};
 use super::{freshen, message::Message, place};
 use crate::api::Api;
 use crate::http::{error::ApiError, parameters::Parameters, reply, segment::Segment};
@@ -84,8 +84,10 @@ async fn read(
     State(api): State<Api>,
     Segment(name): Segment,
     parameters: Parameters,
+    login: Login,
 ) -> Result<Response, ApiError> {
-    let (start, filter) = (cursor::start(&parameters)?, cursor::filter(&parameters)?);
+    let start = cursor::start(&parameters)?;
+    let selection = Selection::new(&name, &parameters, login)?;
     let until = parameters
         .text("until")
         .map(|text| place("until", &text))
@@ -98,7 +100,7 @@ async fn read(
         scanned_bytes: SCANNED_BYTES_MAX,
     };
     freshen(&api, parameters.consistency()?).await?;
-    let cursor = Cursor::open(api, &name, start.unwrap_or(Start::Earliest), filter).await?;
+    let cursor = Cursor::open(api, selection, start.unwrap_or(Start::Earliest)).await?;
     let end = match until {
         Some(until) => behind(&cursor, until).await?,
         None => u64::MAX,
@@ -128,6 +130,7 @@ async fn fill(mut cursor: Cursor, end: u64, mut room: Room) -> Result<Page, ApiE
             // The next page begins at the gap or at the fault, and reports it.
             _ => break,
         };
+        let rights = cursor.selection.rights()?;
         let gap = batch.gap.min(end - cursor.next);
         (page.gap, cursor.next) = (page.gap + gap, cursor.next + gap);
         for entry in batch
@@ -135,7 +138,7 @@ async fn fill(mut cursor: Cursor, end: u64, mut room: Room) -> Result<Page, ApiE
             .iter()
             .take_while(|entry| entry.sequence < end)
         {
-            let item = cursor.select(entry)?;
+            let item = cursor.select(entry, rights.as_deref())?;
             room.spend(entry.frame.len(), item.as_deref());
             page.items.extend(item);
             cursor.next = entry.sequence + 1;

@@ -1,7 +1,7 @@
 //! The warnings about a stream.
 
 use crate::api::Api;
-use crate::streams::{KnownStream, StreamStorage};
+use crate::streams::{KnownStream, StreamStorage, growth_bytes};
 use crate::time;
 
 /// The facts beside a stream that its warnings depend on.
@@ -15,13 +15,10 @@ pub(super) struct Surroundings {
 
 impl Surroundings {
     pub(super) fn new(api: &Api, all: &[KnownStream]) -> Surroundings {
-        let growth = all
-            .iter()
-            .map(|stream| stream.definition.max_bytes.saturating_sub(stream.bytes));
         Surroundings {
             storage: api.replicated().streams().storage(),
             node_id: api.own_id(),
-            growth_bytes: growth.fold(0, u64::saturating_add),
+            growth_bytes: growth_bytes(all),
             now_ms: time::now_ms(),
         }
     }

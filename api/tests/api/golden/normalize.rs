@@ -81,6 +81,14 @@ fn in_text(text: &str, world: &FixedWorld) -> String {
             return "<now>".to_owned();
         }
     }
+    // The ages of messages grow.
+    if let Some((series, _)) = text.split_once("} ")
+        && ["raftmq_stream_age_seconds{", "raftmq_stream_lag_seconds{"]
+            .iter()
+            .any(|name| series.starts_with(name))
+    {
+        return format!("{series}}} <age>");
+    }
     // Peers listen on ports that the system chooses.
     let mut text = text.to_owned();
     for (id, address) in &world.addresses {

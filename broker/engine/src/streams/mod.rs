@@ -16,6 +16,7 @@ mod message;
 mod operations;
 pub(crate) mod storage;
 
+pub use crate::shard::connect::stream_login::{LoginError, StreamLogin, StreamRights};
 pub use counts::StreamCounts;
 pub(crate) use counts::Uncaptured;
 pub use error::StreamError;

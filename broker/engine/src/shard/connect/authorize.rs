@@ -183,7 +183,9 @@ async fn log_in(
         listener,
         rest,
     };
-    if let Some(user) = table_login::log_in(engine, request, peer, connect_stream).await? {
+    if let Some(user) =
+        table_login::log_in(engine, request, peer, listener, Some(connect_stream)).await?
+    {
         return Ok(user);
     }
     let connect_stream = ConnectStream {

@@ -7,7 +7,7 @@
 //! the shard refuses the client.
 
 use super::authorize::Refusal;
-use crate::shard::ShardRef;
+use crate::{engine::Engine, shard::ShardRef};
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::connect_request::ConnectRequest;
 use raftmq_store::table::{self, Outcome, Suspect};
@@ -23,6 +23,15 @@ pub(in crate::shard) fn check(
     peer: SocketAddr,
 ) -> Result<(), Refusal> {
     let engine = shard.lock().engine.clone();
+    check_in(&engine, request, peer)
+}
+
+/// The same, outside a shard.
+pub(super) fn check_in(
+    engine: &Engine,
+    request: &ConnectRequest,
+    peer: SocketAddr,
+) -> Result<(), Refusal> {
     let table = engine.store.table().read();
     match table.ban_of(&suspect(request, peer), wall_clock_ms()) {
         Some(ban) if ban.reason.is_empty() => Err(banned(WHY)),

@@ -22,6 +22,8 @@
 //! | `ownership` | updates the session entry when a claim is won or lost |
 //! | `install` | attaches the connection to its session |
 //! | `connack` | writes CONNACK |
+//!
+//! `stream_login` applies the same logins to a user that reads streams over HTTP.
 
 pub(super) mod accept;
 mod acceptor;
@@ -40,6 +42,7 @@ mod other_user;
 mod ownership;
 mod prelude;
 mod queue_claim;
+pub(crate) mod stream_login;
 mod table_login;
 pub(crate) mod wait_until_serving;
 mod will;

@@ -30,17 +30,17 @@ fn not_authorized(why: &str) -> Refusal {
     Refusal::new(ReasonCode::NotAuthorized, why)
 }
 
-/// Returns `None` if the table has no user with the client's name.
+/// Returns `None` if the table has no user with the client's name. A slow check ends if `connect_stream` closes.
 pub(super) async fn log_in(
     engine: &Engine,
     request: &ConnectRequest,
     peer: SocketAddr,
-    connect_stream: ConnectStream<'_>,
+    listener: &Listener,
+    connect_stream: Option<ConnectStream<'_>>,
 ) -> Result<Option<Admitted>, Refusal> {
     let Some(name) = request.user_name.as_deref() else {
         return Ok(None);
     };
-    let listener = connect_stream.listener;
     let (admitted, obstacle, slow_hash) = {
         let table = engine.store.table().read();
         let accounts = table.accounts();
@@ -77,7 +77,15 @@ pub(super) async fn log_in(
         )
     };
     if let Some(hash) = slow_hash {
-        Box::pin(check_slowly(engine, &hash, request, peer, connect_stream)).await?;
+        Box::pin(check_slowly(
+            engine,
+            &hash,
+            request,
+            peer,
+            listener,
+            connect_stream,
+        ))
+        .await?;
     }
     // Only a client with the right password learns the state of the account.
     match obstacle {
@@ -92,16 +100,17 @@ async fn check_slowly(
     hash: &str,
     request: &ConnectRequest,
     peer: SocketAddr,
-    connect_stream: ConnectStream<'_>,
+    listener: &Listener,
+    connect_stream: Option<ConnectStream<'_>>,
 ) -> Result<(), Refusal> {
     let checker = engine.password_checker.as_ref();
     let checker = checker.ok_or_else(|| refused_by_plugin(Denial::Unavailable))?;
-    let credentials = credentials(request, LoginKind::Named, peer, connect_stream.listener);
+    let credentials = credentials(request, LoginKind::Named, peer, listener);
     let checking = checker.check(hash, Arc::new(credentials));
     let is_right = tokio::select! {
         biased;
         checked = tokio::time::timeout(AUTHENTICATION_TIME_MAX, checking) => checked.unwrap_or(Err(Denial::Busy)),
-        () = abandoned(connect_stream) => return Err(Refusal::hung_up()),
+        Some(()) = async { abandoned(connect_stream?).await; Some(()) } => return Err(Refusal::hung_up()),
     };
     match is_right.map_err(refused_by_plugin)? {
         true => Ok(()),

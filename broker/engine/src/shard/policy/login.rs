@@ -1,9 +1,14 @@
 //! Keeps a connection's login and roles in step with the table's accounts and the login plugins.
 
-use super::{access::ClientIdentity, reading::LastLogin};
+use super::{
+    access::ClientIdentity,
+    reading::LastLogin,
+    streams::{StreamAccess, TopicCheck},
+};
 use crate::account::{Account, AccountHolder};
+use raftmq_mqtt::codec::QoS;
 use raftmq_net::listener::Listener;
-use raftmq_plugin_api::{Decision, Extensions, admits_undecided};
+use raftmq_plugin_api::{AccessRequest, Decision, Extensions, admits_undecided};
 use raftmq_proto::v1;
 use raftmq_store::table::accounts::Accounts;
 use std::sync::Arc;
@@ -82,6 +87,30 @@ impl ClientIdentity {
                     )
             }
         }
+    }
+
+    /// The check that each message needs; `None` if the client may not read the stream.
+    pub(in crate::shard) fn stream_check(
+        &self,
+        client_id: &str,
+        extensions: &Extensions,
+        access: StreamAccess<'_>,
+    ) -> Option<TopicCheck> {
+        access.check(client_id, self, extensions)
+    }
+
+    /// Whether the client may subscribe to this topic name with QoS 0.
+    pub(in crate::shard) fn may_subscribe_to(
+        &self,
+        client_id: &str,
+        extensions: &Extensions,
+        topic: &str,
+    ) -> bool {
+        self.allows(
+            client_id,
+            extensions,
+            &AccessRequest::subscribe(topic, QoS::AtMostOnce),
+        )
     }
 
     /// The rights from the table: of a user, or of the anonymous group.

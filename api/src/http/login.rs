@@ -1,0 +1,95 @@
+//! Admits a user of the broker to the messages of streams, by its MQTT user name and password (RFC 7617).
+
+use std::net::IpAddr;
+use std::time::Instant;
+
+use axum::extract::Request;
+use axum::http::header;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+use super::access;
+use super::code::Code;
+use super::error::ApiError;
+use crate::api::Api;
+use crate::streams::LoginRefusal;
+
+/// The only paths below a stream that take a login. Everywhere else, the header is a wrong token.
+const PATHS: [&str; 2] = ["messages", "follow"];
+const SCHEME: &[u8] = b"Basic ";
+
+/// The encoded credentials, if the request has some and may use them.
+pub(super) fn offered(request: &Request) -> Option<Vec<u8>> {
+    let (_name, path) = request
+        .uri()
+        .path()
+        .strip_prefix("/api/v1/streams/")?
+        .split_once('/')?;
+    let value = request.headers().get(header::AUTHORIZATION)?.as_bytes();
+    let (scheme, encoded) = value.split_at_checked(SCHEME.len())?;
+    let is_offered =
+        request.method().is_safe() && PATHS.contains(&path) && scheme.eq_ignore_ascii_case(SCHEME);
+    is_offered.then(|| encoded.to_vec())
+}
+
+/// Serves a request with the rights of its user. Handlers find the login among its extensions. A wrong password counts
+/// like a wrong token.
+pub(super) async fn serve(
+    api: Api,
+    encoded: Vec<u8>,
+    from: IpAddr,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if let Err(refusal) = api.rate_limits().judge(from, Instant::now(), || true) {
+        return refusal.into_response();
+    }
+    let login = match decoded(&encoded) {
+        Some((user, password)) => {
+            api.replicated()
+                .streams()
+                .log_in(user, password, from)
+                .await
+        }
+        None => Err(LoginRefusal::Wrong(
+            "the header is not the base64 of USER:PASSWORD".to_owned(),
+        )),
+    };
+    let is_guess = matches!(login, Err(LoginRefusal::Wrong(_)));
+    // Concurrent guesses may have reached the limit meanwhile. Then the answer must not tell a right one.
+    if let Err(refusal) = api.rate_limits().judge(from, Instant::now(), || !is_guess) {
+        return refusal.into_response();
+    }
+    match login {
+        Ok(login) => {
+            request.extensions_mut().insert(login);
+            access::serve_user(request, next).await
+        }
+        Err(refusal) => ApiError::from(refusal).into_response(),
+    }
+}
+
+fn decoded(encoded: &[u8]) -> Option<(String, Vec<u8>)> {
+    let pair = BASE64_STANDARD.decode(encoded).ok()?;
+    let (user, password) = pair.split_at(pair.iter().position(|byte| *byte == b':')?);
+    let user = std::str::from_utf8(user).ok()?;
+    (!user.is_empty() && !user.contains('\0')).then(|| (user.to_owned(), password[1..].to_vec()))
+}
+
+impl From<LoginRefusal> for ApiError {
+    fn from(refusal: LoginRefusal) -> ApiError {
+        match refusal {
+            LoginRefusal::Wrong(why) => {
+                ApiError::new(Code::Unauthorized, format!("The login was refused: {why}."))
+            }
+            LoginRefusal::Denied(why) => {
+                ApiError::new(Code::Forbidden, format!("The user may not read: {why}."))
+            }
+            LoginRefusal::Undecided(why) => ApiError::new(
+                Code::NotReady,
+                format!("This node cannot check the login: {why}."),
+            ),
+        }
+    }
+}
