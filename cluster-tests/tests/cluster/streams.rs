@@ -1,5 +1,6 @@
 //! Streams: history on disk, readable from any point. The aids here use the same HTTP routes as `raftmq ctl stream`.
 
+mod access;
 mod backup;
 mod capture;
 mod ctl;
@@ -7,6 +8,7 @@ mod durability;
 mod files;
 mod http;
 mod message_storage;
+mod raw_reader;
 mod reading;
 mod workers;
 

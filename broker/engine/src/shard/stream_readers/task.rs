@@ -74,7 +74,7 @@ pub(super) struct Task {
 }
 
 impl Task {
-    /// Locks the shard.
+    /// The caller must not hold the lock of the shard.
     pub fn new(shard: ShardRef, client: Client, wanted: &Wanted, signals: Arc<Signals>) -> Task {
         let engine = shard.lock().engine.clone();
         Task {
