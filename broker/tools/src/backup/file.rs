@@ -42,7 +42,7 @@ impl Format {
     /// The oldest format for the backup of a table.
     pub fn of(table: &Frozen) -> Format {
         match table.has_accounts() {
-            _ if table.streams().len() > 0 => Format::WithStreams,
+            _ if table.streams().next().is_some() => Format::WithStreams,
             true => Format::WithAccounts,
             false => Format::WithoutAccounts,
         }

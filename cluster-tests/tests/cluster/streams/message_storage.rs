@@ -164,7 +164,8 @@ async fn a_message_ends_by_its_own_expiry_by_the_default_or_by_the_count() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn options_retained_messages_and_access_rules_hold() {
-    let rules = r#"rules = [["deny", "all", "subscribe", ["a/secret"]], ["allow", "all"]]"#;
+    let rules = r#"rules = [["deny", "all", "subscribe", ["a/secret"]], ["allow", "all", "subscribe", ["$stream/+"]],
+        ["allow", "all"]]"#;
     let (_folder, cluster, writer) =
         start_with(1, &[(PLUGIN, OF_RMQTT), ("rmqtt-acl", rules)]).await;
     let mut reader = cluster.connect(1, "reader").open().await;
@@ -180,7 +181,10 @@ async fn options_retained_messages_and_access_rules_hold() {
         .await
         .expect("a PUBACK");
     writer.publish("a/x", 2, "last").await.expect("a PUBCOMP");
-    reader.subscribed("$share/g/a/#", 1).await;
+    reader.subscribed("$share/g/a/x", 1).await;
+    reader
+        .subscribed(&format!("$stream/{PLUGIN}/idle"), 1)
+        .await;
     let filters = [Filter::new("a/#", 1).no_local()];
     reader
         .subscribe_with_id(&filters, 7)

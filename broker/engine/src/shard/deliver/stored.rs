@@ -17,6 +17,7 @@ use raftmq_mqtt::{
     codec::{RetainHandling, SubscriptionIdentifier, SubscriptionOptions},
     publication::Publication,
 };
+use raftmq_net::connect_request::is_reserved;
 use raftmq_plugin_api::MessageStorage;
 use raftmq_store::{
     StoredEntry, StreamReadError, Urgency,
@@ -71,7 +72,11 @@ impl Deliverer<'_> {
         options: SubscriptionOptions,
         identifier: Option<SubscriptionIdentifier>,
     ) {
-        let entry = self.sessions.get_mut(key);
+        // A bridge forwards messages as they are published.
+        let entry = self
+            .sessions
+            .get_mut(key)
+            .filter(|it| !is_reserved(&it.client_id));
         let connection = entry.and_then(|entry| entry.connection.as_deref_mut());
         let (Some(connection), Some((stream, end))) = (connection, self.engine.storage_stream())
         else {
@@ -170,7 +175,10 @@ impl Deliverer<'_> {
         self.send_pending(key);
         let has_memory = self.has_room_for(0);
         let entry = self.sessions.get_mut(key)?;
-        let is_busy = entry.has_pending() || self.engine.has_account_news(self.id);
+        let has_unread = entry.cursor.as_ref().is_some_and(|cursor| cursor.has_more);
+        let has_earlier =
+            has_unread || entry.session.outbound.has_waiting() || entry.replay.is_some();
+        let is_busy = has_earlier || self.engine.has_account_news(self.id);
         let connection = entry.connection.as_deref_mut()?;
         let room =
             usize::from(connection.window).saturating_sub(entry.session.outbound.inflight_len());
