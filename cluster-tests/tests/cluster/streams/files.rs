@@ -20,10 +20,14 @@ const QUOTA_EXCEEDED: u8 = 0x97;
 
 /// A cluster whose nodes `small` have disks of [`DISK_BYTES`]. `None` if this user may not mount a disk.
 async fn start(nodes: u64, small: &[u64]) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
+    start_with(nodes, small, DISK_BYTES).await
+}
+
+async fn start_with(nodes: u64, small: &[u64], disk_bytes: u64) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (mut cluster, mut disks) = (Setup::nodes(nodes).build(), Vec::new());
     for &id in small {
-        let disk = SmallDisk::mount(&folder.path().join(id.to_string()), DISK_BYTES)?;
+        let disk = SmallDisk::mount(&folder.path().join(id.to_string()), disk_bytes)?;
         cluster.node_mut(id).set_data_dir(&disk.path().join("node"));
         disks.push(disk);
     }
@@ -214,6 +218,25 @@ async fn full_disks_refuse_only_streams_until_one_is_emptied() {
         accepts(&publisher, number).await;
     }
     cluster.all_ready().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_outgrows_the_disk_drops_its_oldest_segments() {
+    // Streams can take 32 MiB of this disk.
+    let Some((_folder, _disks, cluster)) = start_with(1, &[1], 96 << 20).await else {
+        return;
+    };
+    let definition = json!({"name": "s", "topics": ["a/#"], "max_bytes": 64 << 20});
+    add_stream_with(&cluster, definition).await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    let last = (40 << 20) / LARGE_BYTES as u64;
+    for number in 1..=last {
+        accepts(&publisher, number).await;
+    }
+    let stream = wait_for_last(&cluster, 1, "s", last).await;
+    assert!(stream["first_sequence"].as_u64() > Some(1), "{stream}");
+    let log = cluster.node(1).log_text();
+    assert!(log.contains("drop their oldest messages early"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
