@@ -208,10 +208,11 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
     for file in TOPIC_RULES_ONLY.iter().flat_map(|place| sources_in(place)) {
         for (number, line) in code_lines(&read(&file)) {
             for used in line.split("raftmq_mqtt::").skip(1) {
-                if !["topic", "stream_filter", "share", "budget"]
-                    .iter()
-                    .any(|name| used.starts_with(name))
-                {
+                // The API shows the messages of streams, which the store keeps as frames.
+                let decodes = file.starts_with("api/src/resources/streams")
+                    && used.starts_with("publication");
+                let allowed = ["topic", "stream_filter", "share", "budget"];
+                if !decodes && !allowed.iter().any(|name| used.starts_with(name)) {
                     faults.push(format!("{}:{number}: {}", file.display(), line.trim()));
                 }
             }

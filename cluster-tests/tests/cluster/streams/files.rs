@@ -23,7 +23,11 @@ async fn start(nodes: u64, small: &[u64]) -> Option<(TempDir, Vec<SmallDisk>, Cl
     start_with(nodes, small, DISK_BYTES).await
 }
 
-async fn start_with(nodes: u64, small: &[u64], disk_bytes: u64) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
+async fn start_with(
+    nodes: u64,
+    small: &[u64],
+    disk_bytes: u64,
+) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (mut cluster, mut disks) = (Setup::nodes(nodes).build(), Vec::new());
     for &id in small {
