@@ -139,7 +139,7 @@ async fn a_message_that_a_bridge_brings_in_is_captured_once() {
         "[[bridges]]\nname = 'b'\nserver = '{}'\n[[bridges.entries]]\nremote.topic = 'out'\nremote.qos = 2\nlocal.topic = 'in'\n",
         remote.node(1).mqtt()
     );
-    let setup = Setup::nodes(2).plugins(folder.path(), INGRESS, &[(INGRESS, &file)]);
+    let setup = Setup::nodes(3).plugins(folder.path(), INGRESS, &[(INGRESS, &file)]);
     let cluster = setup.start().await;
     add_stream(&cluster, "s", "in").await;
     let publisher = remote.connect(1, "publisher").open().await;
@@ -171,7 +171,7 @@ async fn a_change_of_the_streams_holds_on_every_node_when_its_command_returns() 
         add_stream(&cluster, "s", "a").await;
         assert_eq!(publisher.publish("a", 1, "x").await, Ok(0));
         assert_eq!(
-            http.patch(&path, &json!({"topics": ["b"]})).await.status,
+            http.put_json(&path, &json!({"topics": ["b"]})).await.status,
             200
         );
         assert_eq!(
@@ -345,9 +345,9 @@ async fn a_dry_run_names_the_streams_and_their_answers() {
         format!("{STREAMS}/small"),
         |bytes: u64| json!({"max_bytes": bytes}),
     );
-    assert_eq!(http.patch(&path, &limit(1 << 20)).await.status, 200);
+    assert_eq!(http.put_json(&path, &limit(1 << 20)).await.status, 200);
     assert_eq!(publisher.publish("a/b", 1, vec![0; 70_000]).await, Ok(0));
-    assert_eq!(http.patch(&path, &limit(65_536)).await.status, 200);
+    assert_eq!(http.put_json(&path, &limit(65_536)).await.status, 200);
     let refused = json!([
         [["small", "refused"], ["wide", "not_captured"]],
         "not_delivered"
