@@ -31,6 +31,8 @@ pub(crate) struct Copier {
     /// The segments of the first snapshot since this node was last complete.
     pub(super) history: Option<BTreeSet<SegmentKey>>,
     pub(super) repairs: BTreeMap<SegmentKey, Repair>,
+    /// Whether the staging folder is known not to exist.
+    pub(super) is_tidy: bool,
     orders: mpsc::Receiver<Order>,
     next_order: Option<Order>,
     warnings: LogLimit,
@@ -72,6 +74,7 @@ impl Copier {
             staged: BTreeMap::new(),
             history: None,
             repairs: BTreeMap::new(),
+            is_tidy: false,
             orders,
             next_order: None,
             warnings: LogLimit::every(WARNING_INTERVAL),
@@ -79,31 +82,28 @@ impl Copier {
     }
 
     pub(crate) async fn run(mut self) {
-        let mut is_tidy = false;
         loop {
             if let Some(order) = self.next_order.take() {
-                is_tidy = false;
                 self.install(order).await;
                 continue;
             }
-            // Before that, the node does not know which of the staged files it needs.
+            // Before that, the node does not know which segments it lacks, and which staged files it needs.
             let has_caught_up = self.table.local.is_up() && !self.table.local.has_given_up();
-            match self.repair().await {
-                Err(Halt::Order) => {}
-                _ if !has_caught_up => {}
-                _ => {
-                    self.copy.findings.lock().has_tried_all = true;
-                    self.history = None;
-                }
-            }
-            is_tidy &= self.staged.is_empty() && self.repairs.is_empty();
-            if has_caught_up && !is_tidy && self.repairs.is_empty() && self.yield_to_order().is_ok()
-            {
-                self.staged.clear();
-                let staging = self.staging.clone();
-                is_tidy = blocking(move || staging.remove()).await.is_ok();
+            if self.repair().await.is_ok() && has_caught_up {
+                self.copy.findings.lock().has_tried_all = true;
+                self.history = None;
+                self.tidy().await;
             }
             self.pause().await;
+        }
+    }
+
+    /// Removes the staging folder, unless some work needs it.
+    async fn tidy(&mut self) {
+        if !self.is_tidy && self.repairs.is_empty() && self.yield_to_order().is_ok() {
+            self.staged.clear();
+            let staging = self.staging.clone();
+            self.is_tidy = blocking(move || staging.remove()).await.is_ok();
         }
     }
 

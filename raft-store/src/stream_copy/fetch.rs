@@ -78,6 +78,7 @@ impl Copier {
     }
 
     pub(super) async fn fetch(&mut self, wanted: Wanted, pass: &mut Pass) -> Result<Outcome, Halt> {
+        self.is_tidy = false;
         self.pull(wanted, Source::Staged).await?;
         loop {
             let before = self.staged_bytes(wanted.key);

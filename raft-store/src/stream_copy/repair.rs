@@ -75,7 +75,8 @@ impl Copier {
                 self.warn(&format!("no node that answers has {file} intact"));
             }
             Outcome::Lacking if age >= LOST_AFTER => {
-                if self.copy.findings.lock().lost.insert(key) {
+                let is_news = self.copy.findings.lock().lost.insert(key);
+                if is_news {
                     tracing::error!(
                         file,
                         "no member has this segment of a stream intact; its messages from the damage on cannot be read"

@@ -116,7 +116,8 @@ async fn files_agree(cluster: &Cluster) -> Outcome<BTreeMap<String, Vec<u8>>> {
         let bytes: usize = first.values().map(Vec::len).sum();
         let agrees =
             |id| files(cluster, id) == first && stream_bytes(cluster.store(id)) == bytes as u64;
-        (bytes > 0 && cluster.running().into_iter().all(agrees)).then_some(first)
+        let is_at_work = first.contains_key("incoming");
+        (bytes > 0 && !is_at_work && cluster.running().into_iter().all(agrees)).then_some(first)
     })
     .await
 }

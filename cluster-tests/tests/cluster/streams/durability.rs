@@ -42,7 +42,10 @@ async fn equal_files(cluster: &Cluster) -> BTreeMap<String, Vec<u8>> {
             [&first, &second, &third].map(|all| all.values().map(Vec::len).sum::<usize>() as u64);
         match first == second && first == third && sizes[0] == bytes {
             true => Ok(first),
-            false => Err(format!("{sizes:?} of {bytes} bytes")),
+            false => Err(format!(
+                "{sizes:?} of {bytes} bytes in {:?}",
+                [&first, &second, &third].map(BTreeMap::keys)
+            )),
         }
     })
     .await
