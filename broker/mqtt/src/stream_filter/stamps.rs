@@ -15,8 +15,8 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    /// The encoded `properties` of a message, followed by those of the stream. A `gap` of 0 is left out. The publisher's
-    /// own properties with these names are removed, so that it cannot mislead a reader about its position.
+    /// The encoded `properties` of a message, followed by those of the stream. A `gap` of 0 is left out. The
+    /// publisher's properties with these names are removed, so that it cannot mislead a reader about its position.
     pub fn add_to(&mut self, mut properties: &[u8], sequence: u64, at_ms: u64, gap: u64) -> &[u8] {
         let out = &mut self.properties;
         out.clear();

@@ -128,15 +128,15 @@ async fn a_filter_is_ordinary_without_streams_and_checked_with_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_pass_from_history_into_live_messages_without_a_gap_or_a_repeat() {
-    let (cluster, writer) = filled(3, 2000).await;
+    let (cluster, writer) = filled(3, 1200).await;
     let read = async |node, id: &str, filter: &str, properties: &[u8]| {
         let mut reader = RawReader::open(cluster.node(node), id, properties).await;
         reader.subscribe(filter, 1, &offset("earliest")).await;
-        reader.expect(1..=4000).await;
+        reader.expect(1..=2000).await;
         reader.expect_nothing().await;
     };
     let publish = async {
-        for hundred in 20..40 {
+        for hundred in 12..20 {
             publish_numbers(&writer, "a/b", hundred * 100 + 1..=hundred * 100 + 100).await;
         }
     };

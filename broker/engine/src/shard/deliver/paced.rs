@@ -116,12 +116,12 @@ impl Deliverer<'_> {
         // A job may leave the queue before the connection reads it, for example by a purge.
         let sent_upto = entry.cursor.as_ref().map_or(u64::MAX, |cursor| {
             let queues = self.engine.store.queues().read();
-            queues
-                .served(cursor.claim)
-                .map_or(cursor.read_upto, |queue| {
-                    let unread = queue.after(cursor.read_upto).next();
-                    unread.map_or(queue.last_number(), |delivery| delivery.number - 1)
-                })
+            let Some(queue) = queues.served(cursor.claim) else {
+                return cursor.read_upto;
+            };
+            readers.number_staged_jobs(queue.fed().last_number);
+            let unread = queue.after(cursor.read_upto).next();
+            unread.map_or(queue.last_number(), |delivery| delivery.number - 1)
         });
         readers.finish_jobs(&entry.session.outbound, sent_upto, self.records);
         self.output.wake();

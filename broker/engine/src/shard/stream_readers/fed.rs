@@ -41,7 +41,7 @@ const CONGESTION_PAUSE: Duration = Duration::from_millis(10);
 enum Room {
     /// It takes this many deliveries.
     For(usize),
-    /// The client has acknowledged deliveries that the queue still has.
+    /// Staged records may change the answer.
     AfterRecords(oneshot::Receiver<()>),
     None,
 }
@@ -77,8 +77,9 @@ impl Task {
             if feed.sequences.is_empty() && (!has_passed_any || fed_at.elapsed() < POLL) {
                 continue;
             }
-            self.feed(stream, &self.source.filter, from..at.next, &feed)
-                .await?;
+            let (filter, passed) = (&*self.source.filter, from..at.next);
+            let applied = self.turn(|it| it.stage_feed(self, stream, filter, passed, &feed))?;
+            applied.await?;
             (from, fed_at) = (at.next, Instant::now());
         }
     }
@@ -128,33 +129,40 @@ impl Task {
             }
         }
     }
+}
 
+impl Feeder<'_> {
     /// Appends the deliveries, and moves the reader with this `filter` through `sequences`.
-    pub(super) async fn feed(
-        &self,
+    pub(super) fn stage_feed(
+        &mut self,
+        task: &Task,
         stream: StreamId,
         filter: &str,
         sequences: std::ops::Range<u64>,
         feed: &Feed,
-    ) -> Result<(), Stop> {
-        let fed = StreamRecord::Fed {
-            claim: self.client.claim,
+    ) -> Option<oneshot::Receiver<()>> {
+        let applied = self.stage(StreamRecord::Fed {
+            claim: task.client.claim,
             stream,
             filter,
             from: sequences.start,
             next: sequences.end,
             deliveries: &feed.deliveries,
-        };
-        Ok(self.turn(|feeder| Some(feeder.stage(fed)))?.await?)
+        });
+        let entry = self.deliverer.sessions.get_mut(task.client.key)?;
+        entry.stream_readers.as_mut()?.fed_in = self.deliverer.records.position();
+        Some(applied)
     }
-}
 
-impl Feeder<'_> {
     /// The queue has room when the connection has sent all fed deliveries, and few bytes of them are left.
     fn room_in_queue(&mut self, task: &Task) -> Option<Room> {
         let deliverer = &mut self.deliverer;
         let entry = deliverer.sessions.get(task.client.key)?;
         let (cursor, window) = (entry.cursor.as_ref()?, entry.connection.as_ref()?.window);
+        // A reader that was stopped has not waited for its last record.
+        if entry.stream_readers.as_ref()?.fed_in > deliverer.records.applied() {
+            return Some(Room::AfterRecords(deliverer.records.barrier()));
+        }
         let bytes_max = match deliverer.engine.are_queues_full() {
             true => 0,
             false => FED_BYTES_MAX,

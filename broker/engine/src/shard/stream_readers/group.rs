@@ -5,9 +5,10 @@
 use super::{
     Feeder,
     select::Position,
-    state::Job,
+    state::StagedJobs,
     task::{Stop, Task},
 };
+use crate::scheduler;
 use raftmq_store::streams::{StreamId, StreamRecord};
 use std::{convert::Infallible, ops::Range, time::Duration};
 use tokio::time::timeout;
@@ -38,8 +39,8 @@ struct Offer {
 impl Task {
     pub(super) async fn read_as_member(&self, stream: StreamId) -> Result<Infallible, Stop> {
         self.turn(|feeder| {
-            let reader = feeder.reader(self)?;
-            (reader.leased_in, reader.jobs) = (Some(stream), Vec::new());
+            let reader = feeder.reader_of(self)?;
+            (reader.leased_in, reader.jobs, reader.staged) = (Some(stream), Vec::new(), None);
             Some(())
         })?;
         let (mut at, mut numbers_per_job) = (Position::at(0), 1);
@@ -68,7 +69,7 @@ impl Task {
         loop {
             let changed = self.signals.room.notified();
             let room = self.turn(|feeder| {
-                let jobs = feeder.reader(self)?.jobs.len();
+                let jobs = feeder.reader_of(self)?.jobs.len();
                 let entry = feeder.deliverer.sessions.get(self.client.key)?;
                 let window = usize::from(entry.connection.as_ref()?.window);
                 Some(window.min(JOBS_MAX).saturating_sub(jobs))
@@ -101,6 +102,8 @@ impl Task {
             let grown = timeout(pause, self.files().wait_for(stream, offer.end)).await;
             let has_grown = grown.ok().transpose()?.is_some();
             overdue = (!has_grown && offer.available > 0).then_some(offer.next);
+            // The files can be ahead of the state, and then nothing above waits.
+            scheduler::yield_now().await;
         }
     }
 
@@ -139,7 +142,7 @@ impl Task {
         let claim = self.client.claim;
         let reader = self.source.key(claim.session);
         let (mut held, applied) = self.turn(|feeder| {
-            let jobs = feeder.reader(self)?.jobs.iter();
+            let jobs = feeder.reader_of(self)?.jobs.iter();
             let held = Vec::from_iter(jobs.map(|job| job.sequences.clone()));
             let taken = StreamRecord::Taken {
                 stream,
@@ -160,7 +163,7 @@ impl Task {
 
     /// Delivers the messages from `at.next` to `at.end`. Returns the number of jobs.
     async fn deliver_lease(&self, stream: StreamId, at: &mut Position) -> Result<u64, Stop> {
-        let added = || self.turn(|feeder| Some(feeder.reader(self)?.jobs_added));
+        let added = || self.turn(|feeder| Some(feeder.reader_of(self)?.jobs_added));
         let (before, mut messages) = (added()?, JOBS_MAX);
         while at.next < at.end {
             match self.client.is_persistent {
@@ -175,44 +178,39 @@ impl Task {
     async fn feed_jobs(&self, stream: StreamId, at: &mut Position) -> Result<(), Stop> {
         let (_feeding, from) = (self.signals.feeding.lock().await, at.next);
         let feed = self.next_feed(stream, at).await?;
-        if !feed.sequences.is_empty() {
-            self.feed(stream, "", 0..0, &feed).await?;
+        let passed = from..at.next;
+        if feed.sequences.is_empty() {
+            return self.turn(|feeder| feeder.add_jobs(self, passed, []));
         }
-        let last_number = {
+        let applied = self.turn(|feeder| {
             let queues = self.engine.store.queues().read();
-            // After a later claim, the record may not have counted.
-            let queue = queues.served(self.client.claim).ok_or(Stop::Gone)?;
-            queue.fed().last_number
-        };
-        let first_number = (last_number + 1).saturating_sub(feed.sequences.len() as u64);
-        let jobs = (first_number..).zip(feed.sequences);
-        self.turn(|feeder| feeder.add_jobs(self, from..at.next, jobs))
+            let after_number = queues.served(self.client.claim)?.fed().last_number;
+            drop(queues);
+            feeder.reader_of(self)?.staged = Some(StagedJobs {
+                after_number,
+                passed,
+                delivered: feed.sequences.clone(),
+            });
+            feeder.stage_feed(self, stream, "", 0..0, &feed)
+        })?;
+        applied.await?;
+        self.turn(|feeder| {
+            feeder.deliverer.finish_stream_jobs(self.client.key);
+            // Otherwise a later claim has kept the record from counting.
+            feeder.reader_of(self)?.staged.is_none().then_some(())
+        })
     }
 }
 
 impl Feeder<'_> {
-    /// Notes that the member has passed these `sequences`, with the number and the sequence number of each delivery.
+    /// See [`Reader::add_jobs`](super::state::Reader::add_jobs). Finishes those that need no acknowledgement.
     pub(super) fn add_jobs(
         &mut self,
         task: &Task,
-        mut sequences: Range<u64>,
+        passed: Range<u64>,
         deliveries: impl IntoIterator<Item = (u64, u64)>,
     ) -> Option<()> {
-        let reader = self.reader(task)?;
-        for (number, sequence) in deliveries {
-            let first = std::mem::replace(&mut sequences.start, sequence + 1);
-            reader.jobs_added += 1;
-            reader.jobs.push(Job {
-                number,
-                sequences: first..sequence + 1,
-            });
-        }
-        if !sequences.is_empty() {
-            reader.jobs.push(Job {
-                number: 0,
-                sequences,
-            });
-        }
+        self.reader_of(task)?.add_jobs(passed, deliveries);
         self.deliverer.finish_stream_jobs(task.client.key);
         Some(())
     }

@@ -58,8 +58,8 @@ impl Shard {
     }
 }
 
-/// Fixes the positions of new subscriptions, so that each gets all messages that follow its SUBACK. A failure closes the
-/// connection.
+/// Fixes the positions of new subscriptions, so that each gets all messages that follow its SUBACK. A failure closes
+/// the connection.
 pub(super) async fn place(shard: &ShardRef, key: SessionKey, all: &mut [Wanted]) {
     let Some(client) = Shard::enter(shard).feeder().client(key) else {
         return;
@@ -104,8 +104,7 @@ impl Feeder<'_> {
         let new = || Box::new(StreamReaders::new(client.claim));
         let readers = entry.stream_readers.get_or_insert_with(new);
         if let Some(known) = readers.find(&wanted.source) {
-            let is_durable = client.is_persistent || wanted.source.group().is_some();
-            if is_durable || wanted.start.is_empty() {
+            if wanted.source.group().is_some() || wanted.start.is_empty() {
                 known.granted = wanted.granted;
                 return true;
             }

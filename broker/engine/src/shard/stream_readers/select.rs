@@ -55,7 +55,11 @@ impl Feeder<'_> {
         at: &mut Position,
         mut take: impl FnMut(&mut Deliverer<'_>, Selected<'_>) -> bool,
     ) -> Option<bool> {
-        let (key, source, granted) = (task.client.key, &*task.source, self.reader(task)?.granted);
+        let (key, source, granted) = (
+            task.client.key,
+            &*task.source,
+            self.reader_of(task)?.granted,
+        );
         let (options, deliverer) = (granted.options, &mut self.deliverer);
         let access = StreamAccess {
             name: &source.name,

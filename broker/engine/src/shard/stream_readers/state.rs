@@ -72,6 +72,17 @@ pub(super) struct Job {
     pub sequences: Range<u64>,
 }
 
+/// Jobs on their way into the queue of a persistent session. The client may acknowledge them before their task learns
+/// that the record is applied.
+pub(super) struct StagedJobs {
+    /// The number of the last fed delivery before them.
+    pub after_number: u64,
+    /// The sequence numbers of the jobs, and of the skipped messages around them.
+    pub passed: Range<u64>,
+    /// The sequence number of each job.
+    pub delivered: Vec<u64>,
+}
+
 /// One subscription with a running task.
 pub(super) struct Reader {
     pub source: Arc<Source>,
@@ -80,6 +91,7 @@ pub(super) struct Reader {
     pub leased_in: Option<StreamId>,
     /// By ascending number.
     pub jobs: Vec<Job>,
+    pub staged: Option<StagedJobs>,
     /// The number of all jobs so far.
     pub jobs_added: u64,
     /// The task ends when this is dropped.
@@ -102,6 +114,8 @@ pub(crate) struct StreamReaders {
     pub(super) signals: Arc<Signals>,
     /// The number of the last job of an ordinary session. A persistent session has the numbers of its queue.
     pub(super) last_number: u64,
+    /// The position of the proposal with the last `Fed`.
+    pub(super) fed_in: u64,
 }
 
 impl StreamReaders {
@@ -111,6 +125,7 @@ impl StreamReaders {
             all: Vec::new(),
             signals: Arc::default(),
             last_number: 0,
+            fed_in: 0,
         }
     }
 
@@ -130,6 +145,7 @@ impl StreamReaders {
             granted,
             leased_in: None,
             jobs: Vec::new(),
+            staged: None,
             jobs_added: 0,
             _running: running,
         });
@@ -165,7 +181,19 @@ impl StreamReaders {
     }
 
     pub(in crate::shard) fn has_jobs(&self) -> bool {
-        self.all.iter().any(|reader| !reader.jobs.is_empty())
+        self.all
+            .iter()
+            .any(|reader| !reader.jobs.is_empty() || reader.staged.is_some())
+    }
+
+    /// Gives staged jobs their numbers, if the queue's last fed delivery shows that it has them.
+    pub(in crate::shard) fn number_staged_jobs(&mut self, last_fed: u64) {
+        for reader in &mut self.all {
+            if let Some(staged) = reader.staged.take_if(|it| it.after_number < last_fed) {
+                let first = (last_fed + 1).saturating_sub(staged.delivered.len() as u64);
+                reader.add_jobs(staged.passed, (first..).zip(staged.delivered));
+            }
+        }
     }
 
     /// Records the jobs up to the number `sent_upto` that are not in flight: the client has acknowledged them, or the
@@ -214,6 +242,26 @@ impl StreamReaders {
 }
 
 impl Reader {
+    /// Notes that the member has `passed` these messages, with the number and the sequence number of each delivery.
+    pub fn add_jobs(
+        &mut self,
+        mut passed: Range<u64>,
+        deliveries: impl IntoIterator<Item = (u64, u64)>,
+    ) {
+        for (number, sequence) in deliveries {
+            let sequences = passed.start..sequence + 1;
+            passed.start = sequences.end;
+            self.jobs_added += 1;
+            self.jobs.push(Job { number, sequences });
+        }
+        if !passed.is_empty() {
+            self.jobs.push(Job {
+                number: 0,
+                sequences: passed,
+            });
+        }
+    }
+
     fn give_back(&self, claim: Claim, records: &mut RecordBuffer) {
         if let Some(stream) = self.leased_in {
             records.push(&Record::Stream(StreamRecord::Returned {

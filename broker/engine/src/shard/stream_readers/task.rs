@@ -228,7 +228,7 @@ impl Task {
 }
 
 impl Feeder<'_> {
-    pub(super) fn reader(&mut self, task: &Task) -> Option<&mut Reader> {
+    pub(super) fn reader_of(&mut self, task: &Task) -> Option<&mut Reader> {
         let entry = self.deliverer.sessions.get_mut(task.client.key)?;
         entry.stream_readers.as_mut()?.find(&task.source)
     }
