@@ -160,7 +160,8 @@ fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownRe
     let (kind, name, is_connected, in_flight) = match reader.key() {
         ReaderKey::Session { session, .. } => {
             let queue = queues.queue(session)?;
-            let in_flight = queue.counts().in_flight.into();
+            // The position lies behind these messages, whether or not the client was sent them.
+            let in_flight = queue.fed().count as u64;
             (
                 ReaderKind::Session,
                 queue.client_id().to_string(),

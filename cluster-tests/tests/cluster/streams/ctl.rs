@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 
 use raftmq_cluster_tests::{
-    Client, Cluster, Ran, SOON, START, eventually, number_of, program, run_program, within,
+    Client, Cluster, Ran, RawClient, SOON, START, eventually, number_of, packet, program,
+    run_program, within,
 };
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
@@ -284,4 +285,17 @@ async fn a_persistent_session_is_moved_while_it_is_connected_or_offline() {
     }
     assert_eq!(number_of(&first), 6);
     expect_numbers(&mut reader, 7..=10).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_unacknowledged_messages_of_an_offline_session_are_in_flight() {
+    let (cluster, _publisher) = with_numbers(1, 5).await;
+    let (mut reader, _) = RawClient::connect(cluster.node(1).mqtt(), 5, "slow", false).await;
+    let subscribe = packet::subscribe(5, 1, "$stream/s@earliest", 1);
+    reader.send(&subscribe).await;
+    wait_for_reader(&cluster, ["session", "slow", "connected", "6", "0"]).await;
+    drop(reader);
+    wait_for_reader(&cluster, ["session", "slow", "offline", "6", "0"]).await;
+    let readers = parsed(&shown(&cluster, "readers s --json").await);
+    assert_eq!(readers["items"][0]["in_flight"], 5);
 }
