@@ -31,6 +31,7 @@ killed=0
 readonly left_out=(
     --exclude-path /api/v1/tail --exclude-operation-id drain_node
     --exclude-operation-id put_cluster_node --exclude-operation-id delete_cluster_node
+    # Its events never end either.
     --exclude-operation-id follow_stream
     # A generated filter could switch off the log, which this script searches for panics.
     --exclude-operation-id set_log --exclude-operation-id set_node_log
@@ -113,7 +114,7 @@ publish() { # <node> <option>...
 sessions() { [ "$(api GET /api/v1/subscriptions | jq length)" = 5 ]; }
 
 populate() {
-    say 'clients, subscriptions, an offline session, retained messages'
+    say 'clients, subscriptions, an offline session, retained messages, a stream'
     subscriber 1 sensor-1 -V 5 -q 1 -t 'sensors/#' -t '$share/workers/jobs/+' \
         --will-topic sensors/1/state --will-payload gone
     subscriber 2 sensor-2 -V 311 -q 2 -t 'sensors/+/temperature' -u ada
@@ -124,6 +125,10 @@ populate() {
     publish 2 -r -q 1 -t sensors/1/name -m cellar -V 5 -D publish message-expiry-interval 3600 \
         -D publish user-property unit none
     publish 3 -q 1 -t kept/1 -m waiting
+    # The document has this name as its example.
+    await 'a stream' 60 api POST /api/v1/streams -f -d '{"name": "sensor-1", "topics": ["history/#"]}'
+    api PUT /api/v1/streams/sensor-1/readers -f -o /dev/null -d '{"kind": "group", "name": "workers", "from": "earliest"}'
+    publish 2 -q 1 -t history/1 -m first -V 5 -D publish user-property unit none
 }
 
 # --- checks ---------------------------------------------------------------------------------------

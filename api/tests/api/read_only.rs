@@ -7,9 +7,11 @@ use crate::contract::{Contract, all};
 use crate::world::{Reply, Setup, World};
 
 /// The GET endpoints that refuse the read-only token.
-const CONFIDENTIAL: [&str; 4] = [
+const CONFIDENTIAL: [&str; 6] = [
     "export_backup",
+    "follow_stream",
     "get_client_queue",
+    "get_stream_messages",
     "get_tokens",
     "node_plugin_config",
 ];
