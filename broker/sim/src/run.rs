@@ -114,7 +114,7 @@ impl Run {
             self.fleet.add_users(&mut self.cluster.dice);
             self.is_fleet_held = false;
         }
-        if self.seed % 2 == 1 && std::env::var_os("RAFTMQ_SIM_STREAMS").is_some() {
+        if self.seed % 2 == 1 {
             self.stream_operator = Some(StreamOperator::new(&mut self.cluster));
             // The other runs create the stream during the faults.
             if self.cluster.dice.random_ratio(3, 4) {
