@@ -15,11 +15,7 @@ use crate::{
     shard::sessions::{SessionKey, Sessions},
 };
 use raftmq_mqtt::publication::Publication;
-use raftmq_store::{
-    queues::{Source, Target},
-    streams::StreamId,
-    table::Table,
-};
+use raftmq_store::{queues::Target, streams::StreamId, table::Table};
 use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
 use std::sync::Arc;
 
@@ -69,13 +65,14 @@ impl Publishing<'_> {
             true => captors.ids.clone(),
             false => self.closed_streams(publication, captors, client),
         };
+        // The record is ignored if a fault holds it up until the client's next connection has published (G6).
+        let source = self.ordinary_source(client);
         let user = user_of(self.deliverer.sessions, client);
         let mut draft = self.deliverer.records.draft(publication);
         for id in captors.ids.iter().filter(|id| !closed.contains(id)) {
             draft.add_target(Target::stream(*id, user));
         }
-        // With a named publisher, the record would be ignored if the client's next connection overtook it.
-        draft.stage_if_addressed(Source::Unchecked, self.clock.unix_ms());
+        draft.stage_if_addressed(source, self.clock.unix_ms());
         if !closed.is_empty() {
             self.engine.uncaptured.add_dropped(&closed);
             let (publisher, topic) = (publication.publisher, Some(publication.topic));

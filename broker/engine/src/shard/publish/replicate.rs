@@ -155,7 +155,7 @@ impl Publishing<'_> {
         self.all_conditions_added(open, reason);
     }
 
-    fn ordinary_source(&self, client: Option<SessionKey>) -> Source {
+    pub(super) fn ordinary_source(&self, client: Option<SessionKey>) -> Source {
         self.named_publisher(client)
             .map_or(Source::Unchecked, |entry| Source::Ordinary {
                 client: entry.publisher_key(),
