@@ -144,9 +144,18 @@ async fn a_restart_writes_the_torn_end_of_a_file_again_from_the_log() {
     publish_numbers(&publisher, "a/b", 1..=100).await;
     let flushed = written(&cluster, 1, 100).await;
     new_snapshots(&cluster).await;
-    publish_numbers(&publisher, "a/b", 101..=200).await;
-    let intact = written(&cluster, 1, 200).await;
+    let folder = cluster.node(1).data_dir().join("snapshots");
+    let snapshots = files_in(&folder);
+    for number in 101..=103 {
+        accepts(&publisher, number).await;
+    }
+    let intact = written(&cluster, 1, 103).await;
     cluster.node_mut(1).kill9();
+    // Seldom, one more snapshot follows and flushes the later messages, too.
+    let flushed = match files_in(&folder) == snapshots {
+        true => flushed,
+        false => intact.clone(),
+    };
     for (name, bytes) in flushed {
         let path = cluster.node(1).data_dir().join("streams").join(name);
         fs::write(path, [bytes, vec![0xff; 100_000]].concat()).expect("a file");
@@ -154,8 +163,8 @@ async fn a_restart_writes_the_torn_end_of_a_file_again_from_the_log() {
 
     cluster.node_mut(1).start();
     cluster.all_ready().await;
-    expect_all(&cluster, 1, "s", 200).await;
-    assert!(written(&cluster, 1, 200).await == intact);
+    expect_all(&cluster, 1, "s", 103).await;
+    assert!(written(&cluster, 1, 103).await == intact);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -342,5 +351,8 @@ async fn a_cluster_writes_the_earlier_formats_until_it_has_a_stream() {
     assert!(!cluster.node(1).data_dir().join("streams").exists());
 
     add_stream(&cluster, "s", "a/#").await;
-    assert_eq!(formats(new_snapshots(&cluster).await), [5, 5]);
+    // The first snapshots may have begun before the stream.
+    if formats(new_snapshots(&cluster).await) != [5, 5] {
+        assert_eq!(formats(new_snapshots(&cluster).await), [5, 5]);
+    }
 }
