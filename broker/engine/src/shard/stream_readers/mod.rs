@@ -103,11 +103,10 @@ impl Feeder<'_> {
         };
         let new = || Box::new(StreamReaders::new(client.claim));
         let readers = entry.stream_readers.get_or_insert_with(new);
-        if let Some(known) = readers.find(&wanted.source) {
-            if wanted.source.group().is_some() || wanted.start.is_empty() {
-                known.granted = wanted.granted;
-                return true;
-            }
+        let goes_on = wanted.source.group().is_some() || wanted.start.is_empty();
+        if let Some(known) = readers.find(&wanted.source).filter(|_| goes_on) {
+            known.granted = wanted.granted;
+            return true;
         }
         readers.remove_rival(&wanted.source, self.deliverer.records);
         if readers.count() >= READERS_MAX {
