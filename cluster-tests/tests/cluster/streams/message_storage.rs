@@ -164,7 +164,7 @@ async fn a_message_ends_by_its_own_expiry_by_the_default_or_by_the_count() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn options_retained_messages_and_access_rules_hold() {
-    let rules = r#"rules = [["deny", "all", "subscribe", ["a/secret"]], ["allow", "all", "subscribe", ["$stream/+"]],
+    let rules = r#"rules = [["deny", "all", "receive", ["a/secret"]], ["allow", "all", "subscribe", ["$stream/+"]],
         ["allow", "all"]]"#;
     let (_folder, cluster, writer) =
         start_with(1, &[(PLUGIN, OF_RMQTT), ("rmqtt-acl", rules)]).await;
