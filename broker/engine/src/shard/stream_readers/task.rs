@@ -22,6 +22,8 @@ use tokio::{sync::oneshot, time::timeout};
 pub(super) const POLL: Duration = Duration::from_secs(1);
 /// How long a new reader waits until this node has all messages that were acknowledged before it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a resumed subscription without a position waits for the client to repeat its SUBSCRIBE.
+const REPEAT_WAIT: Duration = Duration::from_secs(3);
 
 static UNREADABLE: LogLimit = LogLimit::new(10);
 
@@ -92,7 +94,10 @@ impl Task {
     pub async fn run(&self, placed: Option<(StreamId, u64)>) {
         let mut stop = match (placed, self.stream()) {
             (Some((stream, next)), _) => self.read_stream(stream, Some(next)).await,
-            (None, Some(stream)) => self.read_stream(stream, None).await,
+            (None, Some(stream)) => match Box::pin(self.await_start(stream)).await {
+                Ok(()) => self.read_stream(stream, None).await,
+                Err(stop) => stop,
+            },
             (None, None) => Stop::Deleted,
         };
         while matches!(stop, Stop::Deleted) {
@@ -105,6 +110,27 @@ impl Task {
             }
         }
         self.close_if_failed(&stop);
+    }
+
+    /// A connection that ends before SUBACK can leave a subscription without a position, and the table does not keep
+    /// the property `stream-offset`. So the client gets time to name its start again, before the reader begins at the
+    /// messages that have arrived since the session resumed.
+    async fn await_start(&self, stream: StreamId) -> Result<(), Stop> {
+        let has_position = {
+            let queues = self.engine.store.queues().read();
+            let reader = self.source.key(self.client.claim.session);
+            queues
+                .stream(stream)
+                .is_some_and(|it| it.reader(reader).is_some())
+        };
+        if has_position || !self.client.is_persistent || !self.start.is_empty() {
+            return Ok(());
+        }
+        let next = self.files().resolve(stream, Start::Latest, 0).await?;
+        tokio::time::sleep(REPEAT_WAIT).await;
+        self.place(stream, Start::Sequence(next), When::New)
+            .await
+            .map(drop)
     }
 
     async fn read_stream(&self, stream: StreamId, next: Option<u64>) -> Stop {
