@@ -14,7 +14,7 @@ const ASKED_AT_ONCE: usize = 6;
 const ABSENT: u64 = 3;
 
 /// Endpoints that need only the local table or local state, so their responses stay complete.
-const COMPLETE: [&str; 20] = [
+const COMPLETE: [&str; 21] = [
     "/accounts",
     "/accounts/audit",
     "/accounts/groups",
@@ -35,6 +35,7 @@ const COMPLETE: [&str; 20] = [
     "/delayed_publishs",
     "/delayed_publishs/detail",
     "/flapping/banned",
+    "/streams",
 ];
 
 /// Whether the JSON reports the absent node as unresponsive.
@@ -84,7 +85,7 @@ mod timed {
         let is_right = match &answer {
             // Some of these endpoints are called without their required parameters.
             Ok(answer) if COMPLETE.contains(&endpoint) => matches!(answer.status, 200 | 400),
-            Ok(answer) if endpoint.ends_with("{name}") => answer.status == 404,
+            Ok(answer) if endpoint.contains("{name}") => answer.status == 404,
             Ok(answer) => tells_who_is_missing(answer),
             Err(_) => false,
         };
