@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_proto::v1;
 use raftmq_store::stream_files::DiskSpace;
-use raftmq_store::streams::{Limits, Stream, StreamId};
+use raftmq_store::streams::{Entry, Limits, Stream, StreamId};
 use raftmq_store::{Batch, ReadLimits, StreamCopyProgress, StreamReadError, StreamRepairs};
 
 use crate::node::PublishProperties;
@@ -114,7 +114,7 @@ pub struct KnownStream {
     pub readers: u64,
     /// The unread messages of the slowest one.
     pub backlog: Backlog,
-    /// Whether it refuses even the smallest message, because it is full.
+    /// Whether it is so full that it refuses a message of its mean size.
     pub is_refusing: bool,
     /// The QoS 1 and 2 messages that this node has refused for it since its start.
     pub refused: u64,
@@ -126,6 +126,9 @@ impl KnownStream {
     /// Summarizes a state. The counts of this node are 0.
     pub fn new(id: StreamId, definition: v1::Stream, state: &Stream) -> KnownStream {
         let ends = state.segments().front().zip(state.segments().back());
+        let mean_bytes = state
+            .bytes()
+            .div_ceil((state.next() - state.first()).max(1));
         KnownStream {
             id,
             definition,
@@ -136,7 +139,7 @@ impl KnownStream {
             lost_unread: state.lost_unread(),
             readers: state.reader_count() as u64,
             backlog: Backlog::behind(state, state.lowest_position().unwrap_or(state.next())),
-            is_refusing: state.refuses(0),
+            is_refusing: state.refuses(mean_bytes.saturating_sub(Entry::OVERHEAD_BYTES)),
             refused: 0,
             dropped: 0,
         }

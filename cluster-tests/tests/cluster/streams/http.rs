@@ -290,6 +290,28 @@ async fn a_reader_is_reported_before_it_loses_messages_and_can_be_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_refuses_publishers_says_so() {
+    let cluster = Cluster::start(1).await;
+    add_stream_with(
+        &cluster,
+        json!({"name": "s", "topics": ["t"], "max_bytes": 65_536, "when_full": "refuse"}),
+    )
+    .await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    within("a refusal", START, async {
+        while publisher.publish("t", 1, vec![b'x'; 3_000]).await != Ok(0x97) {}
+    })
+    .await;
+    let http = cluster.node(1).http();
+    let metrics = http.get("/metrics").await.body;
+    for name in ["refusing", "refused_total"] {
+        let line = format!("raftmq_stream_{name}{{node=\"1\",stream=\"s\"}} 1\n");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+    assert!(http.get(S).await.body.contains("refuses publishers"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_gets_only_the_messages_that_its_roles_allow() {
     let cluster = Cluster::start(1).await;
     add_stream(&cluster, "s", "#").await;
@@ -308,7 +330,8 @@ async fn a_user_gets_only_the_messages_that_its_roles_allow() {
         json!({"name": "all", "rules": [may("#")]}),
     )
     .await;
-    let tenant = json!({"name": "tenant", "rules": [may("$stream/s"), may("#")], "limits": {"topic_prefix": "tenants/%u"}});
+    let limits = json!({"topic_prefix": "tenants/%u/"});
+    let tenant = json!({"name": "tenant", "rules": [may("$stream/s"), may("#")], "limits": limits});
     create(&cluster, "roles", tenant).await;
     let ann = add_user(&cluster, "ann", &["a"]).await;
     let bob = add_user(&cluster, "bob", &["all"]).await;

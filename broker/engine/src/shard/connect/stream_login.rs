@@ -1,7 +1,7 @@
 //! The login of a user that reads streams without an MQTT connection. It gets the rights of a client of the listener
 //! `mqtt` whose identifier is the user name, or the identifier that the user is bound to.
 //!
-//! Unlike CONNECT, it needs a verified password. Otherwise a broker without logins would open its HTTP port to any name.
+//! Unlike CONNECT, it needs a verified password. Otherwise a broker without logins would admit any name over HTTP.
 
 use super::{
     authorize::{Refusal, credentials, refused_by_plugin},
