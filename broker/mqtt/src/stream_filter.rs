@@ -135,6 +135,17 @@ impl<'a> StreamFilter<'a> {
         })
     }
 
+    /// The text of this filter, after `change` has replaced its filter for the topics. `#` stands for a missing one.
+    pub fn with_topics<T: AsRef<str>>(self, change: impl FnOnce(&'a str) -> T) -> String {
+        let topics = change(self.filter.unwrap_or("#"));
+        let mut text = [PREFIX, self.name].concat();
+        text.extend(self.start.into_iter().flat_map(|start| ["@", start]));
+        if self.filter.is_some() || topics.as_ref() != "#" {
+            text.extend(["/", topics.as_ref()]);
+        }
+        text
+    }
+
     /// Whether a topic filter or a topic name begins with `$stream/`, valid or not.
     #[inline]
     pub fn is_one(text: &str) -> bool {

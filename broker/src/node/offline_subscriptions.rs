@@ -6,6 +6,7 @@ use raftmq_api::{CleanupError, OfflineChange};
 use raftmq_engine::{Account, Engine};
 use raftmq_mqtt::{
     codec::QoS,
+    stream_filter::{self, StreamFilter},
     topic::{self, SharedFilter},
 };
 use raftmq_net::engine_settings::EngineSettings;
@@ -19,6 +20,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 /// The client as it was last connected.
 struct Absent<'a> {
+    engine: &'a Engine,
     client_id: &'a str,
     epoch: u64,
     attributes: v1::ClientAttributes,
@@ -97,6 +99,7 @@ fn command(
         .find(|listener| *listener.name == *attributes.listener);
     let extensions = engine.extensions.current();
     let absent = Absent {
+        engine,
         client_id,
         epoch,
         settings: listener.map_or(&engine.settings, |listener| &listener.settings),
@@ -149,11 +152,18 @@ impl Absent<'_> {
     fn granted(&self, filter: &str, qos: QoS) -> Option<v1::Subscription> {
         let (settings, parsed) = (self.settings, SharedFilter::parse(filter).ok()?);
         let stored = self.stored(&parsed);
+        let qos = match self.reads_stream(&parsed) && parsed.share.is_some() {
+            true => qos.min(QoS::AtLeastOnce),
+            false => qos,
+        };
         let is_granted = (parsed.limit == 0 || settings.limited_subscriptions)
             && settings.allows_levels(parsed.filter)
             && settings.not_offered(&parsed).is_none()
             && topic::validate_filter(&stored.filter).is_ok()
-            && self.may_subscribe(&stored, qos);
+            && match self.reads_stream(&parsed) {
+                true => self.may_read_stream(&stored, qos),
+                false => self.may_subscribe([&*stored.filter; 2], &stored.share, qos),
+            };
         is_granted.then_some(v1::Subscription {
             options: qos.number().into(),
             limit: parsed.limit,
@@ -161,25 +171,56 @@ impl Absent<'_> {
         })
     }
 
-    /// The filter with the listener's mount point and the role's prefix, and rewritten.
+    /// While the cluster has no stream, all filters are ordinary ones.
+    fn reads_stream(&self, parsed: &SharedFilter<'_>) -> bool {
+        StreamFilter::is_one(parsed.filter) && self.engine.store.table().read().has_streams()
+    }
+
+    /// Whether the stream exists, and the rules allow its name. The reader checks the topic of each message.
+    fn may_read_stream(&self, stored: &v1::Subscription, qos: QoS) -> bool {
+        let Some(Ok(stream)) = StreamFilter::parse(&stored.filter) else {
+            return false;
+        };
+        let exists = self
+            .engine
+            .store
+            .table()
+            .read()
+            .stream(stream.name)
+            .is_some();
+        let name = [stream_filter::PREFIX, stream.name].concat();
+        // Roles remove the mount point from each request.
+        let mounted = [self.mount_point(), &name].concat();
+        exists && self.may_subscribe([&name, &mounted], &stored.share, qos)
+    }
+
+    /// The listener's mount point and the role's prefix.
+    fn mount_point(&self) -> &str {
+        let account = self.account.as_ref();
+        account.map_or(&*self.settings.mount_point, Account::mount_point)
+    }
+
+    /// The filter with the mount point, and rewritten. For a stream, both apply to its filter for the topics.
     fn stored(&self, parsed: &SharedFilter<'_>) -> v1::Subscription {
-        let mount_point = self
-            .account
-            .as_ref()
-            .map_or(&*self.settings.mount_point, Account::mount_point);
-        let mounted = [mount_point, parsed.filter].concat();
-        let rules = self.extensions.rewrite.as_ref();
-        let rewritten =
-            rules.and_then(|rules| rules.filter(&mounted, self.client_id, self.user_name()));
+        let mount = |filter: &str| {
+            let mounted = [self.mount_point(), filter].concat();
+            let rules = self.extensions.rewrite.as_ref();
+            let rewritten =
+                rules.and_then(|rules| rules.filter(&mounted, self.client_id, self.user_name()));
+            rewritten.unwrap_or(mounted)
+        };
         v1::Subscription {
-            filter: rewritten.unwrap_or(mounted),
+            filter: match StreamFilter::parse(parsed.filter) {
+                Some(Ok(stream)) if self.reads_stream(parsed) => stream.with_topics(mount),
+                _ => mount(parsed.filter),
+            },
             share: parsed.share.unwrap_or_default().to_owned(),
             ..Default::default()
         }
     }
 
     /// Rules from a login are unknown here. They remove a denied subscription when the client returns.
-    fn may_subscribe(&self, stored: &v1::Subscription, qos: QoS) -> bool {
+    fn may_subscribe(&self, [for_rules, for_roles]: [&str; 2], share: &str, qos: QoS) -> bool {
         let attributes = &self.attributes;
         let peer = attributes.peer_address.parse::<SocketAddr>();
         let who = Principal {
@@ -191,9 +232,8 @@ impl Absent<'_> {
             protocol_version: u8::try_from(attributes.protocol_version).ok(),
         };
         let lists = [(RulesOf::Node, self.extensions.access.as_ref())];
-        let request = AccessRequest::subscribe(&stored.filter, qos).in_group(&stored.share);
-        let of_roles =
-            Account::judgement(self.account.as_ref(), Request::Subscribe(&stored.filter));
+        let request = AccessRequest::subscribe(for_rules, qos).in_group(share);
+        let of_roles = Account::judgement(self.account.as_ref(), Request::Subscribe(for_roles));
         let by_rules = || attributes.superuser || !Judgement::new(&lists, &who, request).denies();
         self.extensions.refusal(&who, &request).is_none()
             && of_roles.map_or_else(by_rules, |it| !it.denies())

@@ -141,6 +141,44 @@ async fn a_topic_prefix_gives_each_tenant_its_own_messages_and_groups() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_api_subscribes_an_offline_session_by_the_same_rules() {
+    let cluster = Cluster::start(1).await;
+    add_stream(&cluster, "s", "t/#").await;
+    add_stream(&cluster, "closed", "t/#").await;
+    add_role(&cluster, "all", "#").await;
+    let rules = subscribing(&["$stream/s", "$stream/unknown"]);
+    let role = json!({"name": "tenant", "rules": rules, "limits": {"topic_prefix": "t/%u/"}});
+    create(&cluster, "roles", role).await;
+    publish(&cluster.connect(1, "other").open().await, &["t/bob/x"]).await;
+    let ann = add_user(&cluster, "ann", &["tenant", "all"]).await;
+    let client = ann.connect(&cluster, 1, "away").persistent().open().await;
+    publish(&client, &["y"]).await;
+    client.disconnect().await;
+    let http = cluster.node(1).http();
+    eventually("an offline session", SOON, async || {
+        let row = http.try_json("/api/v1/clients/away").await?;
+        let is_offline = row["connected"] == false;
+        is_offline.then_some(()).ok_or(row.to_string())
+    })
+    .await;
+
+    for (route, topic, is_done) in [
+        ("subscribe", "$stream/unknown", false),
+        ("subscribe", "$stream/closed", false),
+        ("subscribe", "$stream/s@soon", false),
+        ("subscribe", "$stream/s/x", true),
+        ("unsubscribe", "$stream/s/x", true),
+        ("subscribe", "$stream/s@earliest", true),
+    ] {
+        let request = json!({"clientid": "away", "topic": topic, "qos": 1, "offline": true});
+        let answer = http.post(&format!("/api/v1/mqtt/{route}"), &request).await;
+        assert_eq!(answer.body.contains("true"), is_done, "{topic}: {answer:?}");
+    }
+    let mut client = ann.connect(&cluster, 1, "away").persistent().open().await;
+    expect(&mut client, &["y"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_rules_of_a_plugin_judge_the_name_and_each_topic_also_after_a_reload() {
     let rules = |more: &str| {
         format!(

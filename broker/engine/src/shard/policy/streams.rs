@@ -107,13 +107,7 @@ impl Policy<'_> {
     /// The filter for the table. The mount point and the rewrite rules apply to the part for the topics, so groups of
     /// different tenants have different positions.
     pub(in crate::shard) fn mounted_stream_filter(&self, parsed: StreamFilter<'_>) -> String {
-        let topics = self.rewritten_filter(parsed.filter.unwrap_or("#"));
-        let mut filter = [PREFIX, parsed.name].concat();
-        filter.extend(parsed.start.into_iter().flat_map(|start| ["@", start]));
-        if parsed.filter.is_some() || topics != "#" {
-            filter.extend(["/", &*topics]);
-        }
-        filter
+        parsed.with_topics(|topics| self.rewritten_filter(topics))
     }
 
     /// Whether the client may subscribe to the stream.

@@ -169,7 +169,7 @@ impl Publishing<'_> {
     /// Resolves one condition, and answers the publisher if it was the last.
     pub(in crate::shard) fn resolve_condition(&mut self, ack: AckId, outcome: Condition) {
         if let Some(MustResend(key)) = self.acknowledger().resolve(ack, outcome) {
-            let why = "a message could not be stored by all nodes of its subscribers";
+            let why = "a message could not be stored for all its subscribers and streams";
             self.disconnector().close(key, NOT_STORED, why);
         }
     }
