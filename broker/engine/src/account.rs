@@ -14,7 +14,7 @@ use raftmq_plugin_api::{Access, Judgement};
 use raftmq_proto::v1;
 use raftmq_store::table::{
     Session, Table,
-    accounts::{Accounts, Decision, Names, Permissions, Request},
+    accounts::{Accounts, Decision, Login, Names, Permissions, Request},
 };
 use std::sync::Arc;
 
@@ -99,6 +99,9 @@ impl Ruling<'_> {
 
 /// The prefix for one user, with a final slash. `None` if the name could lead into another user's topics, or the broker's.
 fn filled_prefix(template: &str, user_name: &str) -> Option<String> {
+    if template.is_empty() {
+        return Some(String::new());
+    }
     let is_one_level = !user_name.is_empty() && !user_name.contains(['/', '+', '#']);
     if template.contains("%u") && !is_one_level {
         return None;
@@ -122,14 +125,23 @@ fn permissions_of(table: &Table, session: &Session) -> Option<Permissions> {
 impl Account {
     /// `None` if the table has no such user, or no anonymous group for a client without a user name.
     pub fn find(accounts: &Accounts, holder: AccountHolder<'_>) -> Option<Account> {
-        let (permissions, login) = match holder.user_name {
-            "" => (accounts.anonymous_permissions()?, None),
-            name => (accounts.permissions(name)?, Some(accounts.login(name)?)),
-        };
+        if holder.user_name.is_empty() {
+            let permissions = accounts.anonymous_permissions()?;
+            return Some(Account::new(holder, None, permissions));
+        }
+        let (login, permissions) = accounts.login_and_permissions(holder.user_name)?;
+        Some(Account::new(holder, Some(login), permissions))
+    }
+
+    /// `login` is `None` for a client of the anonymous group.
+    pub(crate) fn new(
+        holder: AccountHolder<'_>,
+        login: Option<Login<'_>>,
+        permissions: Permissions,
+    ) -> Account {
         let limits = permissions.limits();
         let prefix = filled_prefix(&limits.topic_prefix, holder.user_name);
-        let login = login.as_ref();
-        Some(Account {
+        Account {
             permissions,
             limits,
             client_id: holder.client_id.into(),
@@ -140,7 +152,7 @@ impl Account {
                 .into(),
             is_superuser: login.map_or(holder.is_superuser, |login| login.superuser),
             login_version: login.map(|login| login.version),
-        })
+        }
     }
 
     /// The present rights of a session's latest client, on any node. `None` also if this node lacks its listener, whose

@@ -3,6 +3,7 @@
 //! A generated secret has 142 random bits, so nobody can find it by guessing, and its hash needs neither salt nor cost.
 //! Never give [`hash`] a password that a person chose.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use rand::{RngExt, distr::Alphanumeric};
 use sha2::{Digest, Sha256};
@@ -42,9 +43,10 @@ pub fn token_hash(token: &str) -> [u8; 32] {
 }
 
 fn encoded_digest(password: &[u8]) -> [u8; DIGEST_CHARACTERS] {
-    let digest: [u8; 32] = Sha256::digest(password).into();
+    // On a processor without SHA instructions, this takes a third of the work of the crate sha2.
+    let digest = digest(&SHA256, password);
     let mut encoded = [0; DIGEST_CHARACTERS];
-    let written = URL_SAFE_NO_PAD.encode_slice(&digest[..DIGEST_BYTES], &mut encoded);
+    let written = URL_SAFE_NO_PAD.encode_slice(&digest.as_ref()[..DIGEST_BYTES], &mut encoded);
     written.expect("the buffer has the length of the encoding");
     encoded
 }

@@ -10,6 +10,7 @@ use super::{
     authorize::{Authorized, Refusal, abandoned, credentials, refused_by_plugin},
 };
 use crate::{
+    account::Account,
     engine::Engine,
     shard::policy::{access::ClientIdentity, login::LoginCheck},
 };
@@ -44,7 +45,7 @@ pub(super) async fn log_in(
     let (admitted, obstacle, slow_hash) = {
         let table = engine.store.table().read();
         let accounts = table.accounts();
-        let Some(login) = accounts.login(name) else {
+        let Some((login, permissions)) = accounts.login_and_permissions(name) else {
             return Ok(None);
         };
         let is_right = match &request.password {
@@ -59,7 +60,8 @@ pub(super) async fn log_in(
         }
         let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
         identity.check = LoginCheck::Table;
-        identity.set_account(identity.find_account(accounts, &request.client_id, listener));
+        let holder = identity.account_holder(&request.client_id, listener);
+        identity.set_account(Some(Account::new(holder, Some(login), permissions)));
         let obstacle = match login.client_id {
             _ if login.disabled => Some("the user is disabled"),
             "" => None,

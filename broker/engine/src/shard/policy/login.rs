@@ -159,14 +159,22 @@ impl ClientIdentity {
         client_id: &str,
         listener: &Listener,
     ) -> Option<Account> {
-        let user_name = self.user_name.as_deref().unwrap_or_default();
-        let holder = AccountHolder {
+        let holder = self.account_holder(client_id, listener);
+        let has_account = self.is_table_user() || holder.user_name.is_empty();
+        has_account.then(|| Account::find(accounts, holder))?
+    }
+
+    pub fn account_holder<'a>(
+        &'a self,
+        client_id: &'a str,
+        listener: &'a Listener,
+    ) -> AccountHolder<'a> {
+        AccountHolder {
             client_id,
-            user_name,
+            user_name: self.user_name.as_deref().unwrap_or_default(),
             mount_point: &listener.settings.mount_point,
             is_superuser: self.superuser,
-        };
-        (self.is_table_user() || user_name.is_empty()).then(|| Account::find(accounts, holder))?
+        }
     }
 
     /// Takes over the present roles, or marks the login as [withdrawn](ClientIdentity::is_withdrawn). Returns whether

@@ -199,8 +199,14 @@ impl Accounts {
 
     /// The rights and limits of a user.
     pub fn permissions(&self, name: &str) -> Option<Permissions> {
-        let roles = self.0.roles_of(self.0.user(name)?);
-        Some(Permissions::new(roles, &self.0.policy))
+        Some(self.login_and_permissions(name)?.1)
+    }
+
+    /// Both with one search among the users.
+    pub fn login_and_permissions(&self, name: &str) -> Option<(Login<'_>, Permissions)> {
+        let user = self.0.user(name)?;
+        let permissions = Permissions::new(self.0.roles_of(user), &self.0.policy);
+        Some((user.login(), permissions))
     }
 
     /// The rights and limits of clients without a user name; `None` without an anonymous group.
