@@ -41,7 +41,10 @@ impl<'a> Reader<'a> {
     }
 
     pub fn text(&mut self) -> Result<&'a str, Malformed> {
-        std::str::from_utf8(self.bytes()?).map_err(|_| Malformed)
+        match self.bytes()? {
+            [] => Ok(""),
+            bytes => std::str::from_utf8(bytes).map_err(|_| Malformed),
+        }
     }
 
     /// Numbers of `N` bytes each, still encoded.

@@ -41,14 +41,16 @@ impl Entry<'_> {
     /// Appends the entry with its length and checksum.
     pub fn append_to(&self, stream: StreamId, out: &mut Vec<u8>) {
         let start = out.len();
-        out.extend_from_slice(&[0; HEAD_BYTES]);
+        // The id has the size of the head, and stands in its place until one pass has given the checksum.
+        put_u64(out, stream.0);
         put_u64(out, self.sequence);
         put_u64(out, self.at_ms);
         put_bytes(out, self.user.as_bytes());
         out.extend_from_slice(self.frame);
+        let checksum = crc32fast::hash(&out[start..]);
         let (head, body) = out[start..].split_at_mut(HEAD_BYTES);
         head[..4].copy_from_slice(&(body.len() as u32).to_le_bytes());
-        head[4..].copy_from_slice(&checksum(stream, body).to_le_bytes());
+        head[4..].copy_from_slice(&checksum.to_le_bytes());
     }
 
     /// The size that the entry at the start of `bytes` states, unverified. `None`: even the length is incomplete.
