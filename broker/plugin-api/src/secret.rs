@@ -6,7 +6,6 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use rand::{RngExt, distr::Alphanumeric};
-use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 /// Characters of a secret.
@@ -39,14 +38,20 @@ pub fn verify(hash: &str, password: &[u8]) -> Option<bool> {
 
 /// The SHA-256 digest by which the table knows a token of the HTTP API.
 pub fn token_hash(token: &str) -> [u8; 32] {
-    Sha256::digest(token).into()
+    sha256(token.as_bytes())
+}
+
+/// On a processor without SHA instructions, aws-lc needs 40 % fewer instructions than the crate sha2.
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
+    hash
 }
 
 fn encoded_digest(password: &[u8]) -> [u8; DIGEST_CHARACTERS] {
-    // On a processor without SHA instructions, this takes a third of the work of the crate sha2.
-    let digest = digest(&SHA256, password);
+    let digest = sha256(password);
     let mut encoded = [0; DIGEST_CHARACTERS];
-    let written = URL_SAFE_NO_PAD.encode_slice(&digest.as_ref()[..DIGEST_BYTES], &mut encoded);
+    let written = URL_SAFE_NO_PAD.encode_slice(&digest[..DIGEST_BYTES], &mut encoded);
     written.expect("the buffer has the length of the encoding");
     encoded
 }

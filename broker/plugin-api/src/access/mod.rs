@@ -25,7 +25,6 @@ use super::placeholder::{self, Placed, Wildcards};
 use crate::{Decision, Denial, Grant, LoginKind, Logins};
 use ipnet::IpNet;
 use raftmq_mqtt::topic;
-use sha2::{Digest, Sha256};
 use std::{fmt, net::IpAddr};
 
 /// The client that requests access.
@@ -52,7 +51,7 @@ pub struct PasswordMark([u8; 32]);
 impl PasswordMark {
     /// Hashes a password.
     pub fn new(password: &[u8]) -> PasswordMark {
-        PasswordMark(Sha256::digest(password).into())
+        PasswordMark(crate::secret::sha256(password))
     }
 }
 
