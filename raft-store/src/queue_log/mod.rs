@@ -171,6 +171,11 @@ impl QueueLog {
         self.is_leader.load(Ordering::Relaxed) && self.replica.proposals.is_up()
     }
 
+    /// The index of the last entry that this node has applied.
+    pub fn applied_index(&self) -> u64 {
+        self.replica.applied_index()
+    }
+
     /// This node's view of the group.
     pub fn status(&self) -> QueuesStatus {
         let metrics = self.group.metrics();

@@ -6,8 +6,10 @@ use super::{
     task::{Stop, Task},
 };
 use crate::scheduler;
+use futures::FutureExt;
 use raftmq_store::{Batch, ReadLimits, streams::StreamId};
-use std::convert::Infallible;
+use std::{convert::Infallible, time::Duration};
+use tokio::time::Instant;
 
 /// The most of one turn. The other clients of the shard wait that long, a few hundred microseconds.
 const TURN: ReadLimits = ReadLimits {
@@ -16,6 +18,31 @@ const TURN: ReadLimits = ReadLimits {
 };
 /// A read asks for twice as many messages as the last turn took, and for at least this many.
 const READ_MESSAGES_MIN: usize = 16;
+
+/// A reader that is behind works this long before it pauses for the commits of others.
+const WORK: Duration = Duration::from_micros(700);
+/// The timer rounds this up to its next millisecond.
+const PAUSE: Duration = Duration::from_micros(1);
+/// Others count as publishing for this long after a commit.
+const COMMITS_GO_ON: Duration = Duration::from_millis(20);
+
+/// Makes a replay pause while other clients wait for commits. A replay that keeps the cores busy delays each thread
+/// that a commit wakes by a time slice of the kernel.
+struct Pauses {
+    working_since: Instant,
+    applied_index: u64,
+    committed_at: Option<Instant>,
+}
+
+impl Pauses {
+    fn is_due(&mut self, now: Instant, applied_index: u64) -> bool {
+        if std::mem::replace(&mut self.applied_index, applied_index) != applied_index {
+            self.committed_at = Some(now);
+        }
+        now - self.working_since >= WORK
+            && self.committed_at.is_some_and(|at| now - at < COMMITS_GO_ON)
+    }
+}
 
 impl Task {
     pub(super) async fn read_directly(
@@ -28,8 +55,21 @@ impl Task {
             None => self.place_anew(stream).await?,
         });
         let mut messages = READ_MESSAGES_MIN;
+        let queues = self.engine.store.queues();
+        let mut pauses = Pauses {
+            working_since: Instant::now(),
+            applied_index: queues.applied_index(),
+            committed_at: None,
+        };
         loop {
-            self.files().wait_for(stream, at.next).await?;
+            let more = self.files().wait_for(stream, at.next).now_or_never();
+            if more.transpose()?.is_none() {
+                self.files().wait_for(stream, at.next).await?;
+                pauses.working_since = Instant::now();
+            } else if pauses.is_due(Instant::now(), queues.applied_index()) {
+                tokio::time::sleep(PAUSE).await;
+                pauses.working_since = Instant::now();
+            }
             self.send_some(stream, &mut at, &mut messages).await?;
         }
     }
@@ -86,5 +126,25 @@ impl Feeder<'_> {
             self.add_jobs(task, from..at.next, jobs)?;
         }
         has_sent_all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replay_pauses_only_after_some_work_and_while_others_commit() {
+        let start = Instant::now();
+        let mut pauses = Pauses {
+            working_since: start,
+            applied_index: 7,
+            committed_at: None,
+        };
+        assert!(!pauses.is_due(start + WORK, 7));
+        pauses.working_since = start + WORK;
+        assert!(!pauses.is_due(start + WORK, 8));
+        assert!(pauses.is_due(start + 2 * WORK, 8));
+        assert!(!pauses.is_due(start + WORK + COMMITS_GO_ON, 8));
     }
 }
