@@ -253,15 +253,15 @@ async fn retained_messages_count_for_the_user_that_set_them(cluster: &Cluster) {
     for topic in ["$delayed/1/kept/late/1", "$delayed/1/kept/late/2"] {
         retain(&client, topic, &KILOBYTE).await;
     }
-    eventually("both are published for good", SOON, async || {
-        let http = cluster.node(1).http();
-        let waiting = http.try_json("/api/v1/delayed_publishs").await?.to_string();
-        (!waiting.contains("kept/late"))
-            .then_some(())
-            .ok_or(waiting)
+    for topic in ["kept/late/1", "kept/late/2"] {
+        assert_eq!(watcher.next_message(SOON).await.topic, topic);
+    }
+    // A message can be delivered before the table has retained it.
+    eventually("one of them is retained", SOON, async || {
+        let count = topics().await;
+        (count == 2).then_some(()).ok_or(count.to_string())
     })
     .await;
-    assert_eq!(topics().await, 2);
     assert_eq!(retain(&client, "kept/2", &KILOBYTE).await, QUOTA_EXCEEDED);
 
     // Messages in flight together do not exceed it either.

@@ -323,6 +323,14 @@ async fn every_node_lists_the_longest_queues_of_the_cluster_first() {
         let client = cluster.connect(node, &id).persistent().open().await;
         client.subscribed(&id, 1).await;
         client.disconnect().await;
+        // A message that is sent before the node reads the DISCONNECT counts as in flight.
+        let (http, path) = (cluster.node(node).http(), format!("/api/v1/clients/{id}"));
+        eventually("the session is offline", SOON, async || {
+            let row = http.try_json(&path).await?;
+            let is_offline = row["connected"] == false;
+            is_offline.then_some(()).ok_or(row.to_string())
+        })
+        .await;
         for number in 0..messages {
             publisher.publish(&id, 1, number.to_string()).await.unwrap();
         }

@@ -75,6 +75,11 @@ async fn with_history() -> Cluster {
         json!({"name": "s", "topics": ["t"], "max_bytes": 256 << 10}),
     )
     .await;
+    add_stream_with(
+        &cluster,
+        json!({"name": "ballast", "topics": ["ballast"], "max_bytes": 4 << 20}),
+    )
+    .await;
     publish_numbers(
         &cluster.connect(1, "publisher").open().await,
         "t",
@@ -85,16 +90,11 @@ async fn with_history() -> Cluster {
     cluster
 }
 
-/// Writes to a second stream until all nodes have purged the start of their logs. That stream keeps about 4 MB.
+/// Writes to the stream `ballast` until all nodes have purged the start of their logs. That stream keeps about 4 MB.
 async fn purge_logs(cluster: &Cluster) {
     const MESSAGE_BYTES: usize = 900_000;
     // The last node takes its snapshot at 88 MiB.
     const MESSAGES: usize = 105;
-    add_stream_with(
-        cluster,
-        json!({"name": "ballast", "topics": ["ballast"], "max_bytes": 4 << 20}),
-    )
-    .await;
     let publisher = cluster.connect(1, "ballast").open().await;
     for _ in 0..MESSAGES {
         assert_eq!(
@@ -191,12 +191,19 @@ async fn qos_2_is_in_the_stream_once_after_a_kill_of_the_leader_and_of_all_nodes
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_history_survives_the_replacement_of_each_disk_and_an_interrupted_copy() {
     let mut cluster = with_history().await;
+    // A node copies the latest stream first, and needs 30 s for this one. The peers may have dropped all ballast that a
+    // snapshot names.
+    add_stream(&cluster, "slow", "slow").await;
+    let publisher = cluster.connect(1, "slow").open().await;
+    for _ in 0..100 {
+        assert_eq!(publisher.publish("slow", 1, vec![7; 20_000]).await, Ok(0));
+    }
     purge_logs(&cluster).await;
     let history = equal_files(&cluster).await;
 
     cluster
         .node_mut(1)
-        .set("RAFTMQ_CLUSTER_STREAM_COPY_RATE", "256KiB");
+        .set("RAFTMQ_CLUSTER_STREAM_COPY_RATE", "64KiB");
     replace_disk(&mut cluster, 1);
     let has_begun = eventually("the progress of the copy", START, async || {
         let stream = cluster
