@@ -256,6 +256,7 @@ async fn win_session(
         .sessions
         .begin_claim(&request.client_id, arrival, limits);
     let key = in_flight.key();
+    let life = engine.life();
     let outcome = proposals::ask(shard, op).await;
     let won = match outcome {
         Ok(Outcome::Claimed {
@@ -298,9 +299,15 @@ async fn win_session(
             return Err(not_claimed(&error));
         }
     };
-    if let Err(refusal) =
-        queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await
-    {
+    let claimed = queue_claim::claim_queue(shard, key, request, &won, &listener.settings).await;
+    // The end of a life ends its claims, and nothing would close this connection later. No await may follow this check.
+    let claimed = claimed.and_then(|()| match engine.life() == life {
+        true => Ok(()),
+        false => Err(Refusal::try_again(
+            "the node was declared down during the CONNECT",
+        )),
+    });
+    if let Err(refusal) = claimed {
         shard.lock().claimant().lost_before_established(key, &won);
         shard.lock().claimant().abandon_claim(in_flight);
         claim::release_unanswered(shard, &request.client_id);
