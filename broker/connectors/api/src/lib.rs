@@ -1,0 +1,1 @@
+//! The contract between the connectors of the broker RaftMQ and their targets.

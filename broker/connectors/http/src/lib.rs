@@ -1,0 +1,1 @@
+//! The connector from the broker RaftMQ to an HTTP server.

@@ -1,0 +1,1 @@
+//! The connectors between the broker RaftMQ and Kafka.

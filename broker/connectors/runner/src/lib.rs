@@ -1,0 +1,1 @@
+//! Runs the connectors of the broker RaftMQ: batches, retries, takeover and dead letters.
