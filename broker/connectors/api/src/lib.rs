@@ -7,6 +7,7 @@
 mod definition;
 mod failure;
 mod message;
+pub mod rmqtt;
 mod secret;
 mod target;
 mod template;
