@@ -38,6 +38,8 @@ use crate::stream_copy::StreamCopy;
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the `NodeDown` that a node proposes when it is removed.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(4);
+/// The interval at which a node that waits for disk space looks again.
+const COMPACTION_PAUSE: Duration = Duration::from_millis(25);
 
 /// The gRPC service of a store, to be added to the server at the node's RPC address.
 #[derive(Clone)]
@@ -84,7 +86,7 @@ impl ServiceParts {
         let is_table = header.group_id == TABLE_GROUP;
         let entries: Result<Vec<LogEntry>, Incomplete> =
             request.entries.into_iter().map(ToRaft::to_raft).collect();
-        let rpc = AppendEntriesRequest::<TypeConfig> {
+        let mut rpc = AppendEntriesRequest::<TypeConfig> {
             vote: required(request.vote, "vote")?.to_raft(),
             prev_log_id: request.previous.map(ToRaft::to_raft),
             entries: entries.map_err(|error| Status::invalid_argument(error.to_string()))?,
@@ -106,12 +108,22 @@ impl ServiceParts {
         contradiction::check(group, rpc.vote, ids.chain(rpc.prev_log_id))?;
         let is_of_leader = is_table && rpc.vote >= self.leases.leader.vote();
         let _asked = is_of_leader.then(|| self.leader_seen.asked_now());
-        let response = group
-            .leader
-            .raft
-            .append_entries(rpc)
-            .await
-            .map_err(|error| unavailable(&error))?;
+        let postponed = rpc.prev_log_id.filter(|_| {
+            !is_table && !rpc.entries.is_empty() && self.queue_health.awaits_compaction()
+        });
+        if let Some(previous) = postponed {
+            rpc.entries.clear();
+            // The leader may count on this node's copy for the commit, which holds only for entries of its term (Raft §5.4.2).
+            let is_of_term = previous.leader_id.term == rpc.vote.leader_id.term;
+            rpc.leader_commit = rpc.leader_commit.filter(|_| is_of_term).min(postponed);
+        }
+        let appended = group.leader.raft.append_entries(rpc).await;
+        let mut response = appended.map_err(|error| unavailable(&error))?;
+        if postponed.is_some() && matches!(response, AppendEntriesResponse::Success) {
+            // The leader sends the entries again at once.
+            tokio::time::sleep(COMPACTION_PAUSE).await;
+            response = AppendEntriesResponse::PartialSuccess(postponed);
+        }
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             group.leader_seen.now();
         }
@@ -222,7 +234,11 @@ impl ServiceParts {
     async fn forward(&self, request: proto::ForwardRequest) -> Result<proto::ForwardReply, Status> {
         use proto::forward_reply::Result as Reply;
         self.working()?;
-        let group = self.groups.of(&self.admission.member(request.header)?)?;
+        let header = self.admission.member(request.header)?;
+        let group = self.groups.of(&header)?;
+        while header.group_id != TABLE_GROUP && self.queue_health.awaits_compaction() {
+            tokio::time::sleep(COMPACTION_PAUSE).await;
+        }
         let batch = EncodedBatch {
             entry: request.entry,
             ops: request.ops as usize,
@@ -257,10 +273,11 @@ impl ServiceParts {
             request.applied_index,
         );
         self.leases.heard(request.node_id, request.applied_index);
-        let queues = granted.is_ok().then(|| {
-            self.queue_health
-                .report_to(request.node_id, request.spare_bytes, request.shares)
-        });
+        let health = &self.queue_health;
+        let queues = match granted {
+            Ok(_) => Some(health.report_to(request.node_id, request.spare_bytes, request.shares)),
+            Err(_) => health.latest_report(),
+        };
         let result = match granted {
             Ok(span) => Reply::GrantedUs(u64::try_from(span.as_micros()).unwrap_or(0)),
             Err(reason) => Reply::Refused(reason),

@@ -23,6 +23,12 @@ use raftmq_mqtt::budget::{Budget, Part};
 
 /// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
+/// The log cannot take this much between two measurements.
+const AMPLE_BYTES: i64 = 1 << 30;
+/// A shorter log is not worth waiting for its compaction.
+const COMPACTION_GAIN_BYTES_MIN: u64 = 4 << 20;
+/// After this time compaction is taken to be impossible. The node then goes on, because later entries may free space.
+const COMPACTION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Health {
     group: Group,
@@ -35,6 +41,7 @@ pub(crate) struct Health {
     /// When this node began to send its present batch.
     uncommitted_since: Mutex<Option<Moment>>,
     is_behind: AtomicBool,
+    has_ample_space: AtomicBool,
     /// The part of the allowance that messages for streams leave to the queues.
     stream_margin_bytes: AtomicI64,
     /// See [`QueueLog::stream_shortfall_bytes`](super::QueueLog::stream_shortfall_bytes).
@@ -52,6 +59,10 @@ struct Reports {
     majority_spare_bytes: Option<i64>,
     /// Only on the leader. A member that is down stays, because it has to load the states again.
     shares: BTreeMap<u64, (Moment, MemoryShares)>,
+    /// Only on the leader: its last answer, if that had the figures of a majority.
+    latest: Option<(Moment, QueuesReport)>,
+    /// See [`Health::awaits_compaction`].
+    waits_since: Option<Moment>,
 }
 
 impl Health {
@@ -71,6 +82,7 @@ impl Health {
             budget,
             age_max: REPORT_AGE_MAX.max(timing.lease * 2),
             is_behind: AtomicBool::new(true),
+            has_ample_space: AtomicBool::new(false),
             stream_margin_bytes: AtomicI64::new(0),
             stream_shortfall_bytes: AtomicI64::new(0),
             reports: Mutex::default(),
@@ -105,6 +117,7 @@ impl Health {
     /// Updates both findings. Returns the bytes that this node's disk can spare for messages.
     pub(crate) fn measure(&self) -> i64 {
         let own = self.reserve.spare_bytes(self.replica.snapshot_bytes());
+        self.has_ample_space.store(own >= AMPLE_BYTES, Ordering::Relaxed);
         let (mut reports, now) = (self.reports.lock(), Moment::now());
         let spare = own.min(reports.majority_spare_bytes.unwrap_or(own));
         // All nodes may propose at once. A byte is written to the log, and again to the next snapshot.
@@ -188,11 +201,35 @@ impl Health {
         nodes.insert(node_id, (now, spare_bytes));
         nodes.retain(|_, (at, _)| now.since(*at) <= self.age_max);
         let spare = nodes.values().map(|(_, bytes)| *bytes).collect();
-        QueuesReport {
+        let report = QueuesReport {
             applied_index: self.replica.applied_index(),
             majority_spare_bytes: of_majority(spare, self.voters()),
             smallest_shares,
+        };
+        let is_of_majority = nodes.len() > self.voters() / 2;
+        reports.latest = is_of_majority.then_some((now, report));
+        report
+    }
+
+    /// On the leader: the answer for a node that is not up. It tells that node whether the others have space.
+    pub(crate) fn latest_report(&self) -> Option<QueuesReport> {
+        let (at, report) = self.reports.lock().latest?;
+        (Moment::now().since(at) <= self.age_max).then_some(report)
+    }
+
+    /// Whether the log should take no entries until compaction has freed space. The other nodes accept messages as fast as
+    /// their own disks allow, and would fill this one between two snapshots.
+    pub(crate) fn awaits_compaction(&self) -> bool {
+        if self.has_ample_space.load(Ordering::Relaxed) {
+            return false;
         }
+        let is_short = self.reserve.spare_bytes(self.replica.snapshot_bytes()) < 0;
+        let can_gain = is_short && self.group.log.disk_bytes() >= COMPACTION_GAIN_BYTES_MIN;
+        let (mut reports, now) = (self.reports.lock(), Moment::now());
+        // Without a majority that has space, all nodes refuse messages, and the remaining entries free space.
+        let waits = can_gain && reports.majority_spare_bytes.is_some_and(|spare| spare >= 0);
+        reports.waits_since = waits.then(|| reports.waits_since.unwrap_or(now));
+        reports.waits_since.is_some_and(|since| now.since(since) < COMPACTION_WAIT_MAX)
     }
 
     fn is_member(&self, node_id: u64) -> bool {

@@ -325,6 +325,30 @@ async fn a_node_that_alone_lacks_space_serves_on_and_fetches_its_gaps_later() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_catches_up_with_a_log_that_is_larger_than_its_disk() {
+    let Some((_folder, _disks, mut cluster)) = start(3, &[3]).await else {
+        return;
+    };
+    add_stream(&cluster, "s", "a/#").await;
+    wait_for_last(&cluster, 3, "s", 0).await;
+    cluster.node_mut(3).kill9();
+    cluster.ready(&[1, 2]).await;
+    let publisher = cluster.connect(1, "publisher").open().await;
+    let last = DISK_BYTES * 3 / 2 / LARGE_BYTES as u64;
+    for number in 1..=last {
+        accepts(&publisher, number).await;
+    }
+    cluster.node_mut(3).start();
+    eventually("node 3 serves", START * 2, async || {
+        assert!(cluster.node_mut(3).is_running(), "{}", cluster.node(3).log_text());
+        let answer = cluster.node(3).http().try_get("/ready").await?;
+        (answer.status == 200).then_some(()).ok_or(answer.body)
+    })
+    .await;
+    wait_for_last(&cluster, 3, "s", last).await;
+}
+
 /// The formats that the snapshots of the table and of the queues state.
 fn formats([table, queues]: [Vec<u8>; 2]) -> [u8; 2] {
     let magic = table.windows(8).position(|bytes| bytes == b"RAFTMQTB");
