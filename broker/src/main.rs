@@ -106,6 +106,15 @@ fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
             never = startup::narrate(&node, config, serve.lifetime) => match never {},
         };
         startup::announce_stop(config);
+        let failure = match failure {
+            None => tokio::select! {
+                () = node.wait_until_spared(config.node.stop_wait) => None,
+                _ = terminate.recv() => None,
+                _ = interrupt.recv() => None,
+                reason = node.failed() => Some(reason),
+            },
+            failure => failure,
+        };
         node.stop().await;
         failure.map_or(Ok(()), |reason| Err(reason.into()))
     })

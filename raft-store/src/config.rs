@@ -153,6 +153,16 @@ impl Default for Limits {
     }
 }
 
+/// A hash of the peers' node ids, regardless of order. Addresses are excluded because they may differ between
+/// nodes: a peer may be reached through a proxy, or by another name.
+pub(crate) fn hash_of(peers: &[Peer]) -> u64 {
+    let mut ids: Vec<_> = peers.iter().map(|peer| peer.id).collect();
+    ids.sort_unstable();
+    let mut hash = crc32fast::Hasher::new();
+    ids.iter().for_each(|id| hash.update(&id.to_be_bytes()));
+    (u64::from(hash.finalize()) << 16) | (ids.len() as u64 & 0xffff)
+}
+
 impl StoreConfig {
     /// The address under which the others reach this node.
     pub(crate) fn own_address(&self) -> &str {
@@ -160,14 +170,8 @@ impl StoreConfig {
         own.map_or(&self.rpc_address, |peer| &peer.address)
     }
 
-    /// A hash of the peers' node ids, regardless of order. Addresses are excluded because they may differ between
-    /// nodes: a peer may be reached through a proxy, or by another name.
     pub(crate) fn peers_hash(&self) -> u64 {
-        let mut ids: Vec<_> = self.peers.iter().map(|peer| peer.id).collect();
-        ids.sort_unstable();
-        let mut hash = crc32fast::Hasher::new();
-        ids.iter().for_each(|id| hash.update(&id.to_be_bytes()));
-        (u64::from(hash.finalize()) << 16) | (ids.len() as u64 & 0xffff)
+        hash_of(&self.peers)
     }
 
     /// Validates the configuration. The error describes the problem.

@@ -38,7 +38,7 @@ pub use commands::settled::Pledge;
 pub use config::{Limits, Peer, StoreConfig, Timing};
 pub use error::{OpenError, ProposeError, ReadError};
 pub use liveness::lease::Lease;
-pub use membership::{MembershipChange, MembershipError, Mode};
+pub use membership::{MembershipChange, MembershipError, Mode, manage::WantedMembers};
 pub use network::cause::{NAME_UNRESOLVED, cause};
 pub use network::dialer::Dialer;
 pub use network::peer_channel::PeerChannel;

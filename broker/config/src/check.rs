@@ -11,6 +11,7 @@ const HEARTBEATS_MIN: u32 = 3;
 
 /// Fills in the values that follow from others.
 pub(super) fn complete(layers: &mut Layers) {
+    super::peers_file::complete(layers);
     own_rpc_port(layers);
     buffers(layers);
     lease(layers);

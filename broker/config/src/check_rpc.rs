@@ -22,6 +22,19 @@ pub(super) fn contradictions(layers: &mut Layers) {
         let message = format!("{given}: needs {}, too", missing.join(" and "));
         layers.contradiction(&[given], message);
     }
+    if layers.config.cluster.manage_members {
+        let message = if rpc.tls_ca.is_none() || rpc.tls_required == Some(false) {
+            Some("needs TLS between all nodes as proof of membership: see 'raftmq cluster-ca'")
+        } else if layers.config.cluster.peers.is_empty() && !layers.given("cluster.peers_file") {
+            Some("needs cluster.peers or cluster.peers_file")
+        } else {
+            None
+        };
+        if let Some(message) = message {
+            let key = "cluster.manage_members";
+            layers.contradiction(&[key], format!("{key}: {message}"));
+        }
+    }
     for name in &rpc.tls_names {
         if ServerName::try_from(name.as_str()).is_err() {
             let message = format!(

@@ -46,6 +46,9 @@ settings! {
         /// Time limit for a clean stop, in which the node hands over its work and writes its data to disk. After it
         /// the process ends in any case.
         stop_timeout: Duration = seconds(10), 100 => HOUR;
+        /// How long a node that is asked to stop goes on serving while the cluster cannot spare it. With 0 it stops at
+        /// once. A second signal ends the wait.
+        stop_wait: Duration = seconds(0), 0 => 24 * HOUR;
         /// The memory budget, of which each part of the node gets a fixed share. `auto` is the memory of the machine
         /// or of the node's control group, whichever is less. Give a size if other programs share that memory.
         max_memory: MemoryLimit = MemoryLimit::Auto, 64 * MIB => 65_536 * GIB;
@@ -278,6 +281,12 @@ settings! {
         /// same on every node. In the file it is a list of strings, or of tables with `id` and `address`; elsewhere
         /// the entries are separated by commas. An empty list means a single node.
         peers: Vec<Peer> = Vec::new();
+        /// A file with the list of `peers`, separated by commas or line breaks. It takes the place of that setting. With
+        /// `manage_members`, the node notices a change within a second.
+        peers_file: Option<PathBuf> = None;
+        /// Whether the members follow the list of peers without a command: the cluster admits listed nodes with an empty
+        /// data directory, and drains and removes unlisted ones. Needs TLS between nodes.
+        manage_members: bool = false;
         /// Whether this node joins an existing cluster instead of forming a new one. It waits until an operator
         /// admits it with `raftmq ctl join`. `peers` must then name this node and at least one member, and can have
         /// any length. Once the node is a member, the membership stored in the cluster counts, whatever `peers` says.

@@ -284,9 +284,10 @@ impl Cluster {
     pub fn wipe(&mut self, id: usize) {
         tracing::info!("node {id} gets an empty disk");
         self.end(id, Ending::Kill, 300);
+        let needs_command = !self.setup.manages_members;
         let node = self.node(id);
         // A command for the previous disk may still be under way, and admit this one.
-        node.is_stranger |= node.job != Some(Job::Join);
+        node.is_stranger |= needs_command && node.job != Some(Job::Join);
         (node.image, node.job, node.command) = (Image::default(), Some(Job::Join), None);
         node.is_damaged = false;
     }
@@ -398,10 +399,15 @@ impl Cluster {
                 .map(|(at_ms, has_succeeded)| (at_ms, has_succeeded.get())),
         ) {
             (Job::Remove, Some((_, Some(true)))) => return self.wipe(id),
-            (Job::Join, Some((_, Some(true)))) if self.is_ready(id) && self.votes(id) => {
+            (Job::Join, answer)
+                if (self.setup.manages_members || matches!(answer, Some((_, Some(true)))))
+                    && self.is_ready(id)
+                    && self.votes(id) =>
+            {
                 (self.node(id).job, self.node(id).command) = (None, None);
                 return tracing::info!("node {id} has joined");
             }
+            (Job::Join, _) if self.setup.manages_members => return,
             (_, Some((at_ms, None))) if now_ms() < at_ms + COMMAND_MS_MAX => return,
             _ => {}
         }

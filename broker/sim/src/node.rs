@@ -29,6 +29,8 @@ pub struct Setup {
     pub nodes: usize,
     /// All queues together have space for a few large messages only.
     pub has_little_room: bool,
+    /// The cluster admits empty disks without a command.
+    pub manages_members: bool,
     shards: usize,
     pub snapshot_log_bytes: u64,
     log_keep_bytes: u64,
@@ -43,6 +45,7 @@ impl Setup {
         Setup {
             nodes: if dice.random_ratio(1, 4) { 5 } else { 3 },
             has_little_room: dice.random_ratio(1, 10),
+            manages_members: dice.random_ratio(1, 3),
             shards: dice.random_range(1..=2),
             snapshot_log_bytes: 2 << dice.random_range(10..16),
             log_keep_bytes: 1 << dice.random_range(4..14),
@@ -214,6 +217,10 @@ async fn serve(
         .over(Arc::new(PeerPort(network.clone(), id)));
     let mut store = store_config(&config, config.rpc_listen_addr(), port.dialer());
     store.limits = setup.limits(store.limits);
+    let wanted = raftmq_store::WantedMembers {
+        peers: store.peers.clone(),
+        is_drained: false,
+    };
     let parts = Parts {
         store,
         cluster_port: port,
@@ -233,6 +240,9 @@ async fn serve(
         .await
         .map_err(|error| error.to_string())?;
     let engine = runner.engine().clone();
+    if setup.manages_members {
+        engine.store.want_members(wanted);
+    }
     let sockets = (0..setup.shards).map(|_| Vec::new()).collect();
     runner
         .start(&config, sockets, Vec::new())

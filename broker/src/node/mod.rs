@@ -22,6 +22,7 @@ mod listing;
 mod local;
 mod longest_queues;
 mod member_status;
+mod members;
 mod memory;
 mod offline_subscriptions;
 mod plugins;

@@ -92,6 +92,8 @@ impl Node {
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
         servers.push(tokio::spawn(import));
+        let members = super::members::ManagedMembers::new(config, &engine);
+        servers.extend(members.map(|members| tokio::spawn(members.run())));
         phase.send_replace(Phase::Serving);
         let stop_timeout = config.node.stop_timeout;
         Ok(Node {

@@ -3,14 +3,54 @@
 
 use super::Node;
 use raftmq_api::Phase;
-use std::time::Instant;
+use raftmq_store::MembershipError;
+use std::time::{Duration, Instant};
 
 /// Sending the messages in flight may take 1 / `FINISH_SHARE` of the stop timeout.
 const FINISH_SHARE: u32 = 3;
 /// Likewise for the last records of the queues. Without a majority they are never applied.
 const RECORD_SHARE: u32 = 6;
 
+/// The interval at which a node that has to wait asks again.
+const ASK_INTERVAL: Duration = Duration::from_millis(250);
+
 impl Node {
+    /// Goes on serving until the cluster can spare this node, for at most `limit`.
+    pub async fn wait_until_spared(&self, limit: Duration) {
+        let waiting = async {
+            let mut logged = String::new();
+            while let Some(reason) = self.obstacle_to_stop().await {
+                if reason != logged {
+                    tracing::warn!(
+                        reason,
+                        ?limit,
+                        "this node waits before it stops; a second signal stops it now"
+                    );
+                    logged = reason;
+                }
+                tokio::time::sleep(ASK_INTERVAL).await;
+            }
+        };
+        if !limit.is_zero() && tokio::time::timeout(limit, waiting).await.is_err() {
+            tracing::warn!(
+                "node.stop_wait has passed, so this node stops although the cluster needs it"
+            );
+        }
+    }
+
+    async fn obstacle_to_stop(&self) -> Option<String> {
+        let store = &self.engine.store;
+        if store.awaits_removal() {
+            return Some("the cluster is about to remove it".to_owned());
+        }
+        // Without a leader there is no service to protect, and the stop may be part of the repair.
+        let is_member = store.members().contains_key(&self.engine.node_id.into());
+        match is_member.then(|| store.ask_to_stop())?.await {
+            Err(MembershipError::Refused { reason, .. }) => Some(reason),
+            Ok(()) | Err(MembershipError::Unavailable(_)) => None,
+        }
+    }
+
     /// Stops the node. Takes at most about `node.stop_timeout`.
     pub async fn stop(self) {
         let deadline = Instant::now() + self.stop_timeout;

@@ -62,7 +62,7 @@ pub async fn narrate(node: &Node, config: &Config, lifetime: Lifetime) -> Infall
 /// Tells the service manager that the node stops, and how long that can take. So `node.stop_timeout` may exceed the
 /// unit's own limit.
 pub fn announce_stop(config: &Config) {
-    let limit_us = (config.node.stop_timeout + EXIT_MARGIN).as_micros();
+    let limit_us = (config.node.stop_wait + config.node.stop_timeout + EXIT_MARGIN).as_micros();
     let assignments = format!("STOPPING=1\nSTATUS=Stopping\nEXTEND_TIMEOUT_USEC={limit_us}");
     ServiceManager::of_this_process().tell(&assignments);
 }

@@ -3,5 +3,7 @@
 pub(crate) mod changes;
 mod drain;
 mod graceful_stop;
+mod managed;
 mod replacement_log;
 mod start_order;
+mod stop_wait;

@@ -28,7 +28,16 @@ impl Members {
         mode: Mode,
     ) -> Result<MembershipChange, MembershipError> {
         let reply = self.greet(node_id, address).await?;
-        let membership = self.membership();
+        self.admit_greeted(reply, address, mode).await
+    }
+
+    pub(super) async fn admit_greeted(
+        &self,
+        reply: proto::HelloReply,
+        address: &str,
+        mode: Mode,
+    ) -> Result<MembershipChange, MembershipError> {
+        let (node_id, membership) = (reply.node_id, self.membership());
         let taken =
             |(_, member): &(&u64, &Member)| member.address == address && member.node_id != node_id;
         if let Some((_, other)) = membership.nodes().find(taken) {
@@ -52,7 +61,7 @@ impl Members {
     }
 
     /// Sends `Hello` to `address` and checks that node `node_id` answers.
-    async fn greet(
+    pub(super) async fn greet(
         &self,
         node_id: u64,
         address: &str,

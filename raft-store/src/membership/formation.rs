@@ -118,7 +118,16 @@ impl Forming {
         lowest && !self.joins
     }
 
-    fn set(&self, formation: Formation) {
+    fn set(&self, mut formation: Formation) {
+        let is_managed = self.local.wanted.borrow().is_some();
+        if let Formation::Refused(reason) = &mut formation
+            && is_managed
+            && reason.contains(JOIN)
+        {
+            reason.push_str(
+                ". With cluster.manage_members, the cluster admits this node without a command",
+            );
+        }
         let changed = self.state.send_if_modified(|state| {
             let changed = *state != formation;
             state.clone_from(&formation);

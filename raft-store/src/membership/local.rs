@@ -31,6 +31,8 @@ pub(crate) struct LocalNode {
     pub(crate) peers_hash: u64,
     pub(crate) peer_versions: Arc<PeerVersions>,
     pub(crate) doubt: Doubt,
+    /// `None`: the operator changes the members.
+    pub(crate) wanted: tokio::sync::watch::Sender<Option<super::manage::WantedMembers>>,
     cluster_id: OnceLock<String>,
     incarnation: AtomicU64,
     /// The last life that this process has announced; 0: none.
@@ -74,6 +76,7 @@ impl LocalNode {
             incarnation: AtomicU64::new(identity.incarnation),
             announced: AtomicU64::new(0),
             doubt: Doubt::default(),
+            wanted: tokio::sync::watch::Sender::new(None),
             exclusion: OnceLock::new(),
             up: AtomicBool::new(false),
             given_up: AtomicU64::new(0),
@@ -82,6 +85,15 @@ impl LocalNode {
             last_caller: Mutex::default(),
             dir: Mutex::new(dir),
         }
+    }
+
+    /// The fields `wanted_hash` and `is_drained` of the answer to `Hello`.
+    pub(crate) fn wanted_hash(&self) -> (u64, bool) {
+        let wanted = self.wanted.borrow();
+        let told = wanted
+            .as_ref()
+            .map(|it| (crate::config::hash_of(&it.peers), it.is_drained));
+        told.unwrap_or_default()
     }
 
     pub(crate) fn identity(&self) -> Identity {

@@ -17,6 +17,8 @@
 //! - `request`: forwards requests to the leader.
 //! - `admit`, `remove`: the leader's checks and first steps.
 //! - `reconcile`: the leader's later steps.
+//! - `manage`: the leader's own changes, which follow a list.
+//! - `spare`: whether a node may stop.
 //! - `queues`: the same changes in the group of the queues.
 //! - `rescue`: reverts such a change if it has cost that group its majority.
 //! - `recall`: the side of a leaving node.
@@ -25,6 +27,7 @@
 mod admit;
 pub(crate) mod formation;
 pub(crate) mod local;
+pub(crate) mod manage;
 mod queues;
 pub(crate) mod recall;
 pub(crate) mod reconcile;
@@ -32,6 +35,7 @@ pub(crate) mod removal_watch;
 mod remove;
 pub(crate) mod request;
 mod rescue;
+mod spare;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -93,6 +97,7 @@ pub enum MembershipError {
 pub(crate) enum ChangeRequest {
     Admit { node_id: u64, address: String },
     Remove { node_id: u64 },
+    Spare { node_id: u64 },
 }
 
 /// Whether to make a change or only predict its effect.
@@ -116,6 +121,8 @@ pub(crate) struct Members {
     pub(crate) stream_copy: Arc<StreamCopy>,
     /// One change at a time.
     pub(crate) changing: tokio::sync::Mutex<()>,
+    /// The last node that was allowed to stop, with its life.
+    pub(crate) stopping: parking_lot::Mutex<Option<(u64, u64)>>,
 }
 
 fn refused(code: &str, reason: impl Into<String>) -> MembershipError {
@@ -174,18 +181,24 @@ async fn confirmed<T, E: std::fmt::Display>(
 }
 
 impl Members {
-    /// Executes a request as the leader. `None` if this node is not the leader of a majority.
-    pub(crate) async fn execute(
-        &self,
-        change: &ChangeRequest,
-        mode: Mode,
-    ) -> Option<Result<MembershipChange, MembershipError>> {
+    /// Waits for the turn to make a change. `None` if this node is not the leader of a majority.
+    async fn lead(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let alone = self.changing.lock().await;
         // Without a majority the table is outdated, so refusals and forecasts would mislead.
         let (leadership, now) = (self.leader.leadership()?, Moment::now());
         let (own, contact) = (self.local.raft_id, &self.hand_over.contact);
         let contact = contact.last(own, leadership.term, &leadership.voters, now);
         contact.filter(|at| now.since(*at) < self.hand_over.timing.answer() * 2)?;
+        Some(alone)
+    }
+
+    /// Executes a request as the leader. `None` if this node is not the leader of a majority.
+    pub(crate) async fn execute(
+        &self,
+        change: &ChangeRequest,
+        mode: Mode,
+    ) -> Option<Result<MembershipChange, MembershipError>> {
+        let alone = self.lead().await?;
         Some(match change {
             ChangeRequest::Admit { node_id, address } => {
                 let admitted = self.admit(*node_id, address, mode).await;
@@ -209,6 +222,7 @@ impl Members {
                 }
             }
             ChangeRequest::Remove { node_id } => self.remove(*node_id, mode).await,
+            ChangeRequest::Spare { node_id } => self.spare(*node_id),
         })
     }
 

@@ -92,7 +92,7 @@ impl Members {
     }
 
     /// Whether the table shows the node as up with the directory `raft_id`.
-    fn is_up_with(&self, raft_id: u64, node_id: u64) -> bool {
+    pub(super) fn is_up_with(&self, raft_id: u64, node_id: u64) -> bool {
         let table = self.table.read();
         let mut nodes = table.nodes();
         nodes.any(|(id, node)| u64::from(id) == node_id && node.is_up && node.raft_id == raft_id)

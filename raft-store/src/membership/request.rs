@@ -49,6 +49,19 @@ impl Store {
             .await
     }
 
+    /// Asks the leader whether a majority remains if this node stops now. After a yes, the node must stop.
+    ///
+    /// # Errors
+    /// [`MembershipError::Refused`] is the no.
+    pub async fn ask_to_stop(&self) -> Result<(), MembershipError> {
+        if self.inner.local.is_removed() {
+            return Ok(());
+        }
+        let node_id = self.inner.local.node_id;
+        let request = ChangeRequest::Spare { node_id };
+        self.request_change(&request, Mode::Do).await.map(drop)
+    }
+
     async fn request_change(
         &self,
         change: &ChangeRequest,
@@ -148,6 +161,7 @@ impl From<ChangeRequest> for membership_request::Change {
                 Self::Admit(proto::AdmitNode { node_id, address })
             }
             ChangeRequest::Remove { node_id } => Self::Remove(proto::RemoveNode { node_id }),
+            ChangeRequest::Spare { node_id } => Self::Spare(node_id),
         }
     }
 }
@@ -161,6 +175,7 @@ impl From<membership_request::Change> for ChangeRequest {
             membership_request::Change::Remove(proto::RemoveNode { node_id }) => {
                 Self::Remove { node_id }
             }
+            membership_request::Change::Spare(node_id) => Self::Spare { node_id },
         }
     }
 }

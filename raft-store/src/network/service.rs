@@ -210,7 +210,10 @@ impl ServiceParts {
         let local = &self.local;
         let metrics = self.raft.server_metrics();
         let membership = metrics.borrow().membership_config.membership().to_wire();
+        let (wanted_hash, is_drained) = local.wanted_hash();
         Ok(proto::HelloReply {
+            wanted_hash,
+            is_drained,
             cluster_id: local.cluster_id().unwrap_or_default().to_owned(),
             raft_id: local.raft_id,
             node_id: local.node_id,

@@ -117,7 +117,8 @@ impl Health {
     /// Updates both findings. Returns the bytes that this node's disk can spare for messages.
     pub(crate) fn measure(&self) -> i64 {
         let own = self.reserve.spare_bytes(self.replica.snapshot_bytes());
-        self.has_ample_space.store(own >= AMPLE_BYTES, Ordering::Relaxed);
+        self.has_ample_space
+            .store(own >= AMPLE_BYTES, Ordering::Relaxed);
         let (mut reports, now) = (self.reports.lock(), Moment::now());
         let spare = own.min(reports.majority_spare_bytes.unwrap_or(own));
         // All nodes may propose at once. A byte is written to the log, and again to the next snapshot.
@@ -229,7 +230,9 @@ impl Health {
         // Without a majority that has space, all nodes refuse messages, and the remaining entries free space.
         let waits = can_gain && reports.majority_spare_bytes.is_some_and(|spare| spare >= 0);
         reports.waits_since = waits.then(|| reports.waits_since.unwrap_or(now));
-        reports.waits_since.is_some_and(|since| now.since(since) < COMPACTION_WAIT_MAX)
+        reports
+            .waits_since
+            .is_some_and(|since| now.since(since) < COMPACTION_WAIT_MAX)
     }
 
     fn is_member(&self, node_id: u64) -> bool {

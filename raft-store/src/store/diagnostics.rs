@@ -39,9 +39,25 @@ impl Store {
     /// this node is a member.
     pub fn peers_outside(&self) -> Vec<Peer> {
         let members = self.members();
-        let peers = self.inner.peers.iter();
+        let wanted = self.inner.local.wanted.borrow();
+        let peers = wanted
+            .as_ref()
+            .map_or(&self.inner.peers[..], |wanted| &wanted.peers)
+            .iter();
         let outside = peers.filter(|peer| !members.is_empty() && !members.contains_key(&peer.id));
         outside.cloned().collect()
+    }
+
+    /// Whether the [wanted members](Store::want_members) lack this node, and the cluster has yet to remove it.
+    pub fn awaits_removal(&self) -> bool {
+        let local = &self.inner.local;
+        let lacks = |peers: &[Peer]| peers.iter().all(|peer| peer.id != local.node_id);
+        let is_surplus = local
+            .wanted
+            .borrow()
+            .as_ref()
+            .is_some_and(|wanted| lacks(&wanted.peers));
+        is_surplus && !local.is_removed() && self.members().contains_key(&local.node_id)
     }
 
     /// Warns the operator at startup. Before this node is a member, `formation` logs the reason for waiting.

@@ -123,6 +123,7 @@ impl Parts {
             tokio::spawn(Arc::clone(&leases).run()),
             tokio::spawn(abdication.run()),
             tokio::spawn(Arc::clone(&members).run()),
+            tokio::spawn(Arc::clone(&members).manage()),
             tokio::spawn(self.sender(taker).run()),
             tokio::spawn(self.election(&leases, &search).run()),
             tokio::spawn(heartbeats::run(
@@ -143,6 +144,7 @@ impl Parts {
         if self.config.peers.len() == 1 {
             tasks.push(tokio::spawn(warn_of_unlisted_members(
                 self.table.leader.raft.clone(),
+                Arc::clone(&self.local),
             )));
         }
         tasks.extend(self.queue_tasks(&queue));
@@ -251,6 +253,7 @@ impl Parts {
             queues: self.queues.group.clone(),
             stream_copy: Arc::clone(&self.queues.copy),
             changing: tokio::sync::Mutex::default(),
+            stopping: parking_lot::Mutex::default(),
         })
     }
 
@@ -405,10 +408,10 @@ async fn warn_of_peers_outside(inner: Weak<Inner>, mut formed: watch::Receiver<F
 }
 
 /// Warns once, as soon as a node that lists only itself has other members.
-async fn warn_of_unlisted_members(raft: Raft) {
+async fn warn_of_unlisted_members(raft: Raft, local: Arc<LocalNode>) {
     let mut metrics = raft.server_metrics();
     let grown = metrics.wait_for(|now| now.membership_config.nodes().count() > 1);
-    if grown.await.is_ok() {
+    if grown.await.is_ok() && local.wanted.borrow().is_none() {
         tracing::warn!(
             "cluster.peers names no other member. Add them: if this node loses its disk while they are down, it forms a second cluster"
         );

@@ -341,7 +341,11 @@ async fn a_node_catches_up_with_a_log_that_is_larger_than_its_disk() {
     }
     cluster.node_mut(3).start();
     eventually("node 3 serves", START * 2, async || {
-        assert!(cluster.node_mut(3).is_running(), "{}", cluster.node(3).log_text());
+        assert!(
+            cluster.node_mut(3).is_running(),
+            "{}",
+            cluster.node(3).log_text()
+        );
         let answer = cluster.node(3).http().try_get("/ready").await?;
         (answer.status == 200).then_some(()).ok_or(answer.body)
     })
