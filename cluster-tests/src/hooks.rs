@@ -1,9 +1,9 @@
-//! A mock web hook server. It records events, and the test controls its responses.
+//! A server for web hooks and HTTP connectors. It records the requests, and the test controls its responses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
 use std::time::Duration;
 
 use rustls::ServerConfig;
@@ -28,9 +28,43 @@ pub struct HookServer {
 
 struct Shared {
     status: AtomicU16,
-    /// The request bodies that were answered with 200, in response order.
-    taken: Mutex<Vec<Value>>,
-    requests: AtomicUsize,
+    /// A body with one of these texts gets 422.
+    rejected: Mutex<Vec<String>>,
+    log: Mutex<Vec<HookRequest>>,
+}
+
+/// A request that the server has read.
+#[derive(Clone, Debug)]
+pub struct HookRequest {
+    /// The request line and the headers.
+    pub head: String,
+    /// The body.
+    pub body: String,
+    /// The status of the answer; 0: none.
+    pub status: u16,
+}
+
+impl HookRequest {
+    /// The value of a header.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
+        Some(headers.find(|(key, _)| key.eq_ignore_ascii_case(name))?.1)
+    }
+
+    /// The events of the body, which is one JSON object, an array of them, or one on each line.
+    ///
+    /// # Panics
+    /// When the body is not JSON.
+    #[must_use]
+    pub fn events(&self) -> Vec<Value> {
+        let values = serde_json::Deserializer::from_str(&self.body).into_iter();
+        let events = values.flat_map(|value| match value.expect("a body in JSON") {
+            Value::Array(events) => events,
+            event => vec![event],
+        });
+        events.collect()
+    }
 }
 
 impl Drop for HookServer {
@@ -70,8 +104,8 @@ impl HookServer {
         let listener = TcpListener::bind(address).await.expect("our own port");
         let shared = Arc::new(Shared {
             status: AtomicU16::new(200),
-            taken: Mutex::default(),
-            requests: AtomicUsize::new(0),
+            rejected: Mutex::default(),
+            log: Mutex::default(),
         });
         let serving = shared.clone();
         let task = tokio::spawn(async move {
@@ -103,10 +137,31 @@ impl HookServer {
         self.answer(SILENT);
     }
 
-    /// Requests that have been read.
+    /// From now on, answers 422 instead of 200 to a body that contains one of these texts.
+    ///
+    /// # Panics
+    /// When the server has panicked.
+    pub fn reject(&self, texts: &[&str]) {
+        let texts = texts.iter().map(|text| (*text).to_owned());
+        *self.shared.rejected.lock().expect("no panic") = texts.collect();
+    }
+
+    /// The number of requests that have been read.
+    ///
+    /// # Panics
+    /// When the server has panicked.
     #[must_use]
     pub fn requests(&self) -> usize {
-        self.shared.requests.load(SeqCst)
+        self.shared.log.lock().expect("no panic").len()
+    }
+
+    /// The requests that have been read, in order.
+    ///
+    /// # Panics
+    /// When the server has panicked.
+    #[must_use]
+    pub fn log(&self) -> Vec<HookRequest> {
+        self.shared.log.lock().expect("no panic").clone()
     }
 
     /// The accepted events, with batches flattened.
@@ -115,12 +170,9 @@ impl HookServer {
     /// When the server has panicked.
     #[must_use]
     pub fn taken(&self) -> Vec<Value> {
-        let bodies = self.shared.taken.lock().expect("no panic");
-        let events = bodies.iter().flat_map(|body| match body {
-            Value::Array(events) => events.clone(),
-            event => vec![event.clone()],
-        });
-        events.collect()
+        let log = self.shared.log.lock().expect("no panic");
+        let taken = log.iter().filter(|request| request.status == 200);
+        taken.flat_map(HookRequest::events).collect()
     }
 
     /// Waits until the accepted events satisfy `are_all`, and returns them.
@@ -150,35 +202,46 @@ where
 {
     let mut received = Vec::new();
     loop {
-        let body = loop {
-            if let Some(body) = whole_body(&received) {
-                break body;
+        let mut request = loop {
+            if let Some(request) = whole_request(&received) {
+                break request;
             }
             if stream.read_buf(&mut received).await.ok()? == 0 {
                 return None;
             }
         };
         received.clear();
-        shared.requests.fetch_add(1, SeqCst);
-        let status = shared.status.load(SeqCst);
+        let is_in_body = |text: &String| request.body.contains(text);
+        let is_rejected = shared.rejected.lock().ok()?.iter().any(is_in_body);
+        let status = match shared.status.load(SeqCst) {
+            200 if is_rejected => 422,
+            status => status,
+        };
+        // Some real servers quote the request in an error, secrets included.
+        let quoted = if status == 200 { "" } else { &request.head };
+        let length = quoted.len();
+        let answer = format!(
+            "HTTP/1.1 {status} Status\r\nlocation: /moved\r\ncontent-length: {length}\r\n\r\n{quoted}"
+        );
+        request.status = status;
+        shared.log.lock().ok()?.push(request);
         if status == SILENT {
             std::future::pending::<()>().await;
         }
-        if status == 200 {
-            shared.taken.lock().ok()?.push(body);
-        }
-        let answer = format!("HTTP/1.1 {status} Status\r\ncontent-length: 0\r\n\r\n");
         stream.write_all(answer.as_bytes()).await.ok()?;
     }
 }
 
-/// The JSON body of a request that has arrived in full.
-fn whole_body(request: &[u8]) -> Option<Value> {
-    let end = request.windows(4).position(|four| four == b"\r\n\r\n")?;
-    let head = String::from_utf8_lossy(&request[..end]).to_lowercase();
-    let mut lines = head.lines();
-    let length = lines.find_map(|line| line.strip_prefix("content-length: "))?;
-    let body = &request[end + 4..];
-    (body.len() >= length.parse().ok()?)
-        .then(|| serde_json::from_slice(body).expect("a body in JSON"))
+/// A request that has arrived in full.
+fn whole_request(received: &[u8]) -> Option<HookRequest> {
+    let end = received.windows(4).position(|four| four == b"\r\n\r\n")?;
+    let mut request = HookRequest {
+        head: String::from_utf8_lossy(&received[..end]).into_owned(),
+        body: String::new(),
+        status: SILENT,
+    };
+    let length = request.header("content-length").unwrap_or("0");
+    let body = received[end + 4..].get(..length.parse().ok()?)?;
+    request.body = String::from_utf8_lossy(body).into_owned();
+    Some(request)
 }

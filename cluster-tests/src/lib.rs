@@ -56,7 +56,7 @@ pub use client::{
     Acknowledged, Client, Closed, Connect, Filter, Message, Over, Refused, Version, Will,
 };
 pub use cluster::{Cluster, Setup};
-pub use hooks::HookServer;
+pub use hooks::{HookRequest, HookServer};
 pub use http::{Answer, Http};
 pub use latency::{Way, percentiles};
 pub use lender::lend_clusters;

@@ -1,6 +1,7 @@
 //! Tests of a cluster of real processes, with one module for each topic.
 
 mod accounts;
+mod connectors;
 mod cost;
 mod dashboard;
 mod diagnostics;

@@ -67,4 +67,17 @@ impl Definition {
     pub fn setting(&self, name: &str) -> Option<&str> {
         self.settings.get(name).map(String::as_str)
     }
+
+    /// The value of a setting that is one of a few words; `None` if it is not set.
+    ///
+    /// # Errors
+    /// The value is another word.
+    pub fn choice(&self, name: &str, words: &[&str]) -> Result<Option<&str>, String> {
+        match self.setting(name).map(str::trim) {
+            Some(word) if !words.contains(&word) => {
+                Err(format!("{name} is {word:?}; use {}", words.join(" or ")))
+            }
+            word => Ok(word),
+        }
+    }
 }

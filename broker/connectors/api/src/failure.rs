@@ -1,5 +1,7 @@
 //! The kinds of errors of a target. The kind decides the runner's reaction.
 
+use std::error::Error;
+
 /// An error of a target. Its text names the cause for an operator, and has no secret.
 ///
 /// After any kind but [`Failure::BadMessage`], the runner drops the sink or source and opens a new one.
@@ -22,4 +24,26 @@ pub enum Failure {
     /// A runner with a higher epoch has opened the target.
     #[error("another node has taken over the connector")]
     Fenced,
+}
+
+impl Failure {
+    /// Sorts the error of a connection to `server` by its root cause. A refusal by TLS needs an operator.
+    pub fn of_connection(server: &str, error: &(dyn Error + 'static)) -> Self {
+        let mut root = error;
+        while let Some(cause) = cause_of(root) {
+            root = cause;
+        }
+        match root.is::<rustls::Error>() {
+            true => Self::Misconfigured(format!("TLS with {server} failed: {root}")),
+            false => Self::Unavailable(format!("the connection to {server} failed: {root}")),
+        }
+    }
+}
+
+fn cause_of<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
+    // `source` of an I/O error skips the error that it wraps.
+    match error.downcast_ref::<std::io::Error>() {
+        Some(error) => Some(error.get_ref()?),
+        None => error.source(),
+    }
 }

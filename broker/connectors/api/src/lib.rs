@@ -11,10 +11,13 @@ pub mod rmqtt;
 mod secret;
 mod target;
 mod template;
+pub mod tls;
 
 pub use definition::{Definition, Direction, WhenFull};
 pub use failure::Failure;
-pub use message::{Incoming, Message};
+pub use message::{Incoming, Message, Properties};
+pub use raftmq_mqtt::codec::QoS;
+pub use raftmq_mqtt::publication::{Origin, Publication};
 pub use secret::{Secret, SecretSource};
 pub use target::{Batch, Opened, Position, Setting, Setup, Sink, Source, Target};
 pub use template::Template;

@@ -79,6 +79,16 @@ impl Setup {
     pub fn secret(&self, name: &str) -> Option<&str> {
         self.secrets.get(name).map(Secret::expose)
     }
+
+    /// Replaces each secret in a text of the server, which may quote the request.
+    pub fn hide_secrets(&self, text: &str) -> String {
+        let secrets = self.secrets.values().map(Secret::expose);
+        secrets
+            .filter(|secret| !secret.is_empty())
+            .fold(text.to_owned(), |text, secret| {
+                text.replace(secret, "(hidden)")
+            })
+    }
 }
 
 /// How far a connector has come. A sink stores and returns it, and does not interpret it.
