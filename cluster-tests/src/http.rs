@@ -136,7 +136,7 @@ impl Http {
             .unwrap_or_else(|error| panic!("GET {path}: {error}"))
     }
 
-    /// The paths of all GET endpoints that the API lists, with `{...}` for parameters. Excludes the endless `/tail`.
+    /// The paths of all GET endpoints that the API lists, with `{...}` for parameters. Excludes the endless ones.
     ///
     /// # Panics
     /// When there is no list.
@@ -145,7 +145,9 @@ impl Http {
         let rows = list.as_array().expect("a list").iter();
         let gets = rows.filter(|row| row["method"] == "GET");
         let paths = gets.map(|row| row["path"].as_str().expect("a path").to_owned());
-        paths.filter(|path| path != "/tail").collect()
+        paths
+            .filter(|path| path != "/tail" && path != "/messages")
+            .collect()
     }
 
     /// POST of JSON.

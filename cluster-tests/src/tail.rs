@@ -20,13 +20,24 @@ impl Tail {
     /// # Panics
     /// When the answer is not 200.
     pub async fn open(address: SocketAddr, query: &str) -> Self {
+        Self::of(address, &format!("/tail{query}"), None).await
+    }
+
+    /// Opens any stream of events; `path` is below `/api/v1`.
+    ///
+    /// # Panics
+    /// When the answer is not 200.
+    pub async fn of(address: SocketAddr, path: &str, token: Option<&str>) -> Self {
         // No timeout: a stream has no end.
         let client = Client::builder()
             .no_proxy()
             .build()
             .expect("an HTTP client");
-        let url = format!("http://{address}/api/v1/tail{query}");
-        let response = client.get(url).send().await.expect("an answer");
+        let mut request = client.get(format!("http://{address}/api/v1{path}"));
+        if let Some(token) = token {
+            request = request.bearer_auth(token);
+        }
+        let response = request.send().await.expect("an answer");
         assert_eq!(response.status(), 200);
         Self {
             response,

@@ -51,7 +51,7 @@ macro_rules! files {
 }
 
 /// All files; the first is the page itself.
-const FILES: [File; 56] = files![
+const FILES: &[File] = &files![
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "content.css": "text/css; charset=utf-8",
@@ -224,7 +224,7 @@ mod tests {
         let mut found: Vec<_> = found
             .map(|entry| entry.file_name().into_string().unwrap())
             .collect();
-        let mut served = FILES.map(|file| file.name.to_owned()).to_vec();
+        let mut served: Vec<_> = FILES.iter().map(|file| file.name.to_owned()).collect();
         found.sort();
         served.sort();
         assert_eq!(found, served);

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use raftmq_proto::v1;
 use tonic::{Status, Streaming};
 
@@ -48,52 +48,34 @@ fn reply(batch: Vec<Result<Told, NodeError>>) -> Result<v1::EventsReply, Status>
     Ok(reply)
 }
 
-/// Decodes a peer's replies into a feed. `peer` is its name in errors, and `deadline` is the query deadline.
+/// A peer's replies. `peer` is its name in errors, and `deadline` is the query deadline.
+pub(super) fn replies<T: Send + 'static>(
+    replies: Streaming<T>,
+    peer: String,
+    deadline: Duration,
+) -> BoxStream<'static, Result<T, NodeError>> {
+    let silence_max = deadline.max(SILENCE_MIN);
+    let replies = stream::try_unfold((replies, peer), move |(mut replies, peer)| async move {
+        let why = match tokio::time::timeout(silence_max, replies.message()).await {
+            Ok(Ok(Some(reply))) => return Ok(Some((reply, (replies, peer)))),
+            Ok(Ok(None)) => "it ended the stream of its events".to_owned(),
+            Ok(Err(status)) => status.message().to_owned(),
+            Err(_) => "it has been silent for too long".to_owned(),
+        };
+        Err(NodeError::Unreachable(format!("{peer}: {why}")))
+    });
+    Box::pin(replies)
+}
+
+/// Decodes a peer's [`replies`] into a feed.
 pub(super) fn from_peer(
-    replies: Streaming<v1::EventsReply>,
+    arriving: Streaming<v1::EventsReply>,
     peer: String,
     deadline: Duration,
 ) -> EventFeed {
-    let arriving = Arriving {
-        replies,
-        peer,
-        silence_max: deadline.max(SILENCE_MIN),
-        waiting: VecDeque::new(),
-    };
-    let told = stream::try_unfold(arriving, async |mut arriving| {
-        let told = arriving.next().await?;
-        Ok(Some((told, arriving)))
-    });
-    Box::pin(told)
-}
-
-struct Arriving {
-    replies: Streaming<v1::EventsReply>,
-    peer: String,
-    silence_max: Duration,
-    /// The rest of one message.
-    waiting: VecDeque<Told>,
-}
-
-impl Arriving {
-    async fn next(&mut self) -> Result<Told, NodeError> {
-        loop {
-            if let Some(told) = self.waiting.pop_front() {
-                return Ok(told);
-            }
-            let arrived = tokio::time::timeout(self.silence_max, self.replies.message()).await;
-            match arrived {
-                Ok(Ok(Some(reply))) => self.waiting = unpack(reply),
-                Ok(Ok(None)) => return Err(self.lost("it ended the stream of its events")),
-                Ok(Err(status)) => return Err(self.lost(status.message())),
-                Err(_) => return Err(self.lost("it has been silent for too long")),
-            }
-        }
-    }
-
-    fn lost(&self, why: &str) -> NodeError {
-        NodeError::Unreachable(format!("{}: {why}", self.peer))
-    }
+    let told = replies(arriving, peer, deadline)
+        .map_ok(|reply| stream::iter(unpack(reply)).map(Ok::<_, NodeError>));
+    Box::pin(told.try_flatten())
 }
 
 fn unpack(reply: v1::EventsReply) -> VecDeque<Told> {

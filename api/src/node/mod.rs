@@ -30,6 +30,7 @@ pub use raftmq_proto::v1::{
 pub use raftmq_proto::v1::{
     CertificateRole, TlsCertificate, TlsUsage, UncheckedClient, UncheckedReply,
 };
+pub use raftmq_proto::v1::{MessagesReply, WatchedMessage};
 use raftmq_proto::versions::{Speaker, Spoken};
 use raftmq_store::Dialer;
 
@@ -50,6 +51,10 @@ use raftmq_telemetry::event::{EventFilter, Told};
 /// The events of one node, from the moment it was asked. It ends with an error when the node is
 /// lost; it never ends by itself.
 pub type EventFeed = BoxStream<'static, Result<Told, NodeError>>;
+
+/// Batches of the messages that are published on one node, several a second, also empty ones. It ends like an
+/// [`EventFeed`].
+pub type MessageFeed = BoxStream<'static, Result<MessagesReply, NodeError>>;
 
 /// The future result of a query.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
@@ -133,6 +138,12 @@ pub trait Node: Send + Sync + 'static {
     /// # Errors
     /// [`NodeError::NotServing`] when the node has reached its limit of listeners.
     fn events(&self, filter: EventFilter) -> Answer<'_, EventFeed>;
+
+    /// The messages that are published on this node and match a valid topic filter, starting when the call completes.
+    ///
+    /// # Errors
+    /// [`NodeError::NotServing`] when the node has reached its limit of watchers.
+    fn messages(&self, filter: String) -> Answer<'_, MessageFeed>;
 
     /// The node as a member of its cluster.
     fn inspect(&self) -> Answer<'_, InspectReply>;

@@ -16,7 +16,7 @@ use super::{
     feed, history,
 };
 use super::{DrainReply, ExplainQuestion, ExplainReply, InspectReply};
-use crate::node::EventFeed;
+use crate::node::{EventFeed, MessageFeed};
 use raftmq_telemetry::counters::{Metrics, Sample, Stats};
 use raftmq_telemetry::event::EventFilter;
 
@@ -350,6 +350,23 @@ impl Node for PeerNode {
             let replies = answer.map_err(|status| self.error(&status))?.into_inner();
             let peer = format!("node {} at {}", self.id, self.address);
             Ok(feed::from_peer(replies, peer, self.deadline))
+        })
+    }
+
+    fn messages(&self, filter: String) -> Answer<'_, MessageFeed> {
+        Box::pin(async move {
+            let origin = Some(self.origin()?);
+            let request = v1::MessagesRequest { origin, filter };
+            let mut client = self.query_client();
+            let answer = self.within_deadline(client.messages(request)).await?;
+            let replies = answer.map_err(|status| match status.code() {
+                Code::Unimplemented if status.message().is_empty() => {
+                    NodeError::NotServing("it runs an older version, which cannot send them".into())
+                }
+                _ => self.error(&status),
+            })?;
+            let peer = format!("node {} at {}", self.id, self.address);
+            Ok(feed::replies(replies.into_inner(), peer, self.deadline))
         })
     }
 

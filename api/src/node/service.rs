@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use futures::TryStreamExt;
 use futures::stream::{self, BoxStream};
 use prost::Message;
 use raftmq_proto::v1::node_query_server::{NodeQuery, NodeQueryServer};
@@ -309,6 +310,18 @@ impl NodeQuery for QueryService {
         let filter = r.filter.unwrap_or_default().into();
         let feed = self.node.events(filter).await.map_err(status)?;
         Ok(Response::new(feed::to_peer(feed)))
+    }
+
+    type MessagesStream = BoxStream<'static, Result<v1::MessagesReply, Status>>;
+
+    async fn messages(
+        &self,
+        r: Request<v1::MessagesRequest>,
+    ) -> Result<Response<Self::MessagesStream>, Status> {
+        let r = r.into_inner();
+        self.admit(r.origin)?;
+        let feed = self.node.messages(r.filter).await.map_err(status)?;
+        Ok(Response::new(Box::pin(feed.map_err(status))))
     }
 
     async fn inspect(&self, r: Request<QueryOrigin>) -> Result<Response<v1::InspectReply>, Status> {

@@ -26,6 +26,7 @@ mod listing;
 mod log;
 mod membership;
 mod memory_series;
+mod messages;
 mod metrics;
 mod mqtt;
 mod nodes;
@@ -70,6 +71,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = streams::endpoints(endpoints);
     let endpoints = features::endpoints(health_check::endpoints(endpoints));
     let endpoints = prometheus::endpoints(history::endpoints(endpoints));
+    let endpoints = messages::endpoints(endpoints);
     tail::endpoints(log::endpoints(plugins::endpoints(endpoints)))
 }
 

@@ -7,13 +7,14 @@ use crate::contract::{Contract, all};
 use crate::world::{Reply, Setup, World};
 
 /// The GET endpoints that refuse the read-only token.
-const CONFIDENTIAL: [&str; 6] = [
+const CONFIDENTIAL: &[&str] = &[
     "export_backup",
     "follow_stream",
     "get_client_queue",
     "get_stream_messages",
     "get_tokens",
     "node_plugin_config",
+    "watch_messages",
 ];
 
 fn setup() -> Setup {

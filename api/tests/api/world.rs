@@ -716,6 +716,23 @@ impl Node for TestNode {
         now(Ok(Box::pin(heard) as EventFeed))
     }
 
+    fn messages(&self, filter: String) -> Answer<'_, MessageFeed> {
+        let message = WatchedMessage {
+            at_ms: CONNECTED_AT_MS,
+            topic: filter,
+            client_id: "sensor-1".into(),
+            payload: "21.5".into(),
+            payload_bytes: 4,
+            replaced: 2,
+            ..Default::default()
+        };
+        let (messages, skipped) = (vec![message], 7);
+        let batch = futures::stream::iter([Ok(MessagesReply { messages, skipped })]);
+        now(Ok(
+            Box::pin(batch.chain(futures::stream::pending())) as MessageFeed
+        ))
+    }
+
     fn inspect(&self) -> Answer<'_, InspectReply> {
         now(Ok(self.inspection.clone()))
     }

@@ -39,7 +39,7 @@ pub use account::{Account, AccountHolder};
 pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier};
 pub use drain::Step as DrainStep;
 pub use engine::Engine;
-pub use events::{Terms, count_loss};
+pub use events::{Terms, Watch, Watched, count_loss};
 pub use fatal::{end_at_panic, permanent};
 pub use ids::shard_of;
 pub use link::{LinkStatus, endpoint};

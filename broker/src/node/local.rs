@@ -2,6 +2,7 @@
 
 mod clients;
 
+use super::watching;
 use super::{drain, member_status::Posture, plugins::HttpControl, sampling::Sampler, vitals};
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
@@ -10,7 +11,8 @@ use raftmq_api::{
     node::{
         AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, DrainReply,
         EventFeed, ExplainQuestion, ExplainReply, FeaturesReply, HistoryQuery, InspectReply,
-        LogChange, LogReply, NodeReply, PluginCommand, PluginRow, UncheckedReply, VitalsReply,
+        LogChange, LogReply, MessageFeed, NodeReply, PluginCommand, PluginRow, UncheckedReply,
+        VitalsReply,
     },
 };
 use raftmq_config::Config;
@@ -23,7 +25,7 @@ use raftmq_telemetry::{
     machine,
 };
 use std::{path::PathBuf, sync::Arc, time::Instant};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// Maximum number of queued events for one listener of the HTTP API, on this or another node.
 const LISTENER_QUEUE_EVENTS: usize = 1_024;
@@ -43,6 +45,8 @@ pub(super) struct LocalNode {
     phase: watch::Receiver<Phase>,
     pub(super) sampler: Arc<Sampler>,
     history: Mutex<History>,
+    /// One permit for each watcher of the messages.
+    watchers: Arc<Semaphore>,
 }
 
 impl LocalNode {
@@ -64,6 +68,7 @@ impl LocalNode {
             phase,
             sampler,
             history: Mutex::default(),
+            watchers: Arc::new(Semaphore::new(watching::WATCHERS_MAX)),
         }
     }
 
@@ -257,6 +262,10 @@ impl Node for LocalNode {
             });
             Ok(Box::pin(told) as EventFeed)
         })
+    }
+
+    fn messages(&self, filter: String) -> Answer<'_, MessageFeed> {
+        Box::pin(watching::feed(&self.engine, &self.watchers, filter))
     }
 
     fn inspect(&self) -> Answer<'_, InspectReply> {

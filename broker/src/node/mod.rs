@@ -39,6 +39,7 @@ mod start_error;
 mod stop;
 mod streams;
 mod vitals;
+mod watching;
 
 use raftmq_api::Phase;
 use raftmq_engine::{Engine, Runner};

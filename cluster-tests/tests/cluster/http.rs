@@ -4,6 +4,7 @@ mod clients;
 mod dashboard_endpoints;
 mod errors;
 mod large_responses;
+mod messages;
 mod openapi;
 mod publish;
 mod rows;

@@ -66,7 +66,7 @@ impl<'a> Message<'a> {
 }
 
 /// RFC 3339 with milliseconds, as in the user property `stream-time`.
-pub(super) fn precise_time(unix_ms: u64) -> String {
+pub(crate) fn precise_time(unix_ms: u64) -> String {
     let mut text = String::new();
     write_rfc3339(unix_ms, &mut text);
     text

@@ -28,6 +28,7 @@ use crate::api::Api;
 use crate::http::{code::Code, error::ApiError, page::Consistency};
 use crate::router::Endpoints;
 use crate::streams::KnownStream;
+pub(super) use message::precise_time;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let endpoints = readers::endpoints(definitions::endpoints(endpoints));

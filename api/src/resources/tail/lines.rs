@@ -18,7 +18,7 @@ const EVENTS_PER_SECOND: u32 = 1_000;
 /// Maximum delay before skipped events are reported.
 const SKIPPED_TOLD_AFTER: Duration = Duration::from_secs(1);
 /// A comment (WHATWG HTML §9.2.6). Readers ignore it, and it keeps proxies from closing the connection.
-const COMMENT: &str = ": nothing happened\n\n";
+pub(crate) const COMMENT: &str = ": nothing happened\n\n";
 
 /// The data of an event.
 #[derive(JsonSchema)]
@@ -35,14 +35,14 @@ pub(super) enum TailData<'a> {
 
 /// Events that were left out.
 #[derive(Serialize, JsonSchema)]
-pub(super) struct Skipped {
-    event: &'static str,
-    count: u64,
+pub(crate) struct Skipped {
+    pub(crate) event: &'static str,
+    pub(crate) count: u64,
 }
 
 /// Whether a node's events come: `listening` or `unreachable`.
 #[derive(Serialize, JsonSchema)]
-pub(super) struct NodeState<'a> {
+pub(crate) struct NodeState<'a> {
     event: &'static str,
     node_id: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,7 +51,7 @@ pub(super) struct NodeState<'a> {
 
 /// Formats the merged events of the nodes.
 pub(super) struct Lines {
-    heard: BoxStream<'static, Heard>,
+    heard: BoxStream<'static, Heard<Told>>,
     heartbeat: Duration,
     started: Instant,
     budget: Budget,
@@ -60,7 +60,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) fn new(heard: BoxStream<'static, Heard>, heartbeat: Duration) -> Self {
+    pub(super) fn new(heard: BoxStream<'static, Heard<Told>>, heartbeat: Duration) -> Self {
         Self {
             heard,
             heartbeat,
@@ -98,13 +98,19 @@ impl Lines {
     }
 
     /// `None`: nothing to be written now.
-    fn write(&mut self, heard: &Heard, now_ms: u64) -> Option<String> {
+    fn write(&mut self, heard: &Heard<Told>, now_ms: u64) -> Option<String> {
         match heard {
-            Heard::Told(Told::Skipped(count)) => {
+            Heard::Told {
+                told: Told::Skipped(count),
+                ..
+            } => {
                 self.skipped += count;
                 None
             }
-            Heard::Told(Told::Event(event)) => {
+            Heard::Told {
+                told: Told::Event(event),
+                ..
+            } => {
                 if !self.budget.take(now_ms) {
                     self.skipped += 1;
                     return None;
@@ -130,7 +136,7 @@ impl Lines {
     }
 }
 
-fn node_state(event: &'static str, node_id: u64, error: Option<&str>) -> String {
+pub(crate) fn node_state(event: &'static str, node_id: u64, error: Option<&str>) -> String {
     let state = NodeState {
         event,
         node_id,
@@ -140,7 +146,7 @@ fn node_state(event: &'static str, node_id: u64, error: Option<&str>) -> String 
 }
 
 /// JSON has no line breaks outside of its strings, and in them they are escaped: one `data` line.
-fn line(event: &str, data: &impl Serialize) -> String {
+pub(crate) fn line(event: &str, data: &impl Serialize) -> String {
     match serde_json::to_string(data) {
         Ok(json) => format!("event: {event}\ndata: {json}\n\n"),
         Err(error) => {
@@ -160,7 +166,11 @@ mod tests {
         Lines::new(Box::pin(stream::empty()), Duration::from_secs(15))
     }
 
-    fn event(client_id: &str) -> Heard {
+    fn heard(told: Told) -> Heard<Told> {
+        Heard::Told { node_id: 2, told }
+    }
+
+    fn event(client_id: &str) -> Heard<Told> {
         let client = EventClient {
             client_id: client_id.into(),
             username: None,
@@ -170,7 +180,7 @@ mod tests {
             reason: "gone".into(),
             reason_code: None,
         };
-        Heard::Told(Told::Event(Arc::new(Event {
+        heard(Told::Event(Arc::new(Event {
             node_id: 2,
             at_ms: 0,
             client,
@@ -203,7 +213,7 @@ mod tests {
     fn the_skipped_counts_of_the_nodes_are_added_up() {
         let mut lines = lines();
         for count in [2, 3] {
-            assert_eq!(lines.write(&Heard::Told(Told::Skipped(count)), 0), None);
+            assert_eq!(lines.write(&heard(Told::Skipped(count)), 0), None);
         }
         assert!(lines.tell_skipped().contains("\"count\":5"));
         assert_eq!(lines.tell_skipped(), "");

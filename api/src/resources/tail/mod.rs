@@ -4,8 +4,10 @@
 //! applies back-pressure: the merged stream is polled only when the socket accepts more. Each node buffers a bounded
 //! number of events meanwhile, and the overflow is reported as `skipped`.
 
-mod lines;
-mod sources;
+pub(super) mod lines;
+pub(super) mod sources;
+
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
@@ -22,7 +24,7 @@ use crate::http::parameters::Parameters;
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::router::Endpoints;
 use lines::{Lines, TailData};
-use raftmq_telemetry::event::{EventFilter, EventName};
+use raftmq_telemetry::event::{EventFilter, EventName, Told};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     endpoints.get(
@@ -59,7 +61,14 @@ async fn tail(State(api): State<Api>, parameters: Parameters) -> Result<Response
     let filter = filter(&parameters)?;
     let members = members(&api, &parameters)?;
     let place = listener_place(&api)?;
-    let told = sources::merged(&api, members, &filter);
+    let open: sources::Open<Told> = Arc::new(move |node| {
+        let filter = filter.clone();
+        Box::pin(async move { node.events(filter).await })
+    });
+    let feeds = members
+        .into_iter()
+        .map(|member| sources::of(&api, member, open.clone()));
+    let told = Box::pin(futures::stream::select_all(feeds));
     let lines = Lines::new(told, api.config().tail_heartbeat).into_stream();
     let lines = lines.take_until(Box::pin(api.draining()));
     // Dropping the response releases the permit.

@@ -1,75 +1,83 @@
-//! Merges the events of several nodes into one stream. An unreachable node is reported once, and retried until it
-//! answers.
+//! Follows the feed of one node, such as its events. An unreachable node is reported once, and retried until it answers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::stream::{self, BoxStream, Stream};
+use futures::stream::{self, BoxStream};
 
-use crate::api::{Api, Member};
-use crate::node::EventFeed;
-use crate::node::NodeError;
-use raftmq_telemetry::event::{EventFilter, Told};
+use crate::api::{Api, Asked, Member};
+use crate::node::{Node, NodeError};
 
 /// Pause before a lost node is asked again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// One item of the merged stream.
-pub(super) enum Heard {
-    /// An event, or a count of skipped events.
-    Told(Told),
-    /// The node's events arrive from now on.
-    Listening { node_id: u64 },
-    /// The node's events no longer arrive.
-    Unreachable { node_id: u64, error: String },
+type Feed<T> = BoxStream<'static, Result<T, NodeError>>;
+
+/// Asks a node for its feed.
+pub(crate) type Open<T> = Arc<dyn Fn(Arc<dyn Node>) -> Asked<Feed<T>> + Send + Sync>;
+
+/// An item of a feed, or a change of its state.
+pub(crate) enum Heard<T> {
+    Told {
+        node_id: u64,
+        told: T,
+    },
+    /// The node's items arrive from now on.
+    Listening {
+        node_id: u64,
+    },
+    /// The node's items no longer arrive.
+    Unreachable {
+        node_id: u64,
+        error: String,
+    },
 }
 
-/// The events of all `members`, in order of arrival.
-pub(super) fn merged(
+/// The feed of `member`. It never ends.
+pub(crate) fn of<T: Send + 'static>(
     api: &Api,
-    members: Vec<Member>,
-    filter: &EventFilter,
-) -> BoxStream<'static, Heard> {
-    let sources = members.into_iter().map(|member| {
-        let source = Source {
-            api: api.clone(),
-            member,
-            filter: filter.clone(),
-            state: State::Asking,
-        };
-        Box::pin(source.into_stream())
-    });
-    Box::pin(stream::select_all(sources))
+    member: Member,
+    open: Open<T>,
+) -> BoxStream<'static, Heard<T>> {
+    let source = Source {
+        api: api.clone(),
+        member,
+        open,
+        state: State::Asking,
+    };
+    Box::pin(stream::unfold(source, |mut source| async move {
+        let heard = source.next().await;
+        Some((heard, source))
+    }))
 }
 
-struct Source {
+struct Source<T> {
     api: Api,
     member: Member,
-    filter: EventFilter,
-    state: State,
+    open: Open<T>,
+    state: State<T>,
 }
 
-enum State {
+enum State<T> {
     /// The first attempt is pending.
     Asking,
-    Listening(EventFeed),
+    Listening(Feed<T>),
     /// Already reported as unreachable.
     Lost,
 }
 
-impl Source {
-    fn into_stream(self) -> impl Stream<Item = Heard> + Send {
-        stream::unfold(self, async |mut source| {
-            let heard = source.next().await;
-            Some((heard, source))
-        })
-    }
-
-    async fn next(&mut self) -> Heard {
+impl<T> Source<T> {
+    async fn next(&mut self) -> Heard<T> {
         loop {
             let failed = match &mut self.state {
                 State::Listening(feed) => match feed.next().await {
-                    Some(Ok(told)) => return Heard::Told(told),
+                    Some(Ok(told)) => {
+                        return Heard::Told {
+                            node_id: self.member.id,
+                            told,
+                        };
+                    }
                     Some(Err(error)) => error,
                     None => NodeError::Unreachable("it ended the stream of its events".into()),
                 },
@@ -93,14 +101,9 @@ impl Source {
         }
     }
 
-    async fn ask(&mut self) -> Result<Heard, NodeError> {
-        let filter = self.filter.clone();
-        let feed = self
-            .api
-            .ask(&self.member, |node| {
-                Box::pin(async move { node.events(filter).await })
-            })
-            .await?;
+    async fn ask(&mut self) -> Result<Heard<T>, NodeError> {
+        let open = self.open.clone();
+        let feed = self.api.ask(&self.member, move |node| open(node)).await?;
         self.state = State::Listening(feed);
         Ok(Heard::Listening {
             node_id: self.member.id,

@@ -398,6 +398,7 @@ pub const CASES: &[Case] = &[
         "follow_stream",
         "GET /api/v1/streams/telemetry/follow?from=1&topic=t/5",
     ),
+    ask("watch_messages", "GET /api/v1/messages?topic=sensors/1"),
     ask("tail", "GET /api/v1/tail?node=1"),
     ask("tail.unknown_event", "GET /api/v1/tail?event=none"),
 ];

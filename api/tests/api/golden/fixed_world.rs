@@ -82,6 +82,9 @@ impl FixedWorld {
         if case.name == "tail" {
             return self.head_of_tail(request).await;
         }
+        if case.name == "watch_messages" {
+            return head_of_watch(request).await;
+        }
         if case.name == "follow_stream" {
             return head_of_follow(request).await;
         }
@@ -107,6 +110,23 @@ impl FixedWorld {
             headers: response.headers().clone(),
             body: format!("{head},\"at\":\"<local time>\"{rest}"),
         }
+    }
+}
+
+/// Reads the endless stream up to the first batch of both nodes, and sorts its events.
+async fn head_of_watch(request: reqwest::RequestBuilder) -> Reply {
+    let mut response = request.send().await.unwrap();
+    let mut text = String::new();
+    while text.matches("\"count\":7}\n\n").count() < 2 {
+        let chunk = tokio::time::timeout(SOON, response.chunk()).await.unwrap();
+        text += std::str::from_utf8(&chunk.unwrap().unwrap()).unwrap();
+    }
+    let mut events: Vec<_> = text.split_inclusive("\n\n").collect();
+    events.sort_unstable();
+    Reply {
+        status: response.status().as_u16(),
+        headers: response.headers().clone(),
+        body: events.concat(),
     }
 }
 

@@ -13,6 +13,7 @@ mod client_log;
 mod drops;
 mod listener;
 mod losses;
+mod watch;
 
 use crate::engine::Engine;
 use listener::{Ledger, Listener};
@@ -37,6 +38,8 @@ pub(crate) use client_log::{ClientLog, RefusedClient};
 pub use drops::DropTally;
 pub use listener::EventStream;
 pub(crate) use losses::{LossTally, Losses};
+pub(crate) use watch::Tap;
+pub use watch::{Watch, Watched};
 
 /// Maximum number of listeners on one node: 64 at the HTTP API of each of up to five nodes, plus others in this
 /// process.

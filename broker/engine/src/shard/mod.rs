@@ -216,6 +216,7 @@ impl Shard {
         self.reporter().hand_over_notices();
         let old = self.extensions.get().clone();
         self.extensions.refresh();
+        self.reports.plugins_changed();
         let change = match Arc::ptr_eq(&old, self.extensions.get()) {
             true => Change::Accounts,
             false => Change::Anything,

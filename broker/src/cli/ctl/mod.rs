@@ -78,6 +78,12 @@ enum CtlCommand {
     Tail(messages::TailArgs),
     /// Watch the rates of all nodes; q or Ctrl-C ends it
     Top(messages::TopArgs),
+    /// Print the messages that are published on any node
+    #[command(
+        after_help = "No publisher waits for this command. Under load it prints a sample, and says so.\n\
+        'stream read' prints past messages. 'subscribe' changes the subscriptions of a client."
+    )]
+    Sub(raftmq_tools::ctl::Sub),
     /// Publish a message
     Publish(messages::PublishArgs),
     /// Disconnect a client and end its session
@@ -237,6 +243,7 @@ impl CtlCommand {
             Self::Routes(args) => args.command(),
             Self::Explain(args) => args.command(),
             Self::Tail(args) => args.command(),
+            Self::Sub(wish) => Command::Sub(wish),
             Self::Top(args) => args.command(),
             Self::Publish(args) => args.command(),
             Self::Kick { client_id, consent } => Command::Kick {

@@ -36,6 +36,7 @@ mod request;
 mod routes;
 mod service;
 mod streams;
+mod sub;
 mod tail;
 mod top;
 
@@ -46,6 +47,7 @@ pub use plan::{
     MemberWish, Parameters, Plan, PluginAction, PluginOrder, Publication, Stored, Watch,
 };
 pub use streams::StreamCommand;
+pub use sub::Sub;
 
 use request::Server;
 use std::io;
@@ -122,6 +124,7 @@ async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         } => membership::join(server, node, &address, wish).await,
         Command::Remove { node, wish } => membership::remove(server, node, wish).await,
         Command::Publish(publication) => publish::publish(server, publication).await,
+        Command::Sub(wish) => Box::pin(wish.run(server)).await,
         Command::Tail(parameters) => tail::follow(server, &parameters).await,
         Command::Top(watch) => top::watch(server, watch).await,
     }

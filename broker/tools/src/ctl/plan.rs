@@ -160,6 +160,8 @@ pub enum Command {
     Export(PathBuf, raftmq_api::BackupExtent),
     /// Adds the content of a backup.
     Import(PathBuf, raftmq_api::SessionExpiry),
+    /// Follows messages.
+    Sub(super::Sub),
     /// Follows events.
     Tail(Parameters),
     /// Rates of each node.

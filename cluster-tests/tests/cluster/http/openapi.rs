@@ -21,7 +21,14 @@ async fn every_node_serves_the_same_document_which_describes_its_responses() {
         // Call each endpoint that needs no parameter, except the endless stream.
         for (path, item) in document["paths"].as_object().unwrap() {
             let is_plain = !item["get"].is_null() && !path.contains('{');
-            let left_out = ["/tail", "/explain", "/detail", "/client", "/client/queue"];
+            let left_out = [
+                "/tail",
+                "/messages",
+                "/explain",
+                "/detail",
+                "/client",
+                "/client/queue",
+            ];
             if !is_plain || left_out.iter().any(|end| path.ends_with(end)) {
                 continue;
             }

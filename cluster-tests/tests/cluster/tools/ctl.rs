@@ -8,6 +8,7 @@ mod outage;
 mod recovery;
 mod rolling_upgrade;
 mod streams;
+mod sub;
 mod terminal;
 
 use raftmq_cluster_tests::{Client, Cluster, Ran, SOON, Setup, eventually, run_program};

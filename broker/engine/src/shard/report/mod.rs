@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `tail` | events for `/tail` and the log |
 //! | `plugins` | notices for plugins |
+//! | `publishes` | published messages, for plugins and for operators who watch |
 //! | `gauges` | lengths of queues and windows |
 //! | `dead_node_clients` | disconnections of the clients of a dead node |
 //! | `reasons` | reason strings |
@@ -11,13 +12,14 @@
 pub(super) mod dead_node_clients;
 pub(super) mod gauges;
 pub(super) mod plugins;
+mod publishes;
 pub(super) mod reasons;
 pub(super) mod tail;
 
 use super::{Shard, output::Output, sessions::Sessions};
 use crate::{
     clock::CoarseClock,
-    events::{DropTally, EventSink, LossTally},
+    events::{DropTally, EventSink, LossTally, Tap},
 };
 use raftmq_plugin_api::{Extensions, Notice};
 use std::sync::Arc;
@@ -38,6 +40,10 @@ pub(super) struct Reports {
     is_reported_by_others: bool,
     /// Notices that plugins get at the end of the turn.
     notices: Vec<Arc<Notice>>,
+    /// One for each operator who watches a topic filter.
+    taps: Vec<Arc<Tap>>,
+    /// False only if there is no tap, and no plugin wants published messages.
+    may_want_publishes: bool,
 }
 
 impl Reports {
@@ -51,6 +57,8 @@ impl Reports {
             lost_clients: dead_node_clients::LostClients::new(),
             is_reported_by_others: false,
             notices: Vec::new(),
+            taps: Vec::new(),
+            may_want_publishes: true,
         }
     }
 

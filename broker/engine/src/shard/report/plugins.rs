@@ -183,7 +183,7 @@ impl Reporter<'_> {
         publish: &Publish<'_>,
         publication: &Publication<'_>,
     ) {
-        if !self.wants_about(NoticeKind::MessagePublish, publication.topic) {
+        if !self.offer_publish(publication) {
             return;
         }
         let client = self.sessions.get(key).map(client_of);
@@ -197,7 +197,7 @@ impl Reporter<'_> {
 
     /// A message of the HTTP API or a will is about to be routed.
     pub(in crate::shard) fn notify_publish_of(&mut self, publication: &Publication<'_>) {
-        if self.wants_about(NoticeKind::MessagePublish, publication.topic) {
+        if self.offer_publish(publication) {
             let client = EventClient {
                 client_id: publication.publisher.into(),
                 username: None,
