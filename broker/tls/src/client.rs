@@ -4,13 +4,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::aws_lc_rs;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, SignatureScheme};
 
-use crate::verifiers::{ServerNames, ServerVerifier};
+use crate::verifiers::{AnyServer, ServerNames, ServerVerifier};
 use crate::{Authorities, Followed, InUse, Role, TlsError, TlsFiles, Validity};
 
 /// A file with more certificates is a collection of public CAs. Some of those have always expired, so none is reported.
@@ -61,11 +62,24 @@ pub fn client_config(
         Some(_) => error.to_string(),
         None => format!("{}; name a file with {name}", error.why),
     })?;
+    verified_by(Arc::new(ServerVerifier { authorities, names }))
+}
+
+/// Like [`client_config`], but encrypts without knowing who the server is, as PostgreSQL's `sslmode=require` does.
+///
+/// # Errors
+/// The provider of cryptography lacks TLS 1.2 and 1.3.
+pub fn unverified_client_config() -> Result<ClientConfig, String> {
+    let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
+    verified_by(Arc::new(AnyServer(algorithms)))
+}
+
+fn verified_by(verifier: Arc<dyn ServerCertVerifier>) -> Result<ClientConfig, String> {
     let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| error.to_string())?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ServerVerifier { authorities, names }))
+        .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     // A resumed session would neither check the server's certificate nor show a renewed one of the client.
     config.resumption = Resumption::disabled();

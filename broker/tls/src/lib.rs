@@ -22,7 +22,9 @@ use tokio_rustls::TlsAcceptor;
 
 pub use authorities::{Authorities, Side};
 pub use certificate::Validity;
-pub use client::{Setting, client_certificate, client_config, tls_config};
+pub use client::{
+    Setting, client_certificate, client_config, tls_config, unverified_client_config,
+};
 pub use files::{TlsError, TlsFiles, certificates};
 pub use followed::{Followed, InUse, Loaded, Role, Usage, follow_files, in_use};
 pub use trust::{Distrust, Trust};

@@ -1,1 +1,72 @@
-//! The connector from the broker RaftMQ to PostgreSQL.
+//! The connector from the broker RaftMQ to PostgreSQL: each message is written exactly once, in order.
+//!
+//! A batch's rows and the connector's position are one transaction. A message becomes rows in three steps: the
+//! `mapping` takes values from it, the `plan` pairs them with the table's columns, and `encode` writes them for the
+//! columns' types. Values travel as the data of `COPY` or as parameters, never as SQL.
+
+mod address;
+mod catalog;
+mod cell;
+mod connection;
+mod encode;
+mod failure;
+mod json;
+mod mapping;
+mod names;
+mod options;
+mod plan;
+mod position;
+mod probe;
+mod sink;
+mod transfer;
+
+use futures::future::BoxFuture;
+use raftmq_connector_api::{
+    Definition, Direction, Failure, Message, Opened, Setting, Setup, Target,
+};
+use serde_json::Value;
+
+use crate::options::Options;
+
+/// The target for `postgres://` and `postgresql://`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Postgres;
+
+impl Target for Postgres {
+    fn schemes(&self) -> &'static [&'static str] {
+        &["postgres", "postgresql"]
+    }
+
+    fn settings(&self, direction: Direction) -> Option<&'static [Setting]> {
+        (direction == Direction::Out).then_some(options::SETTINGS)
+    }
+
+    fn check(&self, definition: &Definition) -> Result<(), String> {
+        Options::of(definition).map(drop)
+    }
+
+    fn preview(
+        &self,
+        definition: &Definition,
+        message: &Message<'_>,
+    ) -> Result<Vec<Value>, String> {
+        let mapping = mapping::Mapping::of(definition)?;
+        let mut rows = Vec::new();
+        mapping.for_each_row(message, |cells| {
+            let names = mapping.columns.iter().map(|(name, _)| name.clone());
+            rows.push(Value::Object(
+                names.zip(cells.iter().map(cell::Cell::to_value)).collect(),
+            ));
+            Ok(())
+        })?;
+        Ok(rows)
+    }
+
+    fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
+        Box::pin(probe::probe(setup))
+    }
+
+    fn open_sink<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Opened, Failure>> {
+        Box::pin(sink::open(setup))
+    }
+}

@@ -1,0 +1,106 @@
+//! A table as the server's catalog describes it.
+
+use raftmq_connector_api::Failure;
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Error, Row};
+
+use crate::encode::Kind;
+use crate::failure::cannot;
+use crate::names::TableName;
+
+const TABLE: &str = "
+    SELECT c.oid, n.nspname::text, c.relname::text,
+        c.relkind IN ('r', 'p', 'f') AND NOT c.relhasrules AND NOT row_security_active(c.oid),
+        c.relkind = 'v' OR c.relhasrules OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal),
+        c.relpersistence = 'u',
+        EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.oid = coalesce(to_regclass($1), to_regclass($2))";
+
+/// Follows each domain to its base type.
+const COLUMNS: &str = "
+    WITH RECURSIVE columns AS (
+        SELECT attnum, attname, atttypid AS type,
+            attnotnull AND NOT atthasdef AND attidentity = '' AND typdefault IS NULL AS is_required
+        FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+        WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
+        UNION ALL
+        SELECT attnum, attname, typbasetype, is_required
+        FROM columns JOIN pg_type t ON t.oid = columns.type WHERE typtype = 'd')
+    SELECT attname::text, t.oid, format_type(t.oid, -1), typcategory::text, is_required
+    FROM columns JOIN pg_type t ON t.oid = columns.type WHERE typtype <> 'd' ORDER BY attnum";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Table {
+    /// With its schema.
+    pub name: TableName,
+    /// `COPY` refuses views and row-level security, and ignores rules.
+    pub takes_copy: bool,
+    /// A trigger or rule may fill a column that has no value.
+    pub may_fill_columns: bool,
+    pub is_unlogged: bool,
+    pub has_unique_key: bool,
+    pub columns: Vec<Column>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Column {
+    pub name: String,
+    /// `None`: a type of an extension or of the user.
+    pub builtin: Option<Type>,
+    /// The type for a cast. It has no length, because a cast would cut a longer value without an error.
+    pub cast: String,
+    pub kind: Kind,
+    /// NOT NULL, without a default.
+    pub is_required: bool,
+}
+
+impl Table {
+    /// Finds the name as it is written, or else in lower case. Waits for no lock on the table.
+    pub async fn find(client: &Client, name: &TableName) -> Result<Option<Self>, Failure> {
+        let found = Self::read(client, name).await;
+        found.map_err(|error| cannot(&format!("look up the table {name}"), &error))
+    }
+
+    async fn read(client: &Client, name: &TableName) -> Result<Option<Self>, Error> {
+        let (exact, folded) = (name.to_string(), name.folded().to_string());
+        let Some(row) = client
+            .query_typed_opt(TABLE, &[(&exact, Type::TEXT), (&folded, Type::TEXT)])
+            .await?
+        else {
+            return Ok(None);
+        };
+        let oid: u32 = row.try_get(0)?;
+        let columns = client.query_typed(COLUMNS, &[(&oid, Type::OID)]).await?;
+        Ok(Some(Self {
+            name: TableName {
+                schema: Some(row.try_get(1)?),
+                name: row.try_get(2)?,
+            },
+            takes_copy: row.try_get(3)?,
+            may_fill_columns: row.try_get(4)?,
+            is_unlogged: row.try_get(5)?,
+            has_unique_key: row.try_get(6)?,
+            columns: columns.iter().map(Column::read).collect::<Result<_, _>>()?,
+        }))
+    }
+
+    /// Finds the name as it is written, or else in lower case.
+    pub fn column(&self, name: &str) -> Option<&Column> {
+        let named = |name: &str| self.columns.iter().find(|column| column.name == name);
+        named(name).or_else(|| named(&name.to_ascii_lowercase()))
+    }
+}
+
+impl Column {
+    fn read(row: &Row) -> Result<Self, Error> {
+        let builtin = Type::from_oid(row.try_get(1)?);
+        Ok(Self {
+            name: row.try_get(0)?,
+            cast: row.try_get(2)?,
+            kind: Kind::of(builtin.as_ref(), row.try_get(3)?),
+            builtin,
+            is_required: row.try_get(4)?,
+        })
+    }
+}

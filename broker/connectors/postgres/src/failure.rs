@@ -1,0 +1,95 @@
+//! Sorts errors into the kinds of [`Failure`], by their SQLSTATE.
+
+use std::error::Error as _;
+use std::io::{self, ErrorKind};
+
+use raftmq_connector_api::Failure;
+use tokio_postgres::Error;
+
+/// The server quotes refused values in full.
+const PART_CHARS_MAX: usize = 300;
+
+/// For an error that no message can have caused. `action` completes "cannot".
+pub(crate) fn cannot(action: &str, error: &Error) -> Failure {
+    let text = format!("cannot {action}: {}", describe(error));
+    if is_temporary(error) {
+        Failure::Unavailable(text)
+    } else {
+        Failure::Misconfigured(text)
+    }
+}
+
+/// For an error of a statement that writes rows, or of its commit.
+pub(crate) fn of_rows(error: &Error) -> Failure {
+    let is_content = error
+        .as_db_error()
+        .is_some_and(|error| match error.code().code() {
+            // A policy of row-level security refuses single rows, with the code of a missing permission.
+            "42501" => error.routine() == Some("ExecWithCheckOptions"),
+            // Types such as ltree and geometry report wrong input as a syntax error or an internal error.
+            "42601" | "XX000" => true,
+            // Wrong data, a constraint, a view's check option, a value that is too large, an exception of a trigger.
+            code => ["22", "23", "44", "54", "P0"]
+                .iter()
+                .any(|class| code.starts_with(class)),
+        });
+    if is_content {
+        return Failure::BadMessage {
+            index: None,
+            reason: describe(error),
+        };
+    }
+    cannot("write the rows", error)
+}
+
+fn is_temporary(error: &Error) -> bool {
+    if let Some(code) = error.code() {
+        // The connection, a time limit, a deadlock, resources, a lock, a shutdown, the server's disk.
+        let classes = ["08", "25P03", "25P04", "40", "53", "55P03", "57", "58"];
+        return classes.iter().any(|class| code.code().starts_with(class));
+    }
+    // rustls reports a refused certificate as invalid data. A cause that is not I/O concerns TLS or the login.
+    error.source().is_none_or(|cause| {
+        let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
+        kind.is_some_and(|kind| !matches!(kind, ErrorKind::InvalidData | ErrorKind::InvalidInput))
+    })
+}
+
+/// The error with its causes, in one line.
+pub(crate) fn describe(error: &Error) -> String {
+    let Some(error) = error.as_db_error() else {
+        return match error.source() {
+            Some(cause) => format!("{error}: {cause}"),
+            None => error.to_string(),
+        };
+    };
+    let parts = [
+        Some(error.message()),
+        error.detail(),
+        error.hint(),
+        error.where_(),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().map(shortened).collect();
+    format!("{} (SQLSTATE {})", parts.join("; "), error.code().code())
+}
+
+fn shortened(text: &str) -> String {
+    let printable = |character: char| {
+        if character.is_control() {
+            ' '
+        } else {
+            character
+        }
+    };
+    let mut characters = text.trim_end_matches('.').chars();
+    let short: String = characters
+        .by_ref()
+        .take(PART_CHARS_MAX)
+        .map(printable)
+        .collect();
+    if characters.next().is_some() {
+        short + "..."
+    } else {
+        short
+    }
+}

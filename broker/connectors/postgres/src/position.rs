@@ -1,0 +1,175 @@
+//! The connector's row in the table of positions. Its epoch fences earlier runners.
+
+use raftmq_connector_api::{Failure, Position, Setup};
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Error, Row};
+
+use crate::catalog::Table;
+use crate::connection::Connection;
+use crate::failure::cannot;
+use crate::names::TableName;
+use crate::options::Options;
+
+const DEFAULT_TABLE: &str = "raftmq_positions";
+
+/// docs/connectors-postgresql.md repeats the columns, for a user who may not create tables.
+const COLUMNS: &str = "id text PRIMARY KEY, name text NOT NULL, epoch bigint NOT NULL, generation bigint, \
+    next bigint, next_dead_letter bigint, reached bigint NOT NULL DEFAULT 0, updated timestamptz";
+
+/// The table of positions.
+pub(crate) struct Positions {
+    pub name: TableName,
+    pub exists: bool,
+}
+
+/// The row, as this runner has last read or written it.
+pub(crate) struct Claim {
+    table: TableName,
+    id: String,
+    epoch: i64,
+    /// `None` before the first batch.
+    pub position: Option<Position>,
+    /// The highest `next` so far. A rewind does not lower it.
+    pub reached: u64,
+}
+
+impl Positions {
+    /// `rows` is the table for the rows, if it exists.
+    pub async fn find(
+        client: &Client,
+        options: &Options,
+        rows: Option<&Table>,
+    ) -> Result<Self, Failure> {
+        let name = options.position_table.clone().unwrap_or_else(|| TableName {
+            schema: rows
+                .map_or(&options.table, |rows| &rows.name)
+                .schema
+                .clone(),
+            name: DEFAULT_TABLE.into(),
+        });
+        Ok(match Table::find(client, &name).await? {
+            Some(table) => Self {
+                name: table.name,
+                exists: true,
+            },
+            None => Self {
+                name,
+                exists: false,
+            },
+        })
+    }
+
+    /// Raises the row's epoch in the open transaction. The row's lock makes it wait for a commit that is on its way.
+    pub async fn claim(
+        &self,
+        connection: &Connection,
+        setup: &Setup,
+        id: &str,
+    ) -> Result<Claim, Failure> {
+        let (table, epoch) = (&self.name, setup.epoch.cast_signed());
+        if !self.exists {
+            connection.create(table, COLUMNS).await?;
+        }
+        let sql = format!(
+            "INSERT INTO {table} AS stored (id, name, epoch) VALUES ($1, $2, $3) \
+             ON CONFLICT (id) DO UPDATE SET epoch = $3 WHERE stored.epoch <= $3 \
+             RETURNING generation, next, next_dead_letter, reached"
+        );
+        let failed = |error: Error| cannot(&format!("write the position to {table}"), &error);
+        let name = &setup.definition.name;
+        let row = connection
+            .client
+            .query_typed_opt(
+                &sql,
+                &[(&id, Type::TEXT), (name, Type::TEXT), (&epoch, Type::INT8)],
+            )
+            .await;
+        let (position, reached) =
+            read(&row.map_err(failed)?.ok_or(Failure::Fenced)?).map_err(failed)?;
+        Ok(Claim {
+            table: table.clone(),
+            id: id.into(),
+            epoch,
+            position,
+            reached,
+        })
+    }
+}
+
+impl Claim {
+    /// Writes the position in the open transaction, if the row is unchanged.
+    pub async fn write(&self, client: &Client, new: Position) -> Result<(), Failure> {
+        let table = &self.table;
+        let sql = format!(
+            "UPDATE {table} SET generation = $3[1], next = $3[2], next_dead_letter = $3[3], \
+             reached = greatest(reached, $3[2]), updated = now() \
+             WHERE id = $1 AND epoch = $2 AND (next IS NULL AND $4 IS NULL \
+             OR generation = $4[1] AND next = $4[2] AND next_dead_letter = $4[3])"
+        );
+        let numbers = |at: Position| {
+            [at.generation, at.next, at.next_dead_letter]
+                .map(u64::cast_signed)
+                .to_vec()
+        };
+        let (new, old) = (numbers(new), self.position.map(numbers));
+        let updated = client
+            .execute_typed(
+                &sql,
+                &[
+                    (&self.id, Type::TEXT),
+                    (&self.epoch, Type::INT8),
+                    (&new, Type::INT8_ARRAY),
+                    (&old, Type::INT8_ARRAY),
+                ],
+            )
+            .await;
+        if updated.map_err(|error| cannot(&format!("write the position to {table}"), &error))? == 1
+        {
+            return Ok(());
+        }
+        check_epoch(client, table, &self.id, self.epoch).await?;
+        Err(Failure::Unavailable(format!(
+            "another connection has changed the position in {table}"
+        )))
+    }
+
+    /// Takes note of a written position, after its commit.
+    pub fn committed(&mut self, position: Position) {
+        self.position = Some(position);
+        self.reached = self.reached.max(position.next);
+    }
+}
+
+/// Fails with [`Failure::Fenced`] if the row has a higher epoch. Waits for no lock on the row.
+pub(crate) async fn check_epoch(
+    client: &Client,
+    table: &TableName,
+    id: &str,
+    epoch: i64,
+) -> Result<(), Failure> {
+    let sql = format!("SELECT 1 FROM {table} WHERE id = $1 AND epoch > $2");
+    match client
+        .query_typed_opt(&sql, &[(&id, Type::TEXT), (&epoch, Type::INT8)])
+        .await
+    {
+        Ok(None) => Ok(()),
+        Ok(Some(_)) => Err(Failure::Fenced),
+        Err(error) => Err(cannot(&format!("read the position from {table}"), &error)),
+    }
+}
+
+fn read(row: &Row) -> Result<(Option<Position>, u64), Error> {
+    let number = |index: usize| {
+        row.try_get::<_, Option<i64>>(index)
+            .map(|number| number.map(i64::cast_unsigned))
+    };
+    let position = match (number(0)?, number(1)?, number(2)?) {
+        (Some(generation), Some(next), Some(next_dead_letter)) => Some(Position {
+            generation,
+            next,
+            next_dead_letter,
+        }),
+        _ => None,
+    };
+    Ok((position, number(3)?.unwrap_or(0)))
+}
