@@ -1,0 +1,70 @@
+//! Sorts the errors of the client library into the kinds of the contract.
+
+use krafka::{KrafkaError, ProtocolErrorKind, error::ErrorCode};
+use raftmq_connector_api::Failure;
+
+/// The failure for an error that no single message has caused. `subject` names the action or the topic.
+pub(crate) fn of(subject: &str, error: &KrafkaError) -> Failure {
+    if let Some(cause) = cause(error) {
+        return Failure::Misconfigured(format!("{subject}: {cause}"));
+    }
+    let needs_operator = matches!(error, KrafkaError::Auth { .. } | KrafkaError::Config { .. })
+        || error.protocol_error_kind() == Some(ProtocolErrorKind::UnknownApiVersion);
+    let text = format!("{subject}: {error}");
+    match needs_operator {
+        true => Failure::Misconfigured(text),
+        false => Failure::Unavailable(text),
+    }
+}
+
+fn cause(error: &KrafkaError) -> Option<&'static str> {
+    Some(match code(error)? {
+        ErrorCode::UnknownTopicOrPartition => "Kafka has no such topic",
+        ErrorCode::InvalidTopic => "Kafka refuses the name of the topic",
+        ErrorCode::TopicAuthorizationFailed => "Kafka's ACLs deny this user the topic",
+        ErrorCode::GroupAuthorizationFailed => "Kafka's ACLs deny this user the consumer group",
+        ErrorCode::ClusterAuthorizationFailed => "Kafka's ACLs deny this user idempotent writes",
+        ErrorCode::UnsupportedCompressionType => "Kafka refuses the compression: set another one",
+        ErrorCode::InvalidGroupId => "Kafka refuses the name of the group",
+        // Kafka takes offsets from outside a group only while the group has no members.
+        ErrorCode::UnknownMemberId
+        | ErrorCode::IllegalGeneration
+        | ErrorCode::RebalanceInProgress => {
+            "other consumers are members of the group: stop them, or set another group"
+        }
+        _ => return None,
+    })
+}
+
+fn code(error: &KrafkaError) -> Option<ErrorCode> {
+    match error {
+        KrafkaError::Broker { code, .. } => Some(*code),
+        KrafkaError::UnknownTopic { .. } => Some(ErrorCode::UnknownTopicOrPartition),
+        _ => None,
+    }
+}
+
+/// The reason, if Kafka has refused a record batch for its content.
+pub(crate) fn refusal(error: &KrafkaError) -> Option<&'static str> {
+    Some(match code(error)? {
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
+            "the record is too large for the topic"
+        }
+        ErrorCode::InvalidRecord => "the record is invalid for the topic",
+        ErrorCode::InvalidTimestamp => "the record's time is outside the topic's limits",
+        _ => return None,
+    })
+}
+
+pub(crate) fn is_missing_topic(error: &KrafkaError) -> bool {
+    code(error) == Some(ErrorCode::UnknownTopicOrPartition)
+}
+
+/// Whether the error concerns one topic and leaves the others usable.
+pub(crate) fn is_of_topic(error: &KrafkaError) -> bool {
+    is_missing_topic(error)
+        || matches!(
+            code(error),
+            Some(ErrorCode::InvalidTopic | ErrorCode::TopicAuthorizationFailed)
+        )
+}

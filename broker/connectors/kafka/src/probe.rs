@@ -1,0 +1,157 @@
+//! Tests a connector. It writes no record, commits no offset and creates no topic.
+
+use crate::{
+    cluster::{Cluster, Connection, MissingTopics},
+    failure,
+    inbound::Inbound,
+    outbound::Outbound,
+    sink::ClosingProducer,
+    source::KafkaSource,
+};
+use futures::future::join_all;
+use krafka::{
+    BrokerInfo, KrafkaError,
+    admin::{DescribeTopicsOptions, TopicDescription},
+};
+use raftmq_connector_api::{Direction, Failure, Setup};
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+/// Bits in the authorized operations of a topic, by Kafka's codes for the operations of ACLs.
+const READ: i32 = 1 << 3;
+const WRITE: i32 = 1 << 4;
+
+pub(crate) async fn run(setup: &Setup) -> Result<Vec<String>, Failure> {
+    let cluster = Cluster::read(&setup.definition).map_err(Failure::Misconfigured)?;
+    let connection = cluster.connect(setup, MissingTopics::Leave).await?;
+    let mut remarks = reach_brokers(&connection).await?;
+    remarks.extend(cluster.weakness().map(str::to_owned));
+    remarks.push(match setup.definition.direction {
+        Direction::Out => Box::pin(outbound(setup, &connection)).await?,
+        Direction::In => Box::pin(inbound(setup, &connection)).await?,
+    });
+    Ok(remarks)
+}
+
+/// Finds the usual mistake: the first server answers, but names addresses that only hold in its own network.
+async fn reach_brokers(connection: &Connection) -> Result<Vec<String>, Failure> {
+    let failed = |error: KrafkaError| failure::of("cannot list the brokers", &error);
+    let consumer = connection
+        .kafka
+        .consumer_without_group()
+        .metrics_push(false)
+        .build()
+        .await
+        .map_err(failed)?;
+    let metadata = consumer.fetch_metadata(None).await;
+    consumer.close().await.map_err(failed)?;
+    let brokers = metadata.map_err(failed)?.brokers;
+    let mut attempts = Vec::new();
+    for broker in &brokers {
+        attempts.push(reach(broker, connection.request_timeout));
+    }
+    let faults: Vec<_> = join_all(attempts).await.into_iter().flatten().collect();
+    match faults.first() {
+        Some(fault) if faults.len() == brokers.len() => Err(Failure::Misconfigured(format!(
+            "{fault}. Check Kafka's advertised.listeners"
+        ))),
+        _ => Ok(faults),
+    }
+}
+
+/// Returns the fault, if any.
+async fn reach(broker: &BrokerInfo, timeout: Duration) -> Option<String> {
+    let (id, address) = (broker.id(), broker.address());
+    let cause = match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
+        Ok(connected) => connected.err()?.to_string(),
+        Err(_) => "no answer".to_owned(),
+    };
+    Some(format!(
+        "Kafka names {address:?} as its broker {id}, which this node cannot reach: {cause}"
+    ))
+}
+
+async fn outbound(setup: &Setup, connection: &Connection) -> Result<String, Failure> {
+    let outbound = Outbound::read(&setup.definition).map_err(Failure::Misconfigured)?;
+    ClosingProducer::start(connection, &outbound).await?;
+    let may_create = outbound.missing_topics == MissingTopics::Create;
+    let Some(topic) = outbound.topic.constant() else {
+        let missing = if may_create {
+            "Kafka must create missing ones"
+        } else {
+            "a message for a missing one becomes a dead letter"
+        };
+        return Ok(format!(
+            "the topics depend on the messages, and are not tested; {missing}"
+        ));
+    };
+    let partitions = match describe(connection, topic).await {
+        Err(error) if may_create && failure::is_missing_topic(&error) => {
+            return Ok(format!(
+                "topic {topic} is missing; Kafka creates it if auto.create.topics.enable is true"
+            ));
+        }
+        described => usable(topic, described, WRITE)?,
+    };
+    match outbound.partition {
+        Some(partition) if usize::from(partition) >= partitions => {
+            Err(Failure::Misconfigured(format!(
+                "topic {topic} has {partitions} partitions, from 0, and so no partition {partition}"
+            )))
+        }
+        _ => Ok(format!("topic {topic} has {partitions} partitions")),
+    }
+}
+
+async fn inbound(setup: &Setup, connection: &Connection) -> Result<String, Failure> {
+    let inbound = Inbound::read(&setup.definition).map_err(Failure::Misconfigured)?;
+    for topic in &inbound.topics {
+        usable(topic, describe(connection, topic).await, READ)?;
+    }
+    let source = KafkaSource::connect(setup).await?;
+    let partitions = source.partitions().await?;
+    let records = source
+        .records_behind(&source.first_offsets(&partitions).await?)
+        .await?;
+    Ok(format!(
+        "{records} records in {} partitions wait for group {}",
+        partitions.len(),
+        inbound.group
+    ))
+}
+
+pub(crate) async fn describe(
+    connection: &Connection,
+    topic: &str,
+) -> krafka::Result<TopicDescription> {
+    let names = vec![topic.to_owned()];
+    let mut described = Box::pin(
+        connection
+            .admin
+            .describe_topics(names, DescribeTopicsOptions::default()),
+    )
+    .await?;
+    described
+        .remove(topic)
+        .unwrap_or_else(|| Err(KrafkaError::unknown_topic(topic)))
+}
+
+/// The number of the topic's partitions, if the user has the right. Only newer servers report the rights.
+fn usable(
+    topic: &str,
+    described: krafka::Result<TopicDescription>,
+    right: i32,
+) -> Result<usize, Failure> {
+    let description = described.map_err(|error| failure::of(&format!("topic {topic}"), &error))?;
+    // A server without ACLs may report no right at all, although the description needs one.
+    if description
+        .authorized_operations
+        .is_some_and(|rights| rights > 0 && rights & right == 0)
+    {
+        let name = if right == READ { "Read" } else { "Write" };
+        return Err(Failure::Misconfigured(format!(
+            "topic {topic}: Kafka's ACLs give this user no right to {name}"
+        )));
+    }
+    Ok(description.partitions.len())
+}
