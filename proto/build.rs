@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(&files, ["."])?;
     tonic_prost_build::configure()
         .bytes(".")
+        .skip_debug([".raftmq.v1.ConnectorSecret"])
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -11,3 +11,9 @@ pub mod versions;
 pub mod v1 {
     tonic::include_proto!("raftmq.v1");
 }
+
+impl std::fmt::Debug for v1::ConnectorSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: (hidden)", self.name)
+    }
+}

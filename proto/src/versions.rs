@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 10] = [
+pub const VERSIONS: [Version; 11] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -89,8 +89,15 @@ pub const VERSIONS: [Version; 10] = [
         changes: "the table defines streams, and the queues number their messages and keep their readers; \
                   nodes copy segments of streams from each other, and report their files",
     },
+    Version {
+        number: 11,
+        since: "0.2.0",
+        changes: "the table defines connectors, and the queues keep their progress and dead letters",
+    },
 ];
 
+/// The version from which the cluster has connectors.
+pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.
 pub const WITH_STREAMS: u32 = 10;
 /// The version from which the table has accounts.
@@ -113,6 +120,11 @@ pub const FIRST_WITH_RESTORE: u32 = 3;
 pub fn needed_for(op: &v1::Op) -> u32 {
     match &op.kind {
         Some(v1::op::Kind::UseProtocol(op)) => op.version,
+        Some(
+            v1::op::Kind::SetConnector(_)
+            | v1::op::Kind::DeleteConnector(_)
+            | v1::op::Kind::ClaimConnector(_),
+        ) => WITH_CONNECTORS,
         Some(v1::op::Kind::SetStream(_) | v1::op::Kind::DeleteStream(_)) => WITH_STREAMS,
         Some(v1::op::Kind::ChangeAccounts(_)) => WITH_ACCOUNTS,
         Some(v1::op::Kind::ClaimSession(op)) if names_login(op) => WITH_ACCOUNTS,
@@ -143,7 +155,7 @@ pub fn is_of_accounts(item: &v1::backup_item::Kind) -> bool {
         Kind::Session(saved) => saved.attributes.as_ref().is_some_and(|it| it.is_table_user),
         Kind::Retained(message) => has_owner(message),
         Kind::Delayed(saved) => saved.message.as_ref().is_some_and(has_owner),
-        Kind::Ban(_) | Kind::Queue(_) | Kind::Stream(_) => false,
+        Kind::Ban(_) | Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_) => false,
     }
 }
 
@@ -194,7 +206,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 10,
+        newest: 11,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

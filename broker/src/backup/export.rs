@@ -50,7 +50,8 @@ pub async fn export(
         let source = Source {
             table: &table,
             queues: &queues,
-            read_stream: (extent == BackupExtent::WithMessages).then_some(read),
+            read_stream: read,
+            extent,
             now_ms: wall_clock_ms(),
         };
         if let Err(error) = source.write(send) {

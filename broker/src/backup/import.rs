@@ -8,7 +8,7 @@ use raftmq_api::{BackupFile, ImportError, ImportReport, SessionExpiry};
 use raftmq_engine::{Engine, upgrade};
 use raftmq_proto::{
     v1::{self, backup_item::Kind},
-    versions::{WITH_ACCOUNTS, WITH_RESTORE, WITH_STREAMS},
+    versions::{WITH_ACCOUNTS, WITH_CONNECTORS, WITH_RESTORE, WITH_STREAMS},
 };
 use raftmq_store::{
     Urgency,
@@ -45,6 +45,7 @@ pub async fn import(
         file::Format::WithoutAccounts => WITH_RESTORE,
         file::Format::WithAccounts => WITH_ACCOUNTS,
         file::Format::WithStreams => WITH_STREAMS,
+        file::Format::WithConnectors => WITH_CONNECTORS,
     };
     engine.store.use_protocol(protocol).await.map_err(refused)?;
     let (mut report, mut items) = (ImportReport::default(), Vec::new());
@@ -83,7 +84,7 @@ async fn add_to_table(
 ) -> Result<(), ImportError> {
     let (now_ms, mut proposals) = (wall_clock_ms(), Vec::new());
     for saved in items {
-        if !matches!(saved, Kind::Queue(_) | Kind::Stream(_)) {
+        if !matches!(saved, Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_)) {
             let mut kind = saved.clone();
             if let (Kind::Session(session), SessionExpiry::Restarts) = (&mut kind, expiry) {
                 session.disconnected_at_ms = now_ms;
@@ -101,6 +102,7 @@ async fn add_to_table(
             Kind::Account(_) | Kind::RemovedUser(_) => &mut report.accounts,
             Kind::Session(_) | Kind::Queue(_) => &mut report.sessions,
             Kind::Stream(_) => &mut report.streams,
+            Kind::Connector(_) => &mut report.connectors,
         };
         match proposal.await.map_err(refused)? {
             Outcome::Restored(Restored::Added) => counts.imported += 1,

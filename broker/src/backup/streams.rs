@@ -3,13 +3,13 @@
 //! A stream gets its topic filters only at its end. Until then it captures nothing, so no live message takes the number
 //! of a stored one, and the import never drops a message that the cluster has acknowledged.
 
-use super::import::refused;
+use super::{connectors, import::refused};
 use futures::future::join_all;
 use raftmq_api::{ImportError, ImportReport};
 use raftmq_engine::{Engine, streams::StreamError};
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
-    streams::{ReaderKey, Stream, StreamId},
+    streams::{ReaderKey, Stream, StreamId, connector_of},
     table::Restored,
 };
 use raftmq_tools::backup::file::entries_in;
@@ -27,6 +27,12 @@ pub(super) async fn add_to_streams(
         |saved: &v1::BackupStream, error| refused(format!("stream {}: {error}", saved.name));
     let mut readers = Vec::new();
     for item in items {
+        if let Kind::Connector(saved) = item
+            && let Some(connector) = &saved.connector
+        {
+            let added = connectors::add(engine, saved, connector, report).await;
+            added.map_err(|error| refused(format!("connector {}: {error}", connector.name)))?;
+        }
         let Kind::Stream(saved) = item else { continue };
         let added = match &saved.part {
             Some(Part::Start(stream)) => start(engine, stream).await,
@@ -58,6 +64,10 @@ fn same_stream(engine: &Engine, saved: &v1::BackupStream) -> Option<(StreamId, v
 }
 
 fn incomplete_stream(engine: &Engine, saved: &v1::BackupStream) -> Option<StreamId> {
+    if let Some(connector) = connector_of(&saved.name) {
+        connectors::importing(engine, connector, saved.created_at_ms)?;
+        return Some(engine.store.table().read().any_stream(&saved.name)?.0);
+    }
     let (id, stream) = same_stream(engine, saved)?;
     (stream.filters == [INCOMPLETE]).then_some(id)
 }
@@ -99,15 +109,18 @@ async fn end(
     last: &v1::BackupStreamEnd,
     report: &mut ImportReport,
 ) -> Result<(), StreamError> {
+    let is_ordinary = connector_of(&saved.name).is_none();
     let Some(id) = incomplete_stream(engine, saved) else {
-        report.streams.existing += 1;
+        report.streams.existing += u64::from(is_ordinary);
         return Ok(());
     };
     let streams = engine.streams();
     streams.restore(id, &[], last.next).await?;
-    let open = |stream: &mut v1::Stream| stream.filters.clone_from(&last.filters);
-    streams.change(&saved.name, open).await?;
-    report.streams.imported += 1;
+    if is_ordinary {
+        let open = |stream: &mut v1::Stream| stream.filters.clone_from(&last.filters);
+        streams.change(&saved.name, open).await?;
+        report.streams.imported += 1;
+    }
     Ok(())
 }
 

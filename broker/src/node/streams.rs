@@ -188,7 +188,10 @@ fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownRe
 impl StreamsView for NodeStreams {
     fn all(&self) -> Vec<KnownStream> {
         let table = self.0.store.table().read();
-        let defined: Vec<_> = table.streams().map(|(id, it)| (id, it.clone())).collect();
+        let ordinary = table
+            .streams()
+            .filter(|(_, it)| raftmq_store::streams::connector_of(&it.name).is_none());
+        let defined: Vec<_> = ordinary.map(|(id, it)| (id, it.clone())).collect();
         drop(table);
         defined.into_iter().map(|it| self.known(it)).collect()
     }

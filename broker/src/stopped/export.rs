@@ -2,6 +2,7 @@
 
 use super::{failed, report};
 use clap::Args;
+use raftmq_api::BackupExtent;
 use raftmq_engine::{carry_all, upgrade::JOURNAL_DIR};
 use raftmq_store::{StoppedDir, StoppedNode};
 use raftmq_telemetry::clock::wall_clock_ms;
@@ -95,7 +96,11 @@ impl Export {
         let source = Source {
             table: &node.table().freeze(),
             queues: node.queues(),
-            read_stream: self.with_messages.then_some(read),
+            read_stream: read,
+            extent: match self.with_messages {
+                true => BackupExtent::WithMessages,
+                false => BackupExtent::WithoutMessages,
+            },
             now_ms: wall_clock_ms(),
         };
         let contents = source.write(|bytes| out.write_all(&bytes))?;

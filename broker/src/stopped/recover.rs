@@ -71,9 +71,11 @@ impl Recover {
         let table = node.table().freeze();
         let items = table.backup(node.queues(), wall_clock_ms());
         items.for_each(|item| contents.add(&item));
-        for (stream, _) in table.streams() {
+        contents.connectors = table.connectors().len() as u64;
+        for (stream, definition) in table.streams() {
             let state = node.queues().stream(stream);
-            contents.streams += 1;
+            contents.streams +=
+                u64::from(raftmq_store::streams::connector_of(&definition.name).is_none());
             contents.stream_messages += state.map_or(0, |state| state.next() - state.first());
         }
         let mut sentences = vec![format!(

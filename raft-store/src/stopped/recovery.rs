@@ -140,6 +140,7 @@ fn write(dir: &Path, node: StoppedNode) -> io::Result<()> {
         members: replayed.membership.nodes().map(|(id, _)| *id).collect(),
         carried: queues.carried(TABLE_LOG),
     });
+    table.recover_connectors(&queues);
     let snapshots = dir.join(SNAPSHOT_DIR);
     fs::create_dir(&snapshots)?;
     let mut ends = vec![(TABLE_GROUP, table_end)];

@@ -59,3 +59,22 @@ pub fn check(stream: &v1::Stream) -> Result<(), String> {
     }
     Ok(())
 }
+
+/// Begins the names of the streams and readers of connectors. No other stream and no share name has a `/`, so no client
+/// and no operator can name them.
+const OF_CONNECTOR: &str = "connector/";
+
+/// The name of a connector's own stream, and of its reader in each of its streams.
+pub fn name_for_connector(connector: &str) -> String {
+    [OF_CONNECTOR, connector].concat()
+}
+
+/// The name of the stream of a connector's dead letters.
+pub fn name_for_dead_letters(connector: &str) -> String {
+    [OF_CONNECTOR, connector, "/dead-letters"].concat()
+}
+
+/// The connector that owns the stream or the group with this name.
+pub fn connector_of(name: &str) -> Option<&str> {
+    name.strip_prefix(OF_CONNECTOR)?.split('/').next()
+}

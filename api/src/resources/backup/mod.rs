@@ -53,6 +53,8 @@ pub struct ImportReport {
     pub stream_readers: ImportCounts,
     /// Messages of streams.
     pub stream_messages: ImportCounts,
+    /// Connectors. An imported one is paused, and lacks the secrets that its cluster had stored.
+    pub connectors: ImportCounts,
 }
 
 /// The items of one kind in a backup.

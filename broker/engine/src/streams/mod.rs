@@ -25,15 +25,21 @@ pub use operations::Streams;
 
 use raftmq_store::{
     queues::{Record, Records},
-    streams::{Limits, StreamRecord, encode_limits},
+    streams::{Limits, StreamRecord, encode_connectors, encode_limits},
     table::Table,
 };
 
-/// Appends the record that gives the table's streams to the group of the queues.
-pub(crate) fn push_definitions(table: &Table, records: &mut Records) {
+/// Appends the records that give the table's streams and connectors to the group of the queues.
+pub fn push_definitions(table: &Table, records: &mut Records) {
     let limits = table.streams().map(|(id, it)| (id, Limits::from(it)));
     records.push(&Record::Stream(StreamRecord::Defined {
         version: table.streams_version(),
         streams: &encode_limits(limits),
     }));
+    if table.connectors_version() != 0 {
+        records.push(&Record::Stream(StreamRecord::Connectors {
+            version: table.streams_version(),
+            connectors: &encode_connectors(table.connectors()),
+        }));
+    }
 }

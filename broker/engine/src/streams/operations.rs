@@ -112,6 +112,7 @@ impl Streams {
         reader: ReaderKey<'_>,
         next: u64,
     ) -> Result<(), StreamError> {
+        check_is_of_clients(reader)?;
         let stream = self.current(name).await?;
         if matches!(reader, ReaderKey::Session { .. }) && self.position(stream, reader).is_none() {
             return Err(StreamError::NoReader);
@@ -148,6 +149,7 @@ impl Streams {
     /// # Errors
     /// [`StreamError::NoReader`], and others.
     pub async fn forget(&self, name: &str, reader: ReaderKey<'_>) -> Result<(), StreamError> {
+        check_is_of_clients(reader)?;
         let stream = self.current(name).await?;
         if self.position(stream, reader).is_none() {
             return Err(StreamError::NoReader);
@@ -199,6 +201,7 @@ impl Streams {
         next: u64,
         start: &str,
     ) -> Result<(), StreamError> {
+        check_is_of_clients(reader)?;
         self.check_exists(stream)?;
         self.set_reader(stream, reader, next, start, When::New)
             .await
@@ -269,6 +272,7 @@ impl Streams {
                 return Err(StreamError::Exists(name.into()));
             }
             Outcome::Refused(Refusal::NoStream) => return Err(StreamError::NoStream(name.into())),
+            Outcome::Refused(Refusal::StreamInUse) => return Err(self.in_use(name)),
             Outcome::Refused(Refusal::TooMany) => {
                 let why = format!("a cluster has at most {STREAMS_MAX} streams");
                 return Err(StreamError::Full(why));
@@ -280,7 +284,23 @@ impl Streams {
         Ok(id)
     }
 
-    async fn record_definitions(&self) -> Result<(), StreamError> {
+    fn in_use(&self, name: &str) -> StreamError {
+        let table = self.0.store.table().read();
+        let readers = table
+            .stream(name)
+            .map(|(id, _)| table.connectors_reading(id));
+        let names = Vec::from_iter(readers.into_iter().flatten()).join(", ");
+        StreamError::Invalid(format!(
+            "connectors read the stream, so remove them first: {names}"
+        ))
+    }
+
+    /// Gives the table's streams and connectors to the group of the queues. Afterwards this node has applied all records
+    /// that were committed before the call.
+    ///
+    /// # Errors
+    /// [`StreamError::Unavailable`].
+    pub async fn record_definitions(&self) -> Result<(), StreamError> {
         let mut records = Records::default();
         push_definitions(&self.0.store.table().read(), &mut records);
         self.propose(records).await
@@ -292,7 +312,11 @@ impl Streams {
         self.propose(records).await
     }
 
-    async fn propose(&self, records: Records) -> Result<(), StreamError> {
+    /// Proposes records, and waits for a limited time until this node has applied them.
+    ///
+    /// # Errors
+    /// [`StreamError::Unavailable`].
+    pub async fn propose(&self, records: Records) -> Result<(), StreamError> {
         let proposer = self.0.store.queues().proposer();
         let proposal = proposer.propose(records, Urgency::Awaited);
         let late =
@@ -300,5 +324,13 @@ impl Streams {
         let applied = tokio::time::timeout(RECORD_TIMEOUT, proposal).await;
         applied.map_err(late)??;
         Ok(())
+    }
+}
+
+fn check_is_of_clients(reader: ReaderKey<'_>) -> Result<(), StreamError> {
+    let why = "this reader belongs to a connector; rewind or remove the connector";
+    match reader.is_of_connector() {
+        true => Err(StreamError::Invalid(why.to_owned())),
+        false => Ok(()),
     }
 }

@@ -31,6 +31,13 @@ pub struct Contents {
     pub stream_readers: u64,
     /// Messages of streams.
     pub stream_messages: u64,
+    /// Connectors. Their own streams count only in `stream_messages`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub connectors: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Contents {
@@ -60,6 +67,7 @@ impl Contents {
                 }
                 Some(Part::End(_)) | None => {}
             },
+            Kind::Connector(saved) => self.connectors += u64::from(saved.is_end),
             Kind::Queue(part) => {
                 let deliveries = ImportedDelivery::all_in(part);
                 self.queued_messages += deliveries.map_or(0, |all| all.len() as u64);
@@ -76,7 +84,10 @@ impl fmt::Display for Contents {
         writeln!(f, "delayed messages: {}", self.delayed_messages)?;
         writeln!(f, "bans: {}", self.bans)?;
         writeln!(f, "accounts: {}", self.accounts)?;
-        if self.streams > 0 {
+        if self.connectors > 0 {
+            writeln!(f, "connectors: {}", self.connectors)?;
+        }
+        if self.streams + self.connectors > 0 {
             writeln!(f, "streams: {}", self.streams)?;
             writeln!(f, "stream readers: {}", self.stream_readers)?;
             writeln!(f, "stream messages: {}", self.stream_messages)?;

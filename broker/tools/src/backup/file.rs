@@ -13,21 +13,21 @@ use raftmq_proto::versions::is_of_accounts;
 use raftmq_store::queues::{ImportedDelivery, QUEUES_FORMAT, Stage};
 use raftmq_store::stream_files::STREAM_SEGMENT_FORMAT;
 use raftmq_store::streams::{Entry, StreamId};
-use raftmq_store::table::Frozen;
+use raftmq_store::table::{Frozen, check_connector};
 use std::io::{self, Read};
 
 const MAGIC: [u8; 8] = *b"RAFTMQBK";
 /// The newest format.
-const FORMAT_VERSION: u32 = 3;
+const FORMAT_VERSION: u32 = 4;
 // The file contains frames, imported deliveries and entries of streams. A change of one of these layouts needs a new
 // format, and a reader for this one. All formats of the queues have the same deliveries.
-const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 5 && STREAM_SEGMENT_FORMAT == 1);
+const _: () = assert!(FRAME_VERSION == 6 && QUEUES_FORMAT == 6 && STREAM_SEGMENT_FORMAT == 1);
 const ITEM_BYTES_MAX: usize = 280 << 20;
 /// The id in the checksums of a backup's entries. A restored stream gets a new id.
 pub(super) const ENTRIES_ID: StreamId = StreamId(0);
 
 /// The format of a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum Format {
     /// Older versions can import it, too.
@@ -35,13 +35,16 @@ pub enum Format {
     /// It can have accounts, sessions of their users, and owners of messages.
     WithAccounts = 2,
     /// It can have streams, too.
-    WithStreams = FORMAT_VERSION,
+    WithStreams = 3,
+    /// It can have connectors, too.
+    WithConnectors = FORMAT_VERSION,
 }
 
 impl Format {
     /// The oldest format for the backup of a table.
     pub fn of(table: &Frozen) -> Format {
         match table.has_accounts() {
+            _ if table.connectors().len() > 0 => Format::WithConnectors,
             _ if table.streams().next().is_some() => Format::WithStreams,
             true => Format::WithAccounts,
             false => Format::WithoutAccounts,
@@ -122,8 +125,12 @@ impl<R: Read> Reader<R> {
                 format: Format::WithAccounts,
                 ..reader
             }),
-            FORMAT_VERSION => Ok(Self {
+            3 => Ok(Self {
                 format: Format::WithStreams,
+                ..reader
+            }),
+            FORMAT_VERSION => Ok(Self {
+                format: Format::WithConnectors,
                 ..reader
             }),
             other => Err(io::Error::other(format!(
@@ -158,7 +165,8 @@ impl<R: Read> Reader<R> {
         }
         let item = BackupItem::decode(bytes::Bytes::from(bytes)).map_err(|_| damaged())?;
         let fits = |kind: &Kind| match kind {
-            Kind::Stream(_) => self.format == Format::WithStreams,
+            Kind::Stream(_) => self.format >= Format::WithStreams,
+            Kind::Connector(_) => self.format >= Format::WithConnectors,
             _ => self.format != Format::WithoutAccounts || !is_of_accounts(kind),
         };
         item.kind
@@ -211,6 +219,10 @@ fn is_valid(kind: &Kind) -> bool {
                 .is_ok_and(|all| all.iter().all(|it| Publication::parse(it.frame).is_ok())),
             part => part.is_some(),
         },
+        Kind::Connector(saved) => saved
+            .connector
+            .as_ref()
+            .is_some_and(|it| check_connector(it).is_ok()),
         _ => true,
     }
 }

@@ -4,11 +4,12 @@ use super::{
     Contents,
     file::{ENTRIES_ID, Format, Writer},
 };
+use raftmq_api::BackupExtent;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
     Batch, ReadLimits, StreamReadError,
     queues::Queues,
-    streams::{Entry, StreamId},
+    streams::{Entry, StreamId, connector_of},
     table::Frozen,
 };
 use std::{io, ops::Range};
@@ -30,8 +31,10 @@ pub struct Source<'a> {
     pub table: &'a Frozen,
     /// The queues, with the sequence numbers and readers of the streams.
     pub queues: &'a Queues,
-    /// `None`: the backup has no messages of streams.
-    pub read_stream: Option<ReadStream<'a>>,
+    /// Reads the messages of streams.
+    pub read_stream: ReadStream<'a>,
+    /// Without messages, a backup still has those that wait in the own streams of connectors, as it has the queues.
+    pub extent: BackupExtent,
     /// The time of the export, in Unix milliseconds.
     pub now_ms: u64,
 }
@@ -50,13 +53,56 @@ impl Source<'_> {
             }
         };
         // The streams come first, because a position cannot lie beyond the end of its stream.
-        for (id, stream) in self.table.streams() {
+        for (id, stream) in self.streams_of(None) {
+            push(stream.backup_item(Part::Start(stream.clone())))?;
             self.push_stream(id, stream, &mut |part| push(stream.backup_item(part)))?;
+        }
+        for stored in self.table.connectors() {
+            self.push_connector(stored, &mut push)?;
         }
         let mut items = self.table.backup(self.queues, self.now_ms);
         items.try_for_each(&mut push)?;
         out(writer.finish())?;
         Ok(contents)
+    }
+
+    /// The own streams of a connector, or those of none.
+    fn streams_of(&self, connector: Option<&str>) -> Vec<(StreamId, &v1::Stream)> {
+        let all = self.table.streams();
+        all.filter(|(_, it)| connector_of(&it.name) == connector)
+            .collect()
+    }
+
+    fn push_connector(
+        &self,
+        stored: &v1::TableConnector,
+        push: &mut dyn FnMut(Kind) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut connector = stored.connector.clone().unwrap_or_default();
+        connector.secrets.clear();
+        let progress = self.queues.connector(stored.id).map(|state| state.progress);
+        if let Some(progress) = progress {
+            connector.discard_before = connector.discard_before.max(progress.next_dead_letter);
+            if progress.generation >= connector.generation {
+                connector.start = progress.next;
+            }
+        }
+        let read = self
+            .table
+            .streams()
+            .find(|(id, _)| id.0 == stored.stream_id);
+        let item = |is_end| {
+            Kind::Connector(v1::BackupConnector {
+                connector: Some(connector.clone()),
+                is_end,
+                stream_created_at_ms: read.map_or(0, |(_, stream)| stream.created_at_ms),
+            })
+        };
+        push(item(false))?;
+        for (id, stream) in self.streams_of(Some(&connector.name)) {
+            self.push_stream(id, stream, &mut |part| push(stream.backup_item(part)))?;
+        }
+        push(item(true))
     }
 
     fn push_stream(
@@ -67,11 +113,21 @@ impl Source<'_> {
     ) -> io::Result<()> {
         let state = self.queues.stream(id);
         let numbers = state.map_or(1..1, |state| state.first()..state.next());
-        push(Part::Start(stream.clone()))?;
         let (filters, next) = (stream.filters.clone(), numbers.end);
-        if let Some(read) = self.read_stream {
-            push_messages(read, id, &stream.name, numbers, push)?;
-        }
+        let waiting = state.and_then(|state| state.lowest_position());
+        let first = match self.extent {
+            BackupExtent::WithMessages => numbers.start,
+            BackupExtent::WithoutMessages => waiting
+                .filter(|_| connector_of(&stream.name).is_some())
+                .unwrap_or(next),
+        };
+        push_messages(
+            self.read_stream,
+            id,
+            &stream.name,
+            first.max(numbers.start)..next,
+            push,
+        )?;
         push(Part::End(v1::BackupStreamEnd { filters, next }))
     }
 }

@@ -35,6 +35,8 @@ const KINDS: [&str; 5] = [
 const KINDS_OF_STREAMS: [&str; 3] = ["streams", "stream_readers", "stream_messages"];
 const EXPIRED_ADVICE: &str =
     "To get the expired sessions, too, import again with --restart-expiry.\n";
+const PAUSED_ADVICE: &str = "Imported connectors are paused. Set their stored secrets again, and start each with: \
+    raftmq ctl connector resume NAME\n";
 
 fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(&format!("{}: {error}", path.display()))
@@ -105,9 +107,10 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
     let input = open(path).map_err(about(path))?;
     let contents = Contents::of(&input).map_err(about(path))?;
     let (queued, mut kinds) = (contents.queued_messages, KINDS.to_vec());
-    if contents.streams > 0 {
+    if contents.streams + contents.connectors > 0 {
         kinds.extend(KINDS_OF_STREAMS);
     }
+    kinds.extend((contents.connectors > 0).then_some("connectors"));
     let mut reader = Reader::open(BufReader::new(input)).map_err(about(path))?;
     let mut totals: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     let mut has_more = true;
@@ -147,10 +150,13 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
                 of["imported"], of["existing"], of["expired"]
             )
         });
-        let text = format!(
+        let mut text = format!(
             "{}queued messages in the backup: {queued}\n",
             lines.collect::<String>()
         );
+        if totals["connectors"]["imported"].as_u64() > Some(0) {
+            text += PAUSED_ADVICE;
+        }
         match expiry == SessionExpiry::Continues && totals["sessions"]["expired"] != 0 {
             true => text + EXPIRED_ADVICE,
             false => text,

@@ -20,7 +20,9 @@ use super::{
 };
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 5;
+pub const QUEUES_FORMAT: u16 = 6;
+/// The format of a state without connectors. Nodes of protocol version 10 read and hash only this one and lower ones.
+const WITHOUT_CONNECTORS: u16 = 5;
 /// The format of a state that never had a stream. Nodes of protocol version 9 read and hash only this one and lower ones.
 const WITHOUT_STREAMS: u16 = 4;
 /// The format of a state without a quota. Nodes of protocol versions 7 and 8 read and hash only this one and lower ones.
@@ -64,7 +66,8 @@ impl Queues {
         };
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
         let format = match self.publishers.is_empty() {
-            _ if self.streams.is_used() => QUEUES_FORMAT,
+            _ if self.streams.has_connectors() => QUEUES_FORMAT,
+            _ if self.streams.is_used() => WITHOUT_CONNECTORS,
             _ if self.iter().any(|(_, queue)| queue.quota().is_some()) => WITHOUT_STREAMS,
             _ if self.pressure.is_some() || self.iter().any(states_growth) => WITHOUT_QUOTAS,
             true => WITHOUT_PUBLISHERS,

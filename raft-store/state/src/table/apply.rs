@@ -2,6 +2,7 @@
 
 mod accounts;
 mod bans;
+mod connectors;
 mod delayed;
 mod nodes;
 mod parts;
@@ -139,6 +140,9 @@ impl Run<'_> {
             Some(Kind::ChangeAccounts(op)) => self.change_accounts(epoch, op),
             Some(Kind::SetStream(op)) => self.set_stream(epoch, op),
             Some(Kind::DeleteStream(op)) => self.delete_stream(epoch, op),
+            Some(Kind::SetConnector(op)) => self.set_connector(epoch, op),
+            Some(Kind::DeleteConnector(op)) => self.delete_connector(epoch, op),
+            Some(Kind::ClaimConnector(op)) => self.claim_connector(epoch, proposer, op),
             Some(Kind::DelayPublish(op)) => self.delay_publish(epoch, op),
             Some(Kind::EndDelayed(op)) => self.end_delayed(proposer, op),
             Some(Kind::DeleteDelayed(op)) => self.delete_delayed(op),

@@ -44,7 +44,8 @@ impl Frozen {
             all.filter_map(move |(id, stream)| Some((stream, queues.stream(id)?)))
         };
         let groups = streams().flat_map(|(stream, state)| {
-            let groups = state.groups();
+            let is_of_clients = |(key, _): &(ReaderKey<'_>, _)| !key.is_of_connector();
+            let groups = state.groups().filter(is_of_clients);
             groups.map(move |(_, reader)| position(stream, "", reader))
         });
         let bans = self.bans.iter().map(|ban| Kind::Ban(ban.stored()));

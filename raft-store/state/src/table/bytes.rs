@@ -95,6 +95,6 @@ impl Table {
     pub fn bytes(&self) -> u64 {
         let clients = self.sessions.bytes() + self.subscribers.bytes() + self.bans.bytes();
         let messages = self.retained.bytes() + self.delayed.bytes() + self.outbox.bytes();
-        clients + messages + self.accounts.bytes() + self.streams.bytes
+        clients + messages + self.accounts.bytes() + self.streams.bytes + self.connectors.bytes
     }
 }

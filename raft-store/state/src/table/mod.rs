@@ -7,7 +7,7 @@
 //! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
 //! | [`accounts`], `user_sessions` | users, groups, roles and tokens; the sessions of each user |
 //! | `share_groups`, `sorted` | the groups of a filter; the list that holds them, their members, and subscriptions |
-//! | `streams` | the definitions of the streams |
+//! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
 //! | `parts` | large commands that are not complete |
 //! | `attributes` | compact client attributes |
 //! | `persistence` | which sessions have replicated queues, and since when |
@@ -29,6 +29,7 @@ mod backup;
 mod bans;
 mod bytes;
 mod candidates;
+mod connectors;
 mod counts;
 mod delayed;
 mod direction;
@@ -64,6 +65,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
+pub use connectors::{CONNECTOR_BYTES_MAX, CONNECTORS_MAX, check_connector};
 pub use counts::{Counts, Lists};
 pub use delayed::DelayedMessage;
 pub use direction::Direction;
@@ -142,6 +144,8 @@ pub struct Table {
     accounts: accounts::Accounts,
     /// Shared with frozen tables until it is changed.
     streams: Arc<streams::Streams>,
+    /// Shared with frozen tables until it is changed.
+    connectors: Arc<connectors::Connectors>,
     delayed: delayed::Delayed,
     parts: parts::Parts,
     queues_formed: Option<QueuesFormed>,

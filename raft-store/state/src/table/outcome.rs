@@ -86,6 +86,15 @@ pub enum Outcome {
     StreamSet(StreamId),
     /// The stream is removed.
     StreamDeleted(StreamId),
+    /// The connector is added or changed.
+    ConnectorSet {
+        /// Its id.
+        id: u64,
+    },
+    /// The connector is removed.
+    ConnectorDeleted,
+    /// The connector is claimed or released, with this epoch.
+    ConnectorClaimed(Epoch),
     /// The message is kept until it is due.
     Delayed,
     /// Per delayed message, whether it existed and was assigned to the proposer.
@@ -148,7 +157,7 @@ pub struct Ended {
 /// Why a command changed nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The session belongs to a later claim.
+    /// The session or connector belongs to a later claim, or the connector has changed.
     StaleEpoch,
     /// There is no such session.
     NoSession,
@@ -174,7 +183,13 @@ pub enum Refusal {
     StreamExists,
     /// There is no such stream.
     NoStream,
-    /// The limit on bans, streams, delayed messages or restored accounts is reached.
+    /// A connector reads the stream.
+    StreamInUse,
+    /// A connector has this name already.
+    ConnectorExists,
+    /// There is no such connector.
+    NoConnector,
+    /// The limit on bans, streams, connectors, delayed messages or restored accounts is reached.
     TooMany,
     /// A topic name or filter is not valid.
     InvalidTopic,

@@ -13,7 +13,7 @@
 use raftmq_proto::v1::{self, Message, Op, backup_item::Kind as Item, op::Kind};
 
 use super::sessions::share_of;
-use super::{Session, SharedTable, Table, accounts, bytes};
+use super::{Session, SharedTable, Table, accounts, bytes, connectors};
 use raftmq_mqtt::budget::{Account, Holding};
 
 const BULK_PERCENT: u64 = 90;
@@ -114,6 +114,10 @@ fn added_bytes(op: &Op) -> u64 {
         Some(Kind::Subscribe(op)) => op.subscriptions.iter().map(subscription_bytes).sum(),
         Some(Kind::SetRetained(op)) => op.message.as_ref().map_or(0, retained),
         Some(Kind::DelayPublish(op)) => op.message.as_ref().map_or(0, bytes::of_message),
+        // A change is never refused, so that an operator can mend a connector.
+        Some(Kind::SetConnector(op)) if op.version == 0 => {
+            op.connector.as_ref().map_or(0, connectors::bytes_of)
+        }
         Some(Kind::ChangeAccounts(op)) => op.changes.iter().map(accounts::of_change).sum(),
         Some(Kind::SetBan(op)) => op.ban.as_ref().map_or(0, ban),
         Some(Kind::Restore(op)) => match op.item.as_ref().and_then(|item| item.kind.as_ref()) {
@@ -127,7 +131,7 @@ fn added_bytes(op: &Op) -> u64 {
             }
             Some(Item::Account(saved)) => accounts::of_change(saved),
             Some(Item::RemovedUser(saved)) => accounts::of_removed(&saved.name),
-            Some(Item::Queue(_) | Item::Stream(_)) | None => 0,
+            Some(Item::Queue(_) | Item::Stream(_) | Item::Connector(_)) | None => 0,
         },
         _ => 0,
     }

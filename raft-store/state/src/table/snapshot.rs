@@ -28,11 +28,13 @@ use super::{
     accounts::Accounts,
     attributes::{Attributes, ConnectionKinds},
     bans::Bans,
+    connectors::Connectors,
     outbox::Outbox,
     parts::Parts,
     sessions::SessionWill,
     snapshot_format::{
-        self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_STREAMS, read_section, section,
+        self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_CONNECTORS, WITHOUT_STREAMS, read_section,
+        section,
     },
     streams::Streams,
 };
@@ -54,6 +56,7 @@ mod kind {
     pub const OUTBOX: u8 = 13;
     pub const ACCOUNTS: u8 = 14;
     pub const STREAMS: u8 = 15;
+    pub const CONNECTORS: u8 = 16;
 }
 
 /// A point-in-time view of a table. It shares unchanged data with the live table.
@@ -67,6 +70,7 @@ pub struct Frozen {
     pub(super) bans: Arc<Bans>,
     pub(super) accounts: Accounts,
     pub(super) streams: Arc<Streams>,
+    pub(super) connectors: Arc<Connectors>,
     pub(super) delayed: Vec<Arc<FxHashMap<u64, Arc<DelayedMessage>>>>,
     parts: Parts,
     queues_formed: Option<QueuesFormed>,
@@ -111,6 +115,7 @@ impl Table {
             bans: self.bans.clone(),
             accounts: self.accounts.clone(),
             streams: self.streams.clone(),
+            connectors: self.connectors.clone(),
             delayed: self.delayed.shards(),
             parts: self.parts.clone(),
             queues_formed: self.queues_formed.clone(),
@@ -134,6 +139,7 @@ impl Table {
                 kind::OUTBOX if version < FIRST_FORMAT_WITH_OUTBOX => Some("outbox"),
                 kind::ACCOUNTS if version <= WITHOUT_ACCOUNTS => Some("accounts"),
                 kind::STREAMS if version <= WITHOUT_STREAMS => Some("streams"),
+                kind::CONNECTORS if version <= WITHOUT_CONNECTORS => Some("connectors"),
                 _ => None,
             };
             if let Some(part) = lacking {
@@ -199,6 +205,11 @@ impl Table {
                 let restored = Arc::make_mut(&mut self.streams).restore(stored);
                 restored.map_err(|why| RestoreError::Record(format!("a stream: {why}")))?;
             }
+            kind::CONNECTORS => {
+                let stored = v1::TableConnector::decode(record).map_err(damaged)?;
+                let restored = Arc::make_mut(&mut self.connectors).restore(stored);
+                restored.map_err(|why| RestoreError::Record(format!("a connector: {why}")))?;
+            }
             other => return Err(RestoreError::Record(format!("unknown section {other}"))),
         }
         Ok(())
@@ -208,6 +219,7 @@ impl Table {
         self.applied_index = head.applied_index;
         self.protocol_in_use = head.protocol_in_use;
         Arc::make_mut(&mut self.streams).version = head.streams_version;
+        Arc::make_mut(&mut self.connectors).version = head.connectors_version;
         self.removed = head.removed_raft_ids.into_iter().collect();
         self.outbox = Outbox::empty_after(head.outbox_forgotten);
         self.queues_formed = head.queues_epoch.map(|epoch| QueuesFormed {
@@ -275,6 +287,7 @@ impl Frozen {
             queues_membership: formed.map(|f| f.membership.clone()).unwrap_or_default(),
             outbox_forgotten: self.outbox_forgotten,
             streams_version: self.streams.version,
+            connectors_version: self.connectors.version,
         }
     }
 
@@ -309,6 +322,9 @@ impl Frozen {
         for stream in self.streams.stored() {
             visit(kind::STREAMS, &stream.encode_to_vec());
         }
+        for connector in self.connectors() {
+            visit(kind::CONNECTORS, &connector.encode_to_vec());
+        }
         for part in self.parts() {
             visit(kind::PARTS, &part.encode_to_vec());
         }
@@ -328,7 +344,8 @@ impl Frozen {
     /// Any error from `out`.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let format = match self.protocol_in_use >= WITH_ACCOUNTS || self.accounts.version() != 0 {
-            _ if self.streams.version != 0 => FORMAT_VERSION,
+            _ if self.connectors.version != 0 => FORMAT_VERSION,
+            _ if self.streams.version != 0 => WITHOUT_CONNECTORS,
             true => WITHOUT_STREAMS,
             false => WITHOUT_ACCOUNTS,
         };
@@ -357,6 +374,9 @@ impl Frozen {
         }
         if format > WITHOUT_STREAMS {
             section(out, kind::STREAMS, self.streams.stored())?;
+        }
+        if format > WITHOUT_CONNECTORS {
+            section(out, kind::CONNECTORS, self.connectors().cloned())?;
         }
         section(out, kind::END, std::iter::empty::<TableHead>())
     }

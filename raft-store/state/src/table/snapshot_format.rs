@@ -6,7 +6,9 @@ use super::{RestoreError, Table};
 
 const MAGIC: &[u8; 8] = b"RAFTMQTB";
 /// The newest format.
-pub(super) const FORMAT_VERSION: u32 = 5;
+pub(super) const FORMAT_VERSION: u32 = 6;
+/// The format of a table that never had a connector.
+pub(super) const WITHOUT_CONNECTORS: u32 = 5;
 /// The format of a table that never had a stream.
 pub(super) const WITHOUT_STREAMS: u32 = 4;
 /// The format that is written while a member may be older than the accounts. Format 2 has no session ids and no outbox.

@@ -36,7 +36,7 @@ impl Streams {
         streams::check(&stream).map_err(|_| Refusal::Malformed)?;
         let id = match (op.is_new, self.by_name.contains_key(&*stream.name)) {
             (true, true) => return Err(Refusal::StreamExists),
-            (true, false) if self.by_id.len() >= STREAMS_MAX => return Err(Refusal::TooMany),
+            (true, false) if self.ordinary() >= STREAMS_MAX => return Err(Refusal::TooMany),
             (true, false) => StreamId(epoch.0),
             (false, _) => {
                 let (id, earlier) = self.remove(&stream.name)?;
@@ -46,6 +46,20 @@ impl Streams {
         };
         self.insert(id, stream);
         Ok(id)
+    }
+
+    /// The number of streams that belong to no connector.
+    fn ordinary(&self) -> usize {
+        let names = self.by_name.keys();
+        names
+            .filter(|name| streams::connector_of(name).is_none())
+            .count()
+    }
+
+    /// Adds or replaces a stream of a connector.
+    pub fn put(&mut self, id: StreamId, stream: v1::Stream) {
+        let _ = self.remove(&stream.name);
+        self.insert(id, stream);
     }
 
     fn insert(&mut self, id: StreamId, stream: v1::Stream) {
@@ -90,7 +104,9 @@ impl Streams {
 
     pub fn restore(&mut self, stored: v1::TableStream) -> Result<(), String> {
         let (id, stream) = (StreamId(stored.id), stored.stream.unwrap_or_default());
-        streams::check(&stream)?;
+        if streams::connector_of(&stream.name).is_none() {
+            streams::check(&stream)?;
+        }
         if self.by_id.contains_key(&id) || self.by_name.contains_key(&*stream.name) {
             return Err(format!("{} is defined twice", stream.name));
         }
@@ -100,13 +116,19 @@ impl Streams {
 }
 
 impl Table {
-    /// All streams, by ascending id.
+    /// All streams, with those of connectors, by ascending id.
     pub fn streams(&self) -> impl ExactSizeIterator<Item = (StreamId, &v1::Stream)> {
         self.streams.iter()
     }
 
-    /// The stream of this name.
+    /// The stream of this name, unless it belongs to a connector.
     pub fn stream(&self, name: &str) -> Option<(StreamId, &v1::Stream)> {
+        self.any_stream(name)
+            .filter(|_| streams::connector_of(name).is_none())
+    }
+
+    /// The stream of this name, which may belong to a connector.
+    pub fn any_stream(&self, name: &str) -> Option<(StreamId, &v1::Stream)> {
         let id = *self.streams.by_name.get(name)?;
         Some((id, self.stream_by_id(id)?))
     }
@@ -158,7 +180,7 @@ impl Table {
 }
 
 impl Frozen {
-    /// All streams, by ascending id.
+    /// All streams, with those of connectors, by ascending id.
     pub fn streams(&self) -> impl ExactSizeIterator<Item = (StreamId, &v1::Stream)> {
         self.streams.iter()
     }

@@ -22,7 +22,7 @@ impl Streams {
     }
 
     /// Changes the readers of a stream, and keeps the sum of their memory right.
-    fn change<T>(
+    pub(super) fn change<T>(
         &mut self,
         id: StreamId,
         change: impl FnOnce(&mut Stream) -> Option<T>,
@@ -167,6 +167,25 @@ impl Queues {
                 next,
                 entries,
             } => self.streams.restore(stream, next, entries, effects)?,
+            StreamRecord::Connectors {
+                version,
+                connectors,
+            } => self.streams.define_connectors(version, connectors)?,
+            StreamRecord::ConnectorBegun { connector, epoch } => {
+                self.streams.begin_connector(connector, epoch)
+            }
+            StreamRecord::ConnectorAdvanced {
+                connector,
+                revision,
+                progress,
+                dead_letters,
+            } => self.streams.advance_connector(
+                connector,
+                revision,
+                progress,
+                dead_letters,
+                effects,
+            )?,
             // No record would ever end the reader of a session that has ended.
             StreamRecord::ReaderSet {
                 reader: ReaderKey::Session { session, .. },

@@ -8,10 +8,12 @@
 //! | `entry` | one message in a segment file |
 //! | `stream` | one stream: appending, and dropping segments |
 //! | `reader`, `readers` | one position with its leases; all positions of a stream |
+//! | `connectors` | the progress of the connectors |
 //! | `record`, `apply` | the records, and the effect of each |
 //! | `snapshot` | the streams as items of the snapshot |
 
 mod apply;
+mod connectors;
 mod definition;
 mod entry;
 mod reader;
@@ -23,6 +25,7 @@ mod stream;
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use self::connectors::{ConnectorState, Progress, encode_connectors};
 pub use self::definition::{
     DEFAULT_MAX_AGE_SECONDS, DEFAULT_MAX_BYTES, Limits, SEGMENT_BYTES_MAX, STREAMS_MAX,
     encode_limits,
@@ -34,7 +37,10 @@ pub use self::record::{StreamRecord, When};
 pub use self::stream::{Segment, Stream};
 pub use super::Malformed;
 use super::Queues;
-pub use crate::stream_rules::{FILTER_BYTES_MAX, FILTERS_MAX, MAX_BYTES_MIN, check, check_name};
+pub use crate::stream_rules::{
+    FILTER_BYTES_MAX, FILTERS_MAX, MAX_BYTES_MIN, check, check_name, connector_of,
+    name_for_connector, name_for_dead_letters,
+};
 
 /// The highest sequence number that input from outside may set. Counting on from it cannot overflow.
 pub const SEQUENCE_MAX: u64 = u64::MAX / 4;
@@ -55,6 +61,8 @@ pub(super) struct Streams {
     /// The version of the latest [`StreamRecord::Defined`].
     version: u64,
     all: BTreeMap<StreamId, Stream>,
+    /// By the id of the connector.
+    connectors: BTreeMap<u64, ConnectorState>,
     /// The sum of [`Stream::readers_bytes`].
     pub readers_bytes: u64,
 }
@@ -65,13 +73,18 @@ impl Streams {
         self.version != 0 || !self.all.is_empty()
     }
 
+    pub fn has_connectors(&self) -> bool {
+        !self.connectors.is_empty()
+    }
+
     /// The latest position of the table's log that the streams name.
     pub fn highest_epoch(&self) -> u64 {
         let groups = self.all.values().flat_map(Stream::groups);
         let leases = groups.flat_map(|(_, reader)| reader.leases());
         let ids = self.all.keys().map(|id| id.0);
         let epochs = leases.map(|lease| lease.claim.epoch).chain(ids);
-        epochs.fold(self.version, u64::max)
+        let claims = self.connectors.values().map(|state| state.epoch);
+        epochs.chain(claims).fold(self.version, u64::max)
     }
 }
 
@@ -84,6 +97,11 @@ impl Queues {
     /// All streams, by ascending id.
     pub fn streams(&self) -> impl ExactSizeIterator<Item = (StreamId, &Stream)> {
         self.streams.all.iter().map(|(id, stream)| (*id, stream))
+    }
+
+    /// A connector. `None`: it has ended, or no record has named it yet.
+    pub fn connector(&self, id: u64) -> Option<&ConnectorState> {
+        self.streams.connectors.get(&id)
     }
 
     /// The version of the table's definitions that the state has; 0: none.

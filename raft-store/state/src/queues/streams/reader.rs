@@ -37,6 +37,11 @@ pub enum ReaderKey<'a> {
 }
 
 impl<'a> ReaderKey<'a> {
+    /// Whether it is the position of a connector, which no client can share.
+    pub fn is_of_connector(self) -> bool {
+        matches!(self, ReaderKey::Group { name, .. } if super::connector_of(name).is_some())
+    }
+
     pub(super) fn append_to(self, out: &mut Vec<u8>) {
         match self {
             ReaderKey::Session { session, filter } => {

@@ -1,8 +1,8 @@
-//! The records that change streams and their readers. All need protocol version 10.
+//! The records that change streams and their readers. All need protocol version 10, those of connectors 11.
 
 use super::super::Claim;
 use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
-use super::{ReaderKey, StreamId};
+use super::{Progress, ReaderKey, StreamId};
 
 /// Whether a [`StreamRecord::ReaderSet`] moves a reader that exists. It always creates a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +84,19 @@ pub enum StreamRecord<'a> {
         next: u64,
         entries: &'a [u8],
     },
+    /// The table's connectors, from [`encode_connectors`](super::encode_connectors). Follows the `Defined` of the same
+    /// `version`, and counts with it. Ends all other connectors, and executes rewinds and discards.
+    Connectors { version: u64, connectors: &'a [u8] },
+    /// A runner begins. Unless one with a higher epoch has begun, no earlier runner can advance from here on.
+    ConnectorBegun { connector: u64, epoch: u64 },
+    /// Sets the progress, and appends encoded [`Entry`](super::Entry)s to the dead letters under new numbers. Counts
+    /// if the connector's state has this revision.
+    ConnectorAdvanced {
+        connector: u64,
+        revision: u64,
+        progress: Progress,
+        dead_letters: &'a [u8],
+    },
 }
 
 const DEFINED: u8 = 1;
@@ -96,8 +109,11 @@ const TAKEN: u8 = 7;
 const FINISHED: u8 = 8;
 const RETURNED: u8 = 9;
 const RESTORED: u8 = 10;
+const CONNECTORS: u8 = 11;
+const CONNECTOR_BEGUN: u8 = 12;
+const CONNECTOR_ADVANCED: u8 = 13;
 
-/// Each record begins with its tag, and with its stream or version.
+/// Each record begins with its tag, and with its stream, connector or version.
 fn begin(out: &mut Vec<u8>, tag: u8, number: u64) {
     out.push(tag);
     put_u64(out, number);
@@ -187,6 +203,28 @@ impl<'a> StreamRecord<'a> {
                 put_u64(out, next);
                 put_bytes(out, entries);
             }
+            Self::Connectors {
+                version,
+                connectors,
+            } => {
+                begin(out, CONNECTORS, version);
+                put_bytes(out, connectors);
+            }
+            Self::ConnectorBegun { connector, epoch } => {
+                begin(out, CONNECTOR_BEGUN, connector);
+                put_u64(out, epoch);
+            }
+            Self::ConnectorAdvanced {
+                connector,
+                revision,
+                progress,
+                dead_letters,
+            } => {
+                begin(out, CONNECTOR_ADVANCED, connector);
+                put_u64(out, revision);
+                progress.append_to(out);
+                put_bytes(out, dead_letters);
+            }
         }
     }
 
@@ -244,6 +282,20 @@ impl<'a> StreamRecord<'a> {
                 stream,
                 next: from.u64()?,
                 entries: from.bytes()?,
+            },
+            CONNECTORS => Self::Connectors {
+                version: stream.0,
+                connectors: from.bytes()?,
+            },
+            CONNECTOR_BEGUN => Self::ConnectorBegun {
+                connector: stream.0,
+                epoch: from.u64()?,
+            },
+            CONNECTOR_ADVANCED => Self::ConnectorAdvanced {
+                connector: stream.0,
+                revision: from.u64()?,
+                progress: Progress::read(from)?,
+                dead_letters: from.bytes()?,
             },
             _ => return Err(Malformed),
         })

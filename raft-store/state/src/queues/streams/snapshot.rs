@@ -1,13 +1,14 @@
-//! The streams as items of the snapshot: their version, then each stream, followed by its readers.
+//! The streams as items of the snapshot: their version, then each stream, followed by its readers, then the connectors.
 
 use std::io;
 
 use super::super::reader::{Malformed, Reader as Fields, put_u64};
-use super::{Limits, Reader, Segment, Stream, StreamId, Streams};
+use super::{ConnectorState, Limits, Reader, Segment, Stream, StreamId, Streams};
 
 const VERSION: u8 = 1;
 const STREAM: u8 = 2;
 const READER: u8 = 3;
+const CONNECTOR: u8 = 4;
 
 impl Streams {
     /// Passes each item to `write`.
@@ -28,6 +29,12 @@ impl Streams {
             for reader in stream.readers.iter() {
                 item(READER, &|out| reader.append_to(out))?;
             }
+        }
+        for (id, state) in &self.connectors {
+            item(CONNECTOR, &|out| {
+                put_u64(out, *id);
+                state.append_to(out);
+            })?;
         }
         Ok(())
     }
@@ -53,6 +60,11 @@ impl Streams {
                 if !(1..=stream.next).contains(&reader.next()) || !stream.readers.insert(reader) {
                     return Err(Malformed);
                 }
+            }
+            CONNECTOR => {
+                _ = self
+                    .connectors
+                    .insert(from.u64()?, ConnectorState::read(from)?)
             }
             _ => return Err(Malformed),
         }

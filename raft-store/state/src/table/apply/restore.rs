@@ -33,7 +33,9 @@ impl Run<'_> {
                 let imported = self.table.accounts.import_removed(saved, epoch.0);
                 imported.map_err(|_| Refusal::Malformed)
             }
-            Some(Kind::Queue(_) | Kind::Stream(_)) | None => Err(Refusal::Malformed),
+            Some(Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_)) | None => {
+                Err(Refusal::Malformed)
+            }
         };
         effect.map_or_else(Outcome::Refused, Outcome::Restored)
     }

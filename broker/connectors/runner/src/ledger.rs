@@ -1,0 +1,188 @@
+//! A runner's access to the replicated progress of its connector.
+//!
+//! Each record names the revision that it changes. So a runner that was replaced, rewound or restarted changes nothing,
+//! however late its record arrives.
+
+use crate::{Connector, DeadLetter};
+use raftmq_connector_api::Position;
+use raftmq_engine::{
+    Engine,
+    streams::{StreamError, push_definitions},
+};
+use raftmq_store::{
+    queues::{Record, Records},
+    streams::{ConnectorState, Progress, Stream, StreamId, StreamRecord},
+};
+use raftmq_telemetry::clock::wall_clock_ms;
+use std::sync::Arc;
+
+/// Why a ledger cannot be used any longer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LedgerError {
+    /// Another runner has begun, or an operator has moved or removed the connector.
+    #[error("the connector was taken over, moved or removed")]
+    Superseded,
+    /// The cluster did not confirm the record. It may have taken effect.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<StreamError> for LedgerError {
+    fn from(error: StreamError) -> LedgerError {
+        LedgerError::Unavailable(error.to_string())
+    }
+}
+
+/// The progress of one connector, for one connection to its target. After an error or a dropped call, begin anew.
+pub struct Ledger {
+    engine: Arc<Engine>,
+    id: u64,
+    start: u64,
+    dead_letters: StreamId,
+    state: ConnectorState,
+}
+
+impl Ledger {
+    /// Fences all earlier ledgers, and reads the progress. Call it before opening the target.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub async fn begin(engine: Arc<Engine>, connector: &Connector) -> Result<Ledger, LedgerError> {
+        let (id, epoch, mut records) = (connector.id, connector.epoch, Records::default());
+        push_definitions(&engine.store.table().read(), &mut records);
+        records.push(&Record::Stream(StreamRecord::ConnectorBegun {
+            connector: id,
+            epoch,
+        }));
+        engine.streams().propose(records).await?;
+        let state = engine.store.queues().read().connector(id).cloned();
+        let state =
+            state.filter(|it| it.epoch == epoch && it.progress.generation == connector.generation);
+        let (state, dead_letters) = state
+            .zip(connector.dead_letters)
+            .ok_or(LedgerError::Superseded)?;
+        Ok(Ledger {
+            engine,
+            id,
+            start: connector.start,
+            dead_letters,
+            state,
+        })
+    }
+
+    /// The progress that the cluster has stored.
+    pub fn progress(&self) -> Progress {
+        self.state.progress
+    }
+
+    /// The position at which to continue with a sink that has `stored`. Below [`Progress::confirmed`], the target has
+    /// forgotten batches.
+    pub fn resume_at(&self, stored: Option<Position>) -> Position {
+        resumed(self.progress(), self.start, stored)
+    }
+
+    /// Whether a further dead letter may be stored. One letter of any size fits a stream that is not full.
+    pub fn has_room(&self) -> bool {
+        let log = self.engine.store.queues();
+        !log.lacks_disk_space_for_streams()
+            && !log.read().stream(self.dead_letters).is_some_and(is_full)
+    }
+
+    /// Stores the progress and appends the letters, in one step. It sets [`Progress::dead_letters`] itself.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub async fn advance(
+        &mut self,
+        mut progress: Progress,
+        letters: &[DeadLetter<'_>],
+    ) -> Result<(), LedgerError> {
+        progress.dead_letters = self.state.progress.dead_letters + letters.len() as u64;
+        progress.confirmed = progress.confirmed.min(progress.next).max(1);
+        let (mut encoded, mut records) = (Vec::new(), Records::default());
+        for letter in letters {
+            letter.append_to(self.dead_letters, wall_clock_ms(), &mut encoded);
+        }
+        records.push(&Record::Stream(StreamRecord::ConnectorAdvanced {
+            connector: self.id,
+            revision: self.state.revision,
+            progress,
+            dead_letters: &encoded,
+        }));
+        self.engine.streams().propose(records).await?;
+        let state = self
+            .engine
+            .store
+            .queues()
+            .read()
+            .connector(self.id)
+            .cloned();
+        let has_counted = |it: &ConnectorState| {
+            (it.epoch, it.revision, it.progress)
+                == (self.state.epoch, self.state.revision + 1, progress)
+        };
+        self.state = state.filter(has_counted).ok_or(LedgerError::Superseded)?;
+        Ok(())
+    }
+}
+
+/// Whether the unread messages of a stream that refuses have reached its limit.
+pub(crate) fn is_full(stream: &Stream) -> bool {
+    stream.refuses(0)
+}
+
+fn resumed(progress: Progress, start: u64, stored: Option<Position>) -> Position {
+    let written = match stored {
+        None => progress.next,
+        Some(stored) if stored.generation == progress.generation => stored.next,
+        // The target has no batch of this generation.
+        Some(_) => start,
+    };
+    Position {
+        generation: progress.generation,
+        next: match written >= progress.confirmed {
+            true => written.max(progress.next),
+            false => written,
+        },
+        next_dead_letter: progress
+            .next_dead_letter
+            .max(stored.map_or(0, |it| it.next_dead_letter)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_position_of_the_target_wins_except_over_dead_letters_and_rewinds() {
+        let progress = Progress {
+            generation: 2,
+            confirmed: 10,
+            next: 13,
+            next_dead_letter: 4,
+            ..Progress::default()
+        };
+        let at = |generation, next| {
+            Some(Position {
+                generation,
+                next,
+                next_dead_letter: 1,
+            })
+        };
+        for (stored, next) in [
+            (None, 13),
+            (at(2, 20), 20),
+            (at(2, 10), 13),
+            (at(2, 9), 9),
+            (at(1, 50), 5),
+        ] {
+            let expected = Position {
+                generation: 2,
+                next,
+                next_dead_letter: 4,
+            };
+            assert_eq!(resumed(progress, 5, stored), expected, "{stored:?}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads the secrets of a connector from their files and variables.
+
+use raftmq_connector_api::{Definition, Failure, Secret, SecretSource};
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+
+/// Enough for a key with its certificates.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// The values of all secrets. It blocks while it reads files.
+///
+/// # Errors
+/// [`Failure::Misconfigured`] names a secret that is missing or empty on this node.
+pub fn resolve(definition: &Definition) -> Result<BTreeMap<String, Secret>, Failure> {
+    let resolved = definition
+        .secrets
+        .iter()
+        .map(|(name, source)| match value_of(source) {
+            Ok(value) => Ok((name.clone(), value)),
+            Err(why) => Err(Failure::Misconfigured(format!("the secret {name:?} {why}"))),
+        });
+    resolved.collect()
+}
+
+fn value_of(source: &SecretSource) -> Result<Secret, String> {
+    let (text, place) = match source {
+        SecretSource::Value(value) if value.expose().is_empty() => {
+            return Err("has no value; set it again".to_owned());
+        }
+        SecretSource::Value(value) => return Ok(value.clone()),
+        SecretSource::File(path) => (
+            read(path).map_err(|error| error.to_string()),
+            format!("the file {path:?}"),
+        ),
+        // The error of a value that is not UTF-8 would show the value.
+        SecretSource::Variable(name) => (
+            std::env::var(name).map_err(|_| "it is not set on this node".to_owned()),
+            format!("the variable {name:?}"),
+        ),
+    };
+    let text = text.map_err(|why| format!("cannot be read from {place}: {why}"))?;
+    match text
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n'])
+    {
+        "" => Err(format!("is empty in {place}")),
+        value => Ok(Secret::new(value)),
+    }
+}
+
+fn read(path: &str) -> io::Result<String> {
+    // Opening a pipe could block for ever.
+    if !std::fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "it has more than {FILE_BYTES_MAX} bytes"
+        )));
+    }
+    String::from_utf8(bytes)
+        .map_err(|_| io::Error::other("it is not UTF-8; save it in that encoding"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_works_as_editors_save_it_or_the_cause_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let of_path = |path: &std::path::Path| {
+            value_of(&SecretSource::File(path.to_str().unwrap().to_owned()))
+        };
+        let of = |bytes: &[u8]| {
+            let path = folder.path().join("secret");
+            std::fs::write(&path, bytes).unwrap();
+            of_path(&path)
+        };
+        assert_eq!(of("\u{feff}a b \r\n".as_bytes()), Ok(Secret::new("a b ")));
+        assert!(of(b"\n").unwrap_err().contains("is empty"));
+        assert!(of(b"\xff\xfea\0").unwrap_err().contains("not UTF-8"));
+        assert!(of(&vec![b'a'; 70_000]).unwrap_err().contains("more than"));
+        assert!(
+            of_path(folder.path())
+                .unwrap_err()
+                .contains("not a regular file")
+        );
+        let unset = SecretSource::Variable("RAFTMQ_TEST_UNSET".to_owned());
+        assert!(value_of(&unset).unwrap_err().contains("not set"));
+    }
+}

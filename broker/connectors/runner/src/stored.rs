@@ -1,0 +1,142 @@
+//! A connector of the table, decoded.
+
+use raftmq_connector_api::{Definition, Secret, SecretSource, WhenFull};
+use raftmq_proto::v1;
+use raftmq_store::streams::{DEFAULT_MAX_BYTES, StreamId};
+
+/// The limit for the dead letters of a connector, unless its `max_bytes` is lower.
+const DEAD_LETTER_BYTES: u64 = 64 << 20;
+
+/// A connector as the table has it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Connector {
+    /// Identifies it within the cluster for its whole life.
+    pub id: u64,
+    /// Rises with each change by an operator.
+    pub version: u64,
+    /// The definition, with the values of stored secrets.
+    pub definition: Definition,
+    /// The file that defines it; empty: an operator does.
+    pub defined_by: String,
+    /// When it was added, in Unix milliseconds.
+    pub created_at_ms: u64,
+    /// Whether an operator has paused it.
+    pub is_paused: bool,
+    /// Rises with each rewind.
+    pub generation: u64,
+    /// The sequence number at which this generation began.
+    pub start: u64,
+    /// The dead letters below this number are to be sent again.
+    pub resend_before: u64,
+    /// The stream that it reads. An inbound connector has none.
+    pub stream: Option<StreamId>,
+    /// The stream of its dead letters. It exists from the first claim on.
+    pub dead_letters: Option<StreamId>,
+    /// The node that has claimed it.
+    pub node: Option<u64>,
+    /// The life in which that node claimed it.
+    pub incarnation: u64,
+    /// The epoch of the latest claim or release; 0: none.
+    pub epoch: u64,
+}
+
+impl Connector {
+    /// Decodes a connector.
+    ///
+    /// # Errors
+    /// Its definition comes from a later version.
+    pub fn read(stored: &v1::TableConnector) -> Result<Connector, String> {
+        let connector = stored
+            .connector
+            .as_ref()
+            .ok_or("the connector has no definition")?;
+        Ok(Connector::with(definition_of(connector)?, stored))
+    }
+
+    pub(crate) fn with(definition: Definition, stored: &v1::TableConnector) -> Connector {
+        let empty = v1::Connector::default();
+        let connector = stored.connector.as_ref().unwrap_or(&empty);
+        let some = |number: u64| (number != 0).then_some(number);
+        Connector {
+            id: stored.id,
+            version: stored.version,
+            definition,
+            defined_by: connector.defined_by.clone(),
+            created_at_ms: connector.created_at_ms,
+            is_paused: connector.is_paused,
+            generation: connector.generation,
+            start: connector.start,
+            resend_before: connector.resend_before,
+            stream: some(stored.stream_id).map(StreamId),
+            dead_letters: some(stored.dead_letters_id).map(StreamId),
+            node: some(stored.node_id),
+            incarnation: stored.incarnation,
+            epoch: stored.epoch,
+        }
+    }
+
+    /// The value for `Setup::id`. A recovered or imported cluster has a new id, and its epochs and sequence numbers can
+    /// be lower. So a target must not take its connector for the old one.
+    pub fn target_id(&self, cluster_id: &str) -> String {
+        format!("{cluster_id}-{}", self.id)
+    }
+
+    /// The value for `Message::origin`.
+    pub fn origin(&self, cluster_id: &str) -> String {
+        format!("{cluster_id}-{}", self.stream.unwrap_or_default())
+    }
+}
+
+/// The definition with empty values in the place of stored secrets.
+pub fn without_secrets(definition: &Definition) -> Definition {
+    let mut shown = definition.clone();
+    for source in shown.secrets.values_mut() {
+        if let SecretSource::Value(value) = source {
+            *value = Secret::new("");
+        }
+    }
+    shown
+}
+
+pub(crate) fn definition_of(connector: &v1::Connector) -> Result<Definition, String> {
+    let mut definition: Definition =
+        serde_json::from_str(&connector.definition).map_err(|error| {
+            format!("this version cannot read the definition of the connector: {error}")
+        })?;
+    for secret in &connector.secrets {
+        let value = SecretSource::Value(Secret::new(&*secret.value));
+        definition.secrets.insert(secret.name.clone(), value);
+    }
+    Ok(definition)
+}
+
+/// Sets all fields that follow from the definition.
+pub(crate) fn define(connector: &mut v1::Connector, definition: &Definition) -> Result<(), String> {
+    let json = serde_json::to_string(&without_secrets(definition));
+    let secrets = definition
+        .secrets
+        .iter()
+        .filter_map(|(name, source)| match source {
+            SecretSource::Value(value) => Some(v1::ConnectorSecret {
+                name: name.clone(),
+                value: value.expose().to_owned(),
+            }),
+            SecretSource::File(_) | SecretSource::Variable(_) => None,
+        });
+    let max_bytes = definition.max_bytes.unwrap_or(DEFAULT_MAX_BYTES);
+    *connector = v1::Connector {
+        name: definition.name.clone(),
+        definition: json.map_err(|error| error.to_string())?,
+        secrets: secrets.collect(),
+        named_stream: definition.stream.clone().unwrap_or_default(),
+        filters: match definition.stream {
+            Some(_) => Vec::new(),
+            None => definition.topics.clone(),
+        },
+        max_bytes,
+        refuses: definition.when_full == WhenFull::Refuse,
+        dead_letter_bytes: max_bytes.min(DEAD_LETTER_BYTES),
+        ..std::mem::take(connector)
+    };
+    Ok(())
+}
