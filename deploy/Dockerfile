@@ -43,6 +43,8 @@ WORKDIR /var/lib/raftmq
 # A named volume takes over owner and mode of this folder when it is first mounted.
 VOLUME /var/lib/raftmq
 ENV RAFTMQ_NODE_DATA_DIR=/var/lib/raftmq
+# The advice of the doctor then names the commands of Docker or Kubernetes.
+ENV RAFTMQ_PLATFORM=container
 # MQTT, HTTP, and the RPC between nodes.
 EXPOSE 1883 6060 5363
 # The program is process 1: it handles SIGTERM itself, disconnects its clients and hands over leadership.

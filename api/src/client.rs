@@ -114,8 +114,8 @@ impl Client {
     ///
     /// # Errors
     /// As [`new`](Self::new).
-    pub fn beside(url: &str, certificate: &Path) -> Result<Self, ClientError> {
-        Self::that_trusts(url, None, |host| Trust::exactly(host, certificate))
+    pub fn beside(url: &str, token: Option<&str>, certificate: &Path) -> Result<Self, ClientError> {
+        Self::that_trusts(url, token, |host| Trust::exactly(host, certificate))
     }
 
     fn that_trusts(

@@ -2,6 +2,8 @@
 
 use std::ffi::{OsStr, OsString};
 
+use raftmq_telemetry::platform;
+
 use super::load::{FILE_VARIABLE, Layers};
 use super::origin::{Origin, Problem};
 use super::settings::Setting;
@@ -35,8 +37,8 @@ pub(super) fn read(environment: &[(OsString, OsString)], layers: &mut Layers) {
         }
     }
     for (name, value) in exact {
-        let is_other =
-            name == FILE_VARIABLE || name == PASSWORD_VARIABLE || CTL_VARIABLES.contains(&&*name);
+        let is_other = [FILE_VARIABLE, PASSWORD_VARIABLE, platform::VARIABLE].contains(&&*name)
+            || CTL_VARIABLES.contains(&&*name);
         if !is_other && !is_service_link(&name, value) {
             read_variable(&name, value, layers);
         }

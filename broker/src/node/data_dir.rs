@@ -3,6 +3,7 @@
 
 use raftmq_engine::upgrade;
 use raftmq_plugins::COMMANDS_FILE;
+use raftmq_telemetry::platform::Platform;
 use rustix::fs::{Access, access};
 use std::{
     fmt,
@@ -55,6 +56,14 @@ impl Unusable {
         let (data_dir, path, error) = (self.data_dir.display(), self.path.display(), &self.error);
         let is_missing = !self.path.starts_with(&self.data_dir);
         match error.kind() {
+            // The machine has neither the user's name nor this path.
+            io::ErrorKind::PermissionDenied if Platform::of_this_process() != Platform::Machine => {
+                let uid = rustix::process::geteuid().as_raw();
+                format!(
+                    "the user with uid {uid} has no permission for {path}. As root on the machine that has the volume: \
+                     chown -R {uid} FOLDER_OF_THE_VOLUME"
+                )
+            }
             io::ErrorKind::PermissionDenied => {
                 let user = this_user();
                 let remedy = match is_missing {

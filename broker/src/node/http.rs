@@ -11,6 +11,7 @@ use raftmq_api::{Api, ApiConfig, ApiParts, Identity, PeerNode, Phase};
 use raftmq_config::{Compatibility, Config, HttpConfig};
 use raftmq_engine::Engine;
 use raftmq_plugins::PluginRegistry;
+use raftmq_telemetry::platform::Platform;
 use raftmq_tls::{Tls, TlsFiles};
 use std::{net::SocketAddr, path::Path, sync::Arc};
 use tokio::{
@@ -65,7 +66,12 @@ impl Http {
             address: reachable(address),
         };
         if face.is_open {
-            tracing::warn!(%address, "the HTTP API asks for no token, and everybody who reaches this address can publish, disconnect clients and change plugins: set http.bearer_token, or listen on 127.0.0.1");
+            let remedy = match Platform::of_this_process() {
+                Platform::Machine => "set http.bearer_token, or listen on 127.0.0.1",
+                Platform::Container => "set http.bearer_token",
+                Platform::Kubernetes => "set the chart's value http.generateToken=true",
+            };
+            tracing::warn!(%address, "the HTTP API asks for no token, and everybody who reaches this address can publish, disconnect clients and change plugins: {remedy}");
         }
         face
     }

@@ -8,4 +8,5 @@ pub mod counters;
 pub mod event;
 pub mod log_limit;
 pub mod machine;
+pub mod platform;
 pub mod token_bucket;

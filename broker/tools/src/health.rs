@@ -60,16 +60,26 @@ impl Question {
         }
     }
 
+    /// A client of the node, which trusts only the node's own certificate.
+    ///
+    /// # Errors
+    /// The certificate or the token cannot be used.
+    pub fn client(&self, token: Option<&str>) -> Result<Client, ClientError> {
+        match &self.certificate {
+            Some(certificate) => {
+                Client::beside(&format!("https://{}", self.address), token, certificate)
+            }
+            None => Client::new(&format!("http://{}", self.address), token, None),
+        }
+    }
+
     /// Runs the check once.
     ///
     /// # Errors
     /// [`NotReady`].
     pub async fn ask(&self) -> Result<(), NotReady> {
         // Read the file each time, because the node picks up a changed certificate within seconds.
-        let client = match &self.certificate {
-            Some(certificate) => Client::beside(&format!("https://{}", self.address), certificate),
-            None => Client::new(&format!("http://{}", self.address), None, None),
-        }?;
+        let client = self.client(None)?;
         let asking = client.get("/ready");
         let reply = tokio::time::timeout(ANSWER_WITHIN, asking).await;
         let reply = reply.map_err(|_| NotReady::Late)??;

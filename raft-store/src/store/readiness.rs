@@ -34,6 +34,11 @@ impl Store {
         Readiness::NotReady(self.why_not_up())
     }
 
+    /// Whether the cluster has removed this data directory for good.
+    pub fn is_removed(&self) -> bool {
+        self.inner.local.is_removed()
+    }
+
     pub(super) fn why_not_up(&self) -> String {
         let local = &self.inner.local;
         if local.is_leaving() {

@@ -14,9 +14,9 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
         let address: Option<SocketAddr> = answer.http_address.parse().ok();
         !answer.http_has_token && !address.is_some_and(|address| address.ip().is_loopback())
     });
+    // Without the node in the message, `raftmq ctl doctor` prints it once for all nodes.
     let finding = |address: &str, id: u64| {
-        let message =
-            format!("The HTTP API of node {id} asks for no token and listens on {address}.");
+        let message = format!("The HTTP API asks for no token and listens on {address}.");
         Finding::new(Severity::Warning, "http_without_token", message)
             .at(id)
             .shown_by("http_address", address)

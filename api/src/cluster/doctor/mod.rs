@@ -2,7 +2,7 @@
 //!
 //! Each rule is a pure function of the evidence, in a file of its own: it queries no node and reads no clock. One cause
 //! yields one finding, so a rule skips evidence that another rule explains. In an outage, for example, `quorum` reports
-//! all missing nodes and `nodes` reports none.
+//! all missing nodes and `nodes` reports none. `platform` then fits the remedies to containers and pods.
 
 mod access;
 mod backlog;
@@ -22,6 +22,7 @@ mod naming;
 mod nodes;
 mod non_member;
 mod peers;
+mod platform;
 mod plugin_notices;
 mod plugins;
 mod queues;
@@ -36,6 +37,7 @@ pub(crate) mod testing;
 
 use std::collections::BTreeMap;
 
+use raftmq_telemetry::platform::Platform;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -197,7 +199,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
         }
     };
     findings.sort_by_key(|finding| finding.severity);
-    findings
+    platform::fitted(findings, evidence, Platform::of_this_process())
 }
 
 #[cfg(test)]

@@ -112,7 +112,11 @@ impl ClusterLog {
     /// Samples the engine and logs the changes.
     pub fn follow(&mut self, engine: &Engine) {
         // Until the cluster is formed, `formation` logs the progress. A stopping node closes all links on purpose.
-        if engine.store.members().is_empty() || *engine.stopping.borrow() {
+        // The members refuse a removed node, which has logged its removal.
+        if engine.store.members().is_empty()
+            || *engine.stopping.borrow()
+            || engine.store.is_removed()
+        {
             return;
         }
         let now = Instant::now();
@@ -205,8 +209,14 @@ fn sight(engine: &Engine) -> Sight {
 
 fn write(engine: &Engine, line: Line, sight: &Sight) {
     let trouble_of = |node| {
-        let link = engine.links.find(node);
-        link.map_or_else(Default::default, |link| (link.address(), link.trouble()))
+        let address = engine.store.members().remove(&node).unwrap_or_default();
+        // A link has no trouble until its first attempt has ended.
+        let trouble = engine.links.find(node).map(|link| link.trouble());
+        let trouble = trouble.filter(|trouble| !trouble.is_empty());
+        (
+            address,
+            trouble.unwrap_or_else(|| "no answer yet".to_owned()),
+        )
     };
     match line {
         Line::Ready => tracing::info!("ready: this node serves clients"),

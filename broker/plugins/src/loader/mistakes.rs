@@ -50,6 +50,7 @@ impl Survey<'_> {
         }
         found.extend(self.no_rules());
         found.extend(self.unchecked_names());
+        found.extend(self.anonymous_by_rule());
         found.extend(self.no_retainer());
         found
     }
@@ -157,7 +158,12 @@ impl Survey<'_> {
         }
         let listeners = self.deployment.closed_listeners.iter().map(String::as_str);
         let open: Vec<_> = listeners
-            .filter(|name| self.admits_a_stranger(name))
+            .filter(|name| {
+                !matches!(
+                    self.on_stranger(name, Some("a stranger")),
+                    Decision::Deny(_)
+                )
+            })
             .collect();
         (!open.is_empty()).then(|| {
             let message = format!(
@@ -173,20 +179,38 @@ impl Survey<'_> {
         })
     }
 
-    /// Whether the rules for "connect" let in a client that none of them names.
-    fn admits_a_stranger(&self, listener: &str) -> bool {
+    /// Listeners that demand a user name, while a rule for "connect" admits every client without one.
+    fn anonymous_by_rule(&self) -> Option<PluginNotice> {
+        let listeners = self.deployment.closed_listeners.iter().map(String::as_str);
+        let open: Vec<_> = listeners
+            .filter(|name| matches!(self.on_stranger(name, None), Decision::Admit(_)))
+            .collect();
+        (!open.is_empty()).then(|| {
+            let message = format!(
+                "allow_anonymous is false, but a rule for \"connect\" comes first and admits clients without a user \
+                 name (listener {})",
+                open.join(", ")
+            );
+            let fix = "Remove that rule, or put [\"deny\", { anonymous = true }, \"connect\"] before it.";
+            critical(ACCESS_RULES, message, fix.to_owned())
+        })
+    }
+
+    /// The decision of the rules for "connect" on a client that none of them names.
+    fn on_stranger(&self, listener: &str, user_name: Option<&str>) -> Decision {
         let stranger = Principal {
             client_id: "a stranger",
-            user_name: Some("a stranger"),
+            user_name,
             password: None,
             // An address for documentation (RFC 5737).
             ip: Ipv4Addr::new(192, 0, 2, 1).into(),
             listener,
             protocol_version: None,
         };
-        self.extensions.access.as_ref().is_none_or(|access| {
-            let decision = access.decide(&stranger, LoginKind::Named, Logins::Absent);
-            !matches!(decision, Decision::Deny(_))
+        let kind = user_name.map_or(LoginKind::Anonymous, |_| LoginKind::Named);
+        let access = self.extensions.access.as_ref();
+        access.map_or(Decision::Pass, |access| {
+            access.decide(&stranger, kind, Logins::of(self.extensions))
         })
     }
 

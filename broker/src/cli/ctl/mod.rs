@@ -6,6 +6,7 @@ mod lists;
 mod log;
 mod messages;
 mod nodes;
+mod own_node;
 mod plugin;
 #[cfg(test)]
 mod tests;
@@ -39,7 +40,7 @@ const COMMON: &str = "Options of all 'raftmq ctl' commands";
     raftmq ctl --url http://node2:6060 nodes"
 )]
 pub(super) struct CtlArgs {
-    /// HTTP API of any node, or of several with commas between them; also RAFTMQ_URL [default: http://127.0.0.1:6060]
+    /// HTTP API of any node, or of several with commas between them; also RAFTMQ_URL [default: the node that the RAFTMQ_ variables describe, else http://127.0.0.1:6060]
     #[arg(long, value_name = "URL", global = true, help_heading = COMMON)]
     url: Option<String>,
     /// Token of the HTTP API (http.bearer_token, or from 'token add'). Better: RAFTMQ_TOKEN, which other users of the machine cannot see
@@ -207,6 +208,7 @@ impl CtlArgs {
         };
         let url = self.url.or_else(|| variable(URL_VARIABLE));
         let token = self.token.or_else(|| variable(TOKEN_VARIABLE));
+        let asks_own_node = url.is_none() && self.ca.is_none();
         let url = url.as_deref().unwrap_or(DEFAULT_URL);
         let wrong = |error: ClientError| Refusal::Usage(error.to_string());
         let client = |url: &str| {
@@ -221,8 +223,12 @@ impl CtlArgs {
             Client::new(url, token.as_deref(), authorities.as_deref())
         };
         let urls = url.trim().trim_end_matches(',').split(',').map(str::trim);
+        let clients: Result<Vec<_>, _> = match asks_own_node {
+            true => own_node::client(environment, token.as_deref()).map(|own| vec![own]),
+            false => urls.map(client).collect(),
+        };
         Ok(Plan {
-            clients: urls.map(client).collect::<Result<_, _>>().map_err(wrong)?,
+            clients: clients.map_err(wrong)?,
             format: match self.json {
                 true => Format::Json,
                 false => Format::Text,

@@ -36,6 +36,24 @@ fn the_url_comes_from_the_flag_then_the_variable_then_the_default() {
 }
 
 #[test]
+fn without_a_url_the_settings_of_the_own_node_count_also_beside_a_wrong_one() {
+    let environment = [
+        ("RAFTMQ_HTTP_ADDR", "[::]:7070"),
+        ("RAFTMQ_HTTP_BEARER_TOKEN", "t"),
+        ("RAFTMQ_MQTT_MAX_QOSS", "1"),
+    ];
+    for environment in [&environment[..2], &environment[..]] {
+        let own = plan("nodes", environment)
+            .expect("a plan")
+            .clients
+            .remove(0);
+        assert_eq!((own.url(), own.has_token()), ("http://[::1]:7070", true));
+        let other = plan("--url b nodes", environment).expect("a plan");
+        assert!(!other.clients[0].has_token());
+    }
+}
+
+#[test]
 fn a_node_ignores_the_variables_of_ctl() {
     let variables = [
         ("RAFTMQ_URL", "http://b:1"),

@@ -6,6 +6,7 @@ use super::{
     request::{Server, Verb, json},
 };
 use raftmq_api::{NOT_ASKED, NOT_JOINED};
+use raftmq_telemetry::platform::Platform;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -74,9 +75,11 @@ fn told(cluster: &Value) -> Option<String> {
     let is_down = |error: &str| !error.contains(NOT_JOINED);
     let silent = rows.filter(|row| row["error"].as_str().is_some_and(is_down));
     let silent: Vec<_> = silent.filter_map(|row| row["node_id"].as_u64()).collect();
-    let remedy = match silent.is_empty() {
-        true => String::new(),
-        false => format!(" Start {}: systemctl start raftmq.", nodes(&silent)),
+    let remedy = match Platform::of_this_process() {
+        _ if silent.is_empty() => String::new(),
+        Platform::Machine => format!(" Start {}: systemctl start raftmq.", nodes(&silent)),
+        Platform::Container => format!(" Start {}.", nodes(&silent)),
+        Platform::Kubernetes => format!(" Look for {}: kubectl get pods.", nodes(&silent)),
     };
     Some(format!("{text}{remedy} {MORE}"))
 }

@@ -42,6 +42,14 @@ const CASES: &[Case] = &[
         &[],
         "(listener web)",
     ),
+    (
+        CLOSED,
+        &[(
+            ACL,
+            "rules = [['deny', { anonymous = false }, 'connect'], ['allow', 'all', 'connect']]",
+        )],
+        "admits clients without a user name (listener mqtt)",
+    ),
     ("", &[(ACL, "")], "rmqtt-acl.toml has no rules"),
     (
         "",
