@@ -13,6 +13,8 @@ const RECORD_SHARE: u32 = 6;
 
 /// The interval at which a node that has to wait asks again.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
+/// The code of the short wait that precedes every stop, and needs no warning.
+const GATHERING: &str = "gathering";
 
 impl Node {
     /// Goes on serving until the cluster can spare this node, for at most `limit`.
@@ -20,7 +22,7 @@ impl Node {
         let waiting = async {
             let mut logged = String::new();
             while let Some(reason) = self.obstacle_to_stop().await {
-                if reason != logged {
+                if reason != logged && reason != GATHERING {
                     tracing::warn!(
                         reason,
                         ?limit,
@@ -46,6 +48,7 @@ impl Node {
         // Without a leader there is no service to protect, and the stop may be part of the repair.
         let is_member = store.members().contains_key(&self.engine.node_id.into());
         match is_member.then(|| store.ask_to_stop())?.await {
+            Err(MembershipError::Refused { code, .. }) if code == GATHERING => Some(code),
             Err(MembershipError::Refused { reason, .. }) => Some(reason),
             Ok(()) | Err(MembershipError::Unavailable(_)) => None,
         }

@@ -121,8 +121,7 @@ pub(crate) struct Members {
     pub(crate) stream_copy: Arc<StreamCopy>,
     /// One change at a time.
     pub(crate) changing: tokio::sync::Mutex<()>,
-    /// The last node that was allowed to stop, with its life.
-    pub(crate) stopping: parking_lot::Mutex<Option<(u64, u64)>>,
+    pub(crate) stops: parking_lot::Mutex<spare::Stops>,
 }
 
 fn refused(code: &str, reason: impl Into<String>) -> MembershipError {

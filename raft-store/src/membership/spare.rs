@@ -1,23 +1,90 @@
 //! Decides whether the cluster can spare a node that is asked to stop.
 //!
 //! Two nodes that get their signals together would each see a majority without itself. So the leader decides, and lets one
-//! node stop at a time.
+//! node stop at a time. If all voters ask together, the whole cluster is meant to stop, and none waits.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::{Members, MembershipChange, MembershipError, refused, voters};
-use crate::liveness::live_nodes::Life;
+use crate::clock::Moment;
+use crate::raft::types::Membership;
 
 /// Fewer voters cannot spare any, so waiting would not help.
 const VOTERS_MIN: usize = 3;
+/// Signals for the whole cluster arrive within this time, so no node stops earlier.
+const GATHERING: Duration = Duration::from_secs(2);
+/// A waiting node asks several times a second. One that has been silent for this long no longer waits.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The leader's knowledge of stopping nodes.
+#[derive(Default)]
+pub(crate) struct Stops {
+    /// The last node that was allowed to stop alone, with its life.
+    allowed: Option<(u64, u64)>,
+    requests: BTreeMap<u64, Request>,
+}
+
+struct Request {
+    first: Moment,
+    last: Moment,
+    is_granted: bool,
+}
 
 impl Members {
     pub(super) fn spare(&self, node_id: u64) -> Result<MembershipChange, MembershipError> {
-        let (membership, lives) = (self.membership(), self.lives.get());
-        let mut stopping = self.stopping.lock();
-        let is_under_way = |(other, incarnation): &(u64, u64)| {
-            let is_same = |life: &Life| life.is_up && life.incarnation == *incarnation;
-            *other != node_id && lives.get(other).is_some_and(is_same)
+        let (membership, now) = (self.membership(), Moment::now());
+        let voters = voters(&membership);
+        let mut stops = self.stops.lock();
+        stops
+            .requests
+            .retain(|_, request| now.since(request.last) < SILENCE_MAX);
+        let first = stops
+            .requests
+            .get(&node_id)
+            .map_or(now, |request| request.first);
+        let others = voters.iter().filter_map(|id| membership.get_node(id));
+        let others = others.filter(|member| member.node_id != node_id);
+        let others: Option<Vec<&Request>> = others
+            .map(|member| stops.requests.get(&member.node_id))
+            .collect();
+        let verdict = match others {
+            // The leader goes last, because its successor would not know of these requests.
+            Some(others)
+                if node_id != self.local.node_id || others.iter().all(|it| it.is_granted) =>
+            {
+                Ok(())
+            }
+            None if now.since(first) >= GATHERING => {
+                self.spare_one(node_id, &membership, &mut stops.allowed)
+            }
+            _ => Err(refused(
+                "gathering",
+                "other nodes may be about to stop, too",
+            )),
         };
-        if let Some((other, _)) = stopping.filter(is_under_way) {
+        let request = Request {
+            first,
+            last: now,
+            is_granted: verdict.is_ok(),
+        };
+        stops.requests.insert(node_id, request);
+        verdict.map(|()| self.change("stops", &membership, &voters, None))
+    }
+
+    fn spare_one(
+        &self,
+        node_id: u64,
+        membership: &Membership,
+        allowed: &mut Option<(u64, u64)>,
+    ) -> Result<(), MembershipError> {
+        let lives = self.lives.get();
+        if let Some((other, incarnation)) = *allowed
+            && other != node_id
+            && lives
+                .get(&other)
+                .is_some_and(|life| life.is_up && life.incarnation == incarnation)
+        {
             return Err(refused(
                 "change_refused",
                 format!("node {other} is stopping"),
@@ -37,7 +104,7 @@ impl Members {
                 return Err(refused("no_quorum", reason));
             }
         }
-        *stopping = lives.get(&node_id).map(|life| (node_id, life.incarnation));
-        Ok(self.change("stops", &membership, &voters(&membership), None))
+        *allowed = lives.get(&node_id).map(|life| (node_id, life.incarnation));
+        Ok(())
     }
 }

@@ -253,7 +253,7 @@ impl Parts {
             queues: self.queues.group.clone(),
             stream_copy: Arc::clone(&self.queues.copy),
             changing: tokio::sync::Mutex::default(),
-            stopping: parking_lot::Mutex::default(),
+            stops: parking_lot::Mutex::default(),
         })
     }
 

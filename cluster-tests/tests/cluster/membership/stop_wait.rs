@@ -62,3 +62,17 @@ async fn a_second_signal_or_the_limit_ends_the_wait() {
         assert_eq!(exit.log.contains("stop_wait has passed"), wait == "3s");
     }
 }
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_signal_for_all_nodes_stops_all() {
+        let mut cluster = start("10m").await;
+        cluster.nodes().iter().for_each(|node| node.sigterm());
+        for id in cluster.ids() {
+            let exit = cluster.node_mut(id).wait_exit(START).await;
+            assert_eq!(exit.code, Some(0), "{}", exit.log);
+        }
+    }
+}
