@@ -22,6 +22,7 @@ mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
 nats-server    apt     nats-server
 openssl        apt     openssl
+postgres       apt     postgresql
 promtool       apt     prometheus
 python3-venv   apt     python3 python3-venv
 readelf        apt     binutils
@@ -67,6 +68,8 @@ has() { # <tool>
         eslint) command -v node && [ -e "$eslint_program" ] ;;
         # A program that was linked with a newer C library does not start in the containers, which have Debian 12.
         glibc-2.36) printf '%s\nglibc 2.36\n' "$(getconf GNU_LIBC_VERSION)" | sort -V -C ;;
+        # Debian keeps the server out of the PATH.
+        postgres) compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb ;;
         python3-venv) python3 -c 'import ensurepip, venv' ;;
         tsc) command -v node && [ -e "$tsc_program" ] ;;
         *) command -v "$1" ;;

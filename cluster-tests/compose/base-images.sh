@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Provides the base images that deploy/Dockerfile and deploy/docker-compose.yml name.
+# Provides the base images that deploy/Dockerfile and the compose files in deploy/ name.
 #
 # The script keeps an existing image, and pulls a missing one. If no registry is reachable, it builds the image from
 # Debian packages (debootstrap, apt) and, for the compiler, from this machine's Rust toolchain. So a test without a
@@ -30,7 +30,7 @@ fail() {
 # Reads a program's image name from the files in deploy/, so that the name is defined only there.
 image_of() { # <program>
     sed -nE "s/^(FROM|ARG [A-Z_]+=| *image:) *($1:[^ ]+).*/\2/p" \
-        "$deploy/Dockerfile" "$deploy/docker-compose.yml" | head -n 1
+        "$deploy/Dockerfile" "$deploy/docker-compose.yml" "$deploy/postgresql/docker-compose.yml" | head -n 1
 }
 
 exists() { docker image inspect "$1" >/dev/null 2>&1; }
@@ -123,6 +123,25 @@ make_haproxy() { # <image>
         'CMD ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
 }
 
+# The first start creates a user and a database from the same variables as in the official image.
+make_postgres() { # <image>
+    copy_root postgres
+    install_packages postgres postgresql-15
+    rm -rf "$root/postgres/var/lib/postgresql/15"
+    chroot "$root/postgres" install -d -o postgres -g postgres -m 700 /var/lib/postgresql/data
+    install -m 755 /dev/stdin "$root/postgres/usr/local/bin/start" <<'END'
+#!/bin/bash -e
+if [ ! -e "$PGDATA/PG_VERSION" ]; then
+    initdb --encoding UTF8 --username "$POSTGRES_USER" --pwfile <(printf '%s\n' "$POSTGRES_PASSWORD")
+    echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
+    postgres --single postgres <<<"CREATE DATABASE $POSTGRES_DB"
+fi
+exec postgres -c 'listen_addresses=*'
+END
+    import postgres "$1" 'USER postgres' 'CMD ["start"]' 'ENV PGDATA=/var/lib/postgresql/data' \
+        'ENV PATH=/usr/lib/postgresql/15/bin:/usr/local/bin:/usr/bin:/bin'
+}
+
 provide() { # <program>
     local program=$1 image started=$SECONDS
     image=$(image_of "$program")
@@ -146,5 +165,5 @@ remove() { # <program>
 docker version >/dev/null 2>&1 || fail "the docker daemon does not answer"
 action=provide
 if [ "${1:-}" = --remove ]; then action=remove; shift; fi
-if [ "$#" = 0 ]; then set -- debian rust haproxy; fi
+if [ "$#" = 0 ]; then set -- debian rust haproxy postgres; fi
 for program; do "$action" "$program"; done

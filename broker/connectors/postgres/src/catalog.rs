@@ -17,6 +17,11 @@ const TABLE: &str = "
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.oid = coalesce(to_regclass($1), to_regclass($2))";
 
+/// Changes with the name or the type of any column.
+const SHAPE: &str = "
+    SELECT coalesce(string_agg(attname || ':' || atttypid, ',' ORDER BY attnum), '')
+    FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0";
+
 /// Follows each domain to its base type.
 const COLUMNS: &str = "
     WITH RECURSIVE columns AS (
@@ -41,6 +46,7 @@ pub(crate) struct Table {
     pub is_unlogged: bool,
     pub has_unique_key: bool,
     pub columns: Vec<Column>,
+    shape: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,12 +77,16 @@ impl Table {
             return Ok(None);
         };
         let oid: u32 = row.try_get(0)?;
+        let name = TableName {
+            schema: Some(row.try_get(1)?),
+            name: row.try_get(2)?,
+        };
+        // Before the columns, so that a change in between is noticed later.
+        let shape = shape_of(client, &name).await?;
         let columns = client.query_typed(COLUMNS, &[(&oid, Type::OID)]).await?;
         Ok(Some(Self {
-            name: TableName {
-                schema: Some(row.try_get(1)?),
-                name: row.try_get(2)?,
-            },
+            name,
+            shape,
             takes_copy: row.try_get(3)?,
             may_fill_columns: row.try_get(4)?,
             is_unlogged: row.try_get(5)?,
@@ -85,11 +95,31 @@ impl Table {
         }))
     }
 
+    /// Fails if a column has changed. A new type may accept the old one's bytes, and read another value from them.
+    pub async fn check_unchanged(&self, client: &Client) -> Result<(), Failure> {
+        let name = &self.name;
+        match shape_of(client, name).await {
+            Ok(shape) if shape == self.shape => Ok(()),
+            Ok(_) => Err(Failure::Unavailable(format!(
+                "the columns of {name} have changed"
+            ))),
+            Err(error) => Err(cannot(&format!("look up the table {name}"), &error)),
+        }
+    }
+
     /// Finds the name as it is written, or else in lower case.
     pub fn column(&self, name: &str) -> Option<&Column> {
         let named = |name: &str| self.columns.iter().find(|column| column.name == name);
         named(name).or_else(|| named(&name.to_ascii_lowercase()))
     }
+}
+
+async fn shape_of(client: &Client, name: &TableName) -> Result<String, Error> {
+    let name = name.to_string();
+    client
+        .query_typed_one(SHAPE, &[(&name, Type::TEXT)])
+        .await?
+        .try_get(0)
 }
 
 impl Column {

@@ -88,6 +88,10 @@ impl TableSink {
             )
             .await?;
         }
+        if !batch.messages.is_empty() {
+            // The rows have locked the table, so the answer holds until the commit.
+            self.plan.table.check_unchanged(client).await?;
+        }
         // Deferred constraints fail here.
         client
             .batch_execute("COMMIT")

@@ -1,0 +1,66 @@
+#!/usr/bin/env bash
+# Runs the commands of deploy/postgresql/README.md, and checks the rows. Containers and volumes are always removed.
+#
+# Environment: RAFTMQ_BIN (the program for the image).
+set -euo pipefail
+
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+readonly here
+. "$here/../prepare.sh"
+need docker docker-compose
+if docker compose version >/dev/null 2>&1; then tool=(docker compose); else tool=(docker-compose); fi
+readonly tool
+# The port 0 is any free one.
+export COMPOSE_PROJECT_NAME=raftmq-postgresql-$$ RAFTMQ_IMAGE=raftmq:postgresql-test MQTT_PORT=0 HTTP_PORT=0
+
+# Takes the place of `docker compose` in the commands. The image is there already, and version 1.29 cannot wait.
+compose() {
+    case "$1" in
+        up) "${tool[@]}" up -d --no-build && soon all_are_healthy ;;
+        exec) "${tool[@]}" exec -T "${@:2}" </dev/null ;;
+        *) "${tool[@]}" "$@" ;;
+    esac
+}
+
+soon() { # <command>...
+    local deadline=$((SECONDS + 120))
+    until "$@"; do
+        if [ "$SECONDS" -ge "$deadline" ]; then
+            printf 'FAILED  %s\n' "$*"
+            return 1
+        fi
+        sleep 1
+    done
+}
+
+all_are_healthy() {
+    [ "$(compose ps -q | xargs docker inspect -f '{{.State.Health.Status}}' | grep -cx healthy)" = 4 ]
+}
+
+has_readings() { # <values>
+    local sql="SELECT string_agg(json->>'celsius', ' ' ORDER BY sequence) FROM readings"
+    [ "$(compose exec db psql -U raftmq plant -Atc "$sql" 2>&1)" = "$1" ]
+}
+
+finish() {
+    local status=$?
+    [ "$status" = 0 ] || compose logs --tail 30
+    compose down --volumes -t 1 >/dev/null 2>&1
+    exit "$status"
+}
+
+"$here/base-images.sh" debian postgres
+"$here/image.sh" "$(program)" "$RAFTMQ_IMAGE" >/dev/null
+cd "$source_tree/deploy/postgresql"
+trap finish EXIT
+trap 'exit 130' INT TERM
+mapfile -t commands < <(sed -n 's/^    \$ docker //p' README.md)
+for command in "${commands[@]}"; do
+    printf '$ docker %s\n' "$command"
+    case "$command" in
+        *psql*) soon has_readings 21.5 ;;
+    esac
+    eval "$command"
+done
+soon has_readings '21.5 22.0'
+printf 'the example with PostgreSQL: passed (%d s)\n' "$SECONDS"
