@@ -27,19 +27,21 @@ enum Outage {
     LeaderDiesWhileFollowerLags,
     FollowerIsReplaced,
     NodeDiesWhileClientsArrive,
+    NodeIsDeclaredDownWhileClientsArrive,
     PublishersOvertakeTheirMessages,
     LinkBreaks,
     OnlyMajorityRestarts,
 }
 
 #[rustfmt::skip]
-const OUTAGES: [Outage; 17] = {
+const OUTAGES: [Outage; 18] = {
     use Outage::*;
     [
         LeaderDies, LeaderHangs, LeaderIsIsolated, LeaderIsDeaf, LeaderDiskHangs, LeaderDiesWhileItIsRemoved,
         LeaderRestartsBesideEmptyNode, LeaderGoesBackInTime, LeaderHasDamagedFiles, LeaderHasDamagedSnapshots,
         LeaderDiesInRemovalOfFollower, LeaderDiesWhileFollowerLags, FollowerIsReplaced, LinkBreaks,
         NodeDiesWhileClientsArrive, OnlyMajorityRestarts, PublishersOvertakeTheirMessages,
+        NodeIsDeclaredDownWhileClientsArrive,
     ]
 };
 
@@ -145,6 +147,7 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
             run.pass(delay_ms)?;
             run.cluster.end(victim, Ending::Kill, FOR_GOOD_MS);
         }
+        Outage::NodeIsDeclaredDownWhileClientsArrive => outlive_claims(run, leader, follower)?,
         Outage::PublishersOvertakeTheirMessages => overtake_messages(run, leader, follower)?,
         Outage::LinkBreaks => {
             let other = ids
@@ -284,6 +287,30 @@ fn overtake_messages(run: &mut Run, leader: usize, follower: usize) -> Result<()
         run.pass(1200)?;
         run.cluster.network.set_obstacles(Vec::new());
         run.pass(500)?;
+    }
+    Ok(())
+}
+
+/// The follower has claimed sessions in the table, and is declared down before it has claimed their queues.
+fn outlive_claims(run: &mut Run, leader: usize, follower: usize) -> Result<(), Stuck> {
+    for _ in 0..4 {
+        let slow = Obstacle::Delay(leader, follower, 20);
+        run.cluster.network.set_obstacles(vec![slow]);
+        run.fleet
+            .move_to(follower, Role::keeps_session, &mut run.cluster.history);
+        let delay_ms = run.cluster.dice.random_range(20..140);
+        run.pass(delay_ms)?;
+        // It still hears the leader, and so learns of its own end.
+        run.cluster
+            .network
+            .set_obstacles(vec![Obstacle::Firewall(follower, leader)]);
+        run.pass(2000)?;
+        run.cluster.network.set_obstacles(Vec::new());
+        run.pass(1000)?;
+        run.fleet
+            .move_to(leader, Role::keeps_session, &mut run.cluster.history);
+        run.fleet.stir();
+        run.pass(700)?;
     }
     Ok(())
 }

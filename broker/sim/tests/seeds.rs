@@ -26,11 +26,11 @@ fn a_seed_repeats_its_run() {
 
 #[test]
 fn the_guarantees_hold() {
-    // The ordinary run has each of the 17 outages six times.
+    // The ordinary run has each of the 18 outages six times.
     let seeds = if std::env::var_os("RAFTMQ_LONG").is_some() {
         "0..1000"
     } else {
-        "0..102"
+        "0..108"
     };
     simulated(&[seeds]);
 }
