@@ -11,7 +11,7 @@ import { time } from "./time.js";
 const COLUMNS = [
   { title: "No.", kind: "number", phone: "hidden", only: "wide", cell: (row) => String(row.number) },
   { title: "Time", kind: "fixed", phone: "bare", cell: (row) => time(row.at_ms) },
-  { title: "Change", phone: "lead", cell: (row) => named(row.action) },
+  { title: "Change", phone: "lead", isProse: true, cell: (row) => named(row.action) },
   { title: "By", cell: (row) => named(row.by || "–") },
   { title: "From", kind: "fixed", cell: (row) => row.from || "–" },
 ];

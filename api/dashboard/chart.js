@@ -12,13 +12,16 @@ import { time, timeOfDay } from "./time.js";
  * @typedef {object} Drawn
  * @property {Sample[]} samples The oldest first.
  * @property {string[]} lines `sum`, or the number of a node.
- * @property {number} nodes The size of the cluster. The background marks samples with fewer nodes.
+ * @property {number} nodes The size of the cluster. The background marks samples with fewer nodes. 0: the values are not of nodes.
  * @property {number} spanMs The time from the left edge to the right.
+ * @property {number} [endMs] The time at the right edge; now, if it is left out.
  * @property {number} gapMs Between samples that are further apart there is no line.
  */
 
 const HEIGHT = 168;
 const EDGE = { left: 48, right: 8, top: 10, bottom: 22 };
+/** The width of a character on an axis, in pixels. */
+const DIGIT_WIDTH = 7;
 const DAY_MS = 86_400_000;
 
 /** @param {string} line */
@@ -38,12 +41,13 @@ export function swatch(line) {
   return s("svg", { class: "swatch", viewBox: "0 0 28 8", "aria-hidden": "true" }, s("line", { class: `line ${lineClass(line)}`, x1: 1, x2: 27, y1: 4, y2: 4 }));
 }
 
-/** @typedef {{ top: number, start: number, x: (at: number) => number, y: (value: number) => number }} Scale */
+/** @typedef {{ bottom: number, top: number, left: number, start: number, x: (at: number) => number, y: (value: number) => number }} Scale */
 
 export class Chart {
   /** @param {import("./samples.js").Series} series */
   constructor(series) {
     this.series = series;
+    this.format = series.format ?? short;
     /** @type {Drawn} */
     this.drawn = { samples: [], lines: [], nodes: 0, spanMs: 60_000, gapMs: 0 };
     /** @type {number | null} The time of the sample under the cursor: it stays there when the drawing moves on. */
@@ -68,7 +72,7 @@ export class Chart {
    */
   update(drawn, now) {
     this.drawn = { ...drawn, samples: [...drawn.samples] };
-    this.now.textContent = `${short(now[this.series.key])}${this.series.unit}`;
+    this.now.textContent = `${this.format(now[this.series.key])}${this.series.unit}`;
     this.draw();
   }
 
@@ -79,8 +83,9 @@ export class Chart {
   draw() {
     const width = Math.max(this.plot.clientWidth, 160);
     const scale = this.scale(width);
+    // The sum is on top. A dashed line over an equal one would mix their colours.
     show(this.plot, s("svg", { width, height: HEIGHT, viewBox: `0 0 ${width} ${HEIGHT}`, "aria-hidden": "true" },
-      this.lacking(scale), this.grid(scale, width), this.drawn.lines.map((line) => this.path(line, scale)), this.crosshair(scale)));
+      this.lacking(scale), this.grid(scale, width), [...this.drawn.lines].reverse().map((line) => this.path(line, scale)), this.crosshair(scale)));
     this.describe(scale, width);
   }
 
@@ -97,16 +102,19 @@ export class Chart {
    * @returns {Scale}
    */
   scale(width) {
-    const { samples, lines, spanMs } = this.drawn;
+    const { samples, lines, spanMs, endMs = Date.now() } = this.drawn;
     const values = samples.flatMap((sample) => lines.map((line) => this.valueOf(sample, line) ?? 0));
-    const top = roundUp(Math.max(0, ...values));
-    const start = Date.now() - spanMs;
-    const [spanX, spanY] = [width - EDGE.left - EDGE.right, HEIGHT - EDGE.top - EDGE.bottom];
+    const [bottom, top] = this.series.isFitted && values.length ? around(Math.min(...values), Math.max(...values)) : [0, roundUp(Math.max(0, ...values))];
+    const left = Math.max(EDGE.left, ...[bottom, (bottom + top) / 2, top].map((value) => 8 + DIGIT_WIDTH * this.format(value).length));
+    const start = endMs - spanMs;
+    const [spanX, spanY] = [width - left - EDGE.right, HEIGHT - EDGE.top - EDGE.bottom];
     return {
+      bottom,
       top,
+      left,
       start,
-      x: (at) => EDGE.left + Math.min(1, Math.max(0, (at - start) / spanMs)) * spanX,
-      y: (value) => EDGE.top + (1 - value / top) * spanY,
+      x: (at) => left + Math.min(1, Math.max(0, (at - start) / spanMs)) * spanX,
+      y: (value) => EDGE.top + (1 - (value - bottom) / (top - bottom)) * spanY,
     };
   }
 
@@ -128,14 +136,16 @@ export class Chart {
    * @param {Scale} scale
    * @param {number} width
    */
-  grid({ top, start, y }, width) {
+  grid({ bottom, top, left, start, x, y }, width) {
     const right = width - EDGE.right;
     const level = (/** @type {number} */ value) => [
-      s("line", { class: "grid", x1: EDGE.left, x2: right, y1: y(value), y2: y(value) }),
-      s("text", { x: EDGE.left - 6, y: y(value) + 4, "text-anchor": "end" }, short(value)),
+      s("line", { class: "grid", x1: left, x2: right, y1: y(value), y2: y(value) }),
+      s("text", { x: left - 6, y: y(value) + 4, "text-anchor": "end" }, this.format(value)),
     ];
-    return s("g", { class: "axis" }, [0, top / 2, top].map(level),
-      s("text", { x: EDGE.left, y: HEIGHT - 5 }, this.moment(start)),
+    const parts = Math.max(1, Math.floor((right - left) / (DIGIT_WIDTH * 1.7 * this.moment(start).length)));
+    const moments = Array.from({ length: parts }, (_, part) => start + this.drawn.spanMs * part / parts);
+    return s("g", { class: "axis" }, [bottom, (bottom + top) / 2, top].map(level),
+      moments.map((at, index) => s("text", { x: x(at), y: HEIGHT - 5, "text-anchor": index ? "middle" : "start" }, this.moment(at))),
       s("text", { x: right, y: HEIGHT - 5, "text-anchor": "end" }, "now"));
   }
 
@@ -217,7 +227,7 @@ export class Chart {
     if (!sample) return;
     const told = Object.keys(sample.nodes).length;
     show(this.tip, h("div", { class: "when" }, this.moment(sample.at)),
-      lines.map((line) => h("div", { class: "row" }, swatch(line), h("span", {}, lineTitle(line)), h("b", {}, this.text(sample, line)))),
+      lines.map((line) => h("div", { class: "row" }, swatch(line), h("span", {}, this.titleOf(line)), h("b", {}, this.text(sample, line)))),
       told < nodes ? h("div", { class: "when" }, `${told} of ${nodes} nodes`) : null);
     const isRight = x(sample.at) > width / 2;
     this.tip.style.left = isRight ? "auto" : `${x(sample.at) + 10}px`;
@@ -230,7 +240,12 @@ export class Chart {
    */
   text(sample, line) {
     const value = this.valueOf(sample, line);
-    return value === null ? "no value" : `${short(value)}${this.series.unit}`;
+    return value === null ? "no value" : `${this.format(value)}${this.series.unit}`;
+  }
+
+  /** @param {string} line */
+  titleOf(line) {
+    return this.drawn.nodes ? lineTitle(line) : this.series.title;
   }
 
   /** @param {number} at */
@@ -240,7 +255,7 @@ export class Chart {
 
   /** @param {Sample} sample */
   words(sample) {
-    return `${this.moment(sample.at)}: ${this.drawn.lines.map((line) => `${lineTitle(line)} ${this.text(sample, line)}`).join(", ")}`;
+    return `${this.moment(sample.at)}: ${this.drawn.lines.map((line) => `${this.titleOf(line)} ${this.text(sample, line)}`).join(", ")}`;
   }
 }
 
@@ -252,4 +267,15 @@ function roundUp(value) {
   if (value <= 0) return 1;
   const power = 10 ** Math.floor(Math.log10(value));
   return [1, 2, 5, 10].map((step) => step * power).find((step) => step >= value) ?? value;
+}
+
+/**
+ * Round bounds of an axis that holds these values.
+ * @param {number} least
+ * @param {number} most
+ */
+function around(least, most) {
+  const step = roundUp((most - least || Math.abs(most)) / 4);
+  const [bottom, top] = [Math.floor(least / step) * step, Math.ceil(most / step) * step];
+  return bottom < top ? [bottom, top] : [bottom - step, top + step];
 }

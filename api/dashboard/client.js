@@ -1,12 +1,17 @@
 // @ts-check
-// The details of one client, and the dialog that ends its session.
+// The page of one client: its state, losses, subscriptions and queue, and the dialog that ends its session.
 
-import { adminButton, badge, facts, failure, h, missing, notice, show } from "./dom.js";
+import { adminButton, badge, facts, failure, h, heading, missing, notice, show, update } from "./dom.js";
 import { ask, query } from "./api.js";
 import { askToBan } from "./bans.js";
-import { confirm, dialog } from "./dialog.js";
-import { count, plural } from "./format.js";
-import { showQueue } from "./queue.js";
+import { confirm } from "./dialog.js";
+import { examine } from "./findings.js";
+import { count, plural, shortened } from "./format.js";
+import { byCursor, List } from "./list.js";
+import { causeOf, LOST } from "./losses.js";
+import { askToEmpty, queueList } from "./queue.js";
+import { askToSubscribe } from "./subscribe.js";
+import { subscriptionTable } from "./subscriptions.js";
 import { span, time } from "./time.js";
 
 /** @typedef {import("./dom.js").Child} Child */
@@ -15,6 +20,8 @@ import { span, time } from "./time.js";
 const VERSIONS = { 3: "3.1", 4: "3.1.1", 5: "5.0" };
 /** The expiry of a session that never ends by itself. */
 const FOR_EVER = 0xffff_ffff;
+/** The pause between two requests for the client's state. */
+const REFRESH_MS = 3_000;
 
 /** @param {any} row */
 export const versionOf = (row) => VERSIONS[row.proto_ver] ?? String(row.proto_ver);
@@ -29,28 +36,135 @@ export const userOf = (row) => (row.username === "undefined" ? "–" : row.usern
 export const unknownAt = (row) => `unknown (node ${row.node_id} does not answer)`;
 
 /**
- * Shows a client.
+ * @param {Element} view
  * @param {string} id
- * @param {(text: string) => void} done Receives the result of an action, which makes the list stale.
  */
-export async function showClient(id, done) {
-  const content = h("div", { "aria-busy": "true" }, "Asking its node…");
-  const to = (/** @type {string} */ title, /** @type {string} */ href) => h("a", { class: "button", href, onclick: () => box.close() }, title);
-  const places = [to("Subscriptions", `#/subscriptions${query({ clientid: id })}`), to("Live events", `#/events${query({ clientid: id })}`)];
-  const change = h("span", { class: "actions" });
-  const box = dialog(id, content, { actions: [...places, change] });
-  try {
-    const { body, unreachable } = await ask(`/client${query({ clientid: id })}`);
-    const close = (/** @type {() => void} */ next) => () => { box.close(); next(); };
-    show(change,
-      adminButton("Queue…", close(() => showQueue(id, done)), { "data-action": "queue" }),
-      adminButton("Ban…", close(() => askToBan({ as: "clientid", who: id }, done)), { class: "danger" }),
-      adminButton(body.connected ? "Disconnect…" : "End session…", close(() => askToEnd(body, done)), { class: "danger", "data-action": "kick" }));
-    show(content, missing(unreachable, "The state of this client is unknown."), facts(factsOf(body)));
-  } catch (error) {
-    show(content, failure(error));
+export function openClient(view, id) {
+  const page = new ClientPage(view, id);
+  return () => page.close();
+}
+
+class ClientPage {
+  /**
+   * @param {Element} view
+   * @param {string} id
+   */
+  constructor(view, id) {
+    this.id = id;
+    /** @type {any} The last answer of `/client`; `null` if there is none. */
+    this.row = null;
+    /** @type {import("./findings.js").Finding[] | null} The doctor's findings about its losses; `null`: not asked yet. */
+    this.findings = null;
+    this.said = h("div", {});
+    this.actions = h("div", { class: "heading-actions" });
+    this.lists = h("div", { hidden: true });
+    this.state = h("section", { "aria-label": "State", "aria-busy": "true" }, "Asking its node…");
+    this.subscriptions = new List({
+      label: "Subscriptions",
+      read: byCursor("/subscriptions"),
+      draw: ({ rows }, remark) => subscriptionTable(rows, remark, this.subscriptions, "one"),
+      empty: () => h("p", {}, "The client subscribes to nothing."),
+    });
+    this.queue = queueList(id);
+    this.queuePlace = h("div", {});
+    const subscribe = adminButton("Subscribe…", () => askToSubscribe(id, (text) => this.subscriptions.say(0, text)), { "data-action": "subscribe" });
+    this.purge = adminButton("Empty the queue…", () => askToEmpty(id, (text) => this.say(text)), { class: "danger", "data-action": "purge" });
+    const head = (/** @type {string} */ title, /** @type {Child} */ action) => h("div", { class: "section-head" }, h("h2", {}, title), action);
+    show(this.lists, head("Subscriptions", subscribe), this.subscriptions.element, head("Queue", this.purge), this.queuePlace);
+    const links = [h("a", { href: `#/events${query({ clientid: id })}` }, "Its live events"), " · ", h("a", { href: "#/clients" }, "All clients")];
+    show(view, heading(shortened(id), links, this.actions), this.said, this.state, this.lists);
+    this.timer = 0;
+    this.isClosed = false;
+    this.refreshing = this.refresh();
   }
-  content.removeAttribute("aria-busy");
+
+  close() {
+    this.isClosed = true;
+    clearTimeout(this.timer);
+  }
+
+  async refresh() {
+    clearTimeout(this.timer);
+    // A dialog is about to change the client.
+    if (!document.querySelector("dialog[open]") && !(document.hidden && this.row)) {
+      await ask(`/client${query({ clientid: this.id })}`).then((answer) => this.draw(answer), (error) => this.drawWithout(error));
+    }
+    clearTimeout(this.timer);
+    if (!this.isClosed) this.timer = setTimeout(() => { this.refreshing = this.refresh(); }, REFRESH_MS);
+  }
+
+  /** @param {import("./api.js").Answer} answer */
+  async draw({ body: row, unreachable }) {
+    const before = this.row;
+    this.row = row;
+    const end = async () => {
+      await this.refreshing;
+      if (this.row) askToEnd(this.row, (text) => this.ended(text));
+    };
+    update(this.actions,
+      adminButton("Ban…", () => askToBan({ as: "clientid", who: this.id }, (text) => this.say(text)), { class: "danger" }),
+      adminButton(row.connected ? "Disconnect…" : "End session…", end, { class: "danger", "data-action": "kick" }));
+    const list = facts(factsOf(row));
+    list.classList.add("paired");
+    update(this.state, h("div", {}, missing(unreachable, "The state of this client is unknown."), lossOf(row, this.findings)), h("div", { class: "panel" }, list));
+    this.state.removeAttribute("aria-busy");
+    this.lists.hidden = false;
+    if (!before) this.subscriptions.search({ clientid: this.id });
+    else if (before.subscriptions_cnt !== row.subscriptions_cnt) this.subscriptions.reload();
+    // A queue that only grows or shrinks is not read again, so that its rows stay under the reader's eyes.
+    const shape = (/** @type {any} */ one) => `${one?.mqueue_bytes === null} ${one?.mqueue_len > 0}`;
+    if (!before || shape(before) !== shape(row)) this.drawQueue(row);
+    if (row.dropped_recently && !this.findings) this.askDoctor();
+  }
+
+  /** @param {any} row */
+  drawQueue(row) {
+    const why = row.mqueue_bytes === null ? "Only the queue of a persistent session can be read."
+      : document.body.classList.contains("read-only") ? "Reading messages needs a full token." : null;
+    this.purge.hidden = why !== null;
+    show(this.queuePlace, why === null ? this.queue.element : h("p", { class: "panel empty" }, why));
+    if (why === null) this.queue.search({});
+  }
+
+  /** Only the doctor knows the reason of a past loss. Without its answer, the page shows the number alone. */
+  async askDoctor() {
+    this.findings = [];
+    const { findings } = await examine().catch(() => ({ findings: [] }));
+    this.findings = findings.filter(({ code, evidence }) => code === LOST && evidence?.client_id === this.id);
+  }
+
+  /** @param {import("./api.js").ApiError | null} error `null`: the session has ended. */
+  drawWithout(error) {
+    this.row = null;
+    this.lists.hidden = true;
+    show(this.actions);
+    update(this.state, error && error.status !== 404 ? failure(error) : h("p", { class: "panel empty" }, "This client has no session."));
+    this.state.removeAttribute("aria-busy");
+  }
+
+  /** @param {string} text */
+  say(text) {
+    show(this.said, h("p", { class: "said notice idle", role: "status" }, text));
+    this.refreshing = this.refresh();
+  }
+
+  /** @param {string} text */
+  ended(text) {
+    this.close();
+    show(this.said, h("p", { class: "said notice idle", role: "status" }, text));
+    this.drawWithout(null);
+  }
+}
+
+/**
+ * @param {any} row
+ * @param {import("./findings.js").Finding[] | null} findings
+ */
+function lossOf({ clientid, dropped_recently: lost }, findings) {
+  if (!lost) return null;
+  const causes = (findings ?? []).map(({ evidence, fix }) => `Cause: ${causeOf(evidence?.reason)}. ${fix ?? ""} `);
+  return notice("bad", h("strong", {}, `This client lost ${plural(lost, "message")} in the last minutes. `), causes,
+    h("a", { href: `#/events${query({ event: "dropped", clientid })}` }, "Follow its losses"));
 }
 
 /**
@@ -61,6 +175,7 @@ function factsOf(row) {
   const will = row.last_will;
   const known = (/** @type {string} */ text) => (row.mqueue_known ? text : unknownAt(row));
   return [
+    shortened(row.clientid) === row.clientid ? null : ["Identifier", row.clientid],
     ["State", stateOf(row)],
     ["Node", String(row.node_id)],
     ["User", userOf(row)],
@@ -72,8 +187,9 @@ function factsOf(row) {
     ["Session", sessionOf(row)],
     ["Keep alive", row.keepalive ? `${count(row.keepalive)} s` : "off"],
     ["Subscriptions", count(row.subscriptions_cnt)],
-    ["Queue", known(`${count(row.mqueue_len)} of ${count(row.max_mqueue)}`)],
+    ["Queue", known(count(row.mqueue_len) + (row.mqueue_len > row.max_mqueue ? "" : ` of ${count(row.max_mqueue)}`))],
     ["In flight", known(`${count(row.inflight)} of ${count(row.max_inflight)}`)],
+    ["Lost recently", row.dropped_recently ? badge("bad", plural(row.dropped_recently, "message")) : row.node_answers ? "none reported" : unknownAt(row)],
     ["Will", will ? `${will.topic}, QoS ${will.qos}${will.retain ? ", retained" : ""}` : "none"],
   ];
 }
@@ -101,7 +217,8 @@ function sessionOf(row) {
  * @param {(text: string) => void} done
  */
 function askToEnd(row, done) {
-  const { clientid: id, connected, mqueue_len: queue, mqueue_known: isKnown, node_id: node } = row;
+  const { clientid, connected, mqueue_len: queue, mqueue_known: isKnown, node_id: node } = row;
+  const id = shortened(clientid);
   const lost = isKnown ? `${plural(queue, "message")} ${queue === 1 ? "is" : "are"} lost` : "an unknown number of messages is lost";
   const first = connected ? `${id} is disconnected, and its session with all subscriptions ends.` : `${id} is offline. This ends its session with all subscriptions.`;
   const queued = isKnown ? `${plural(queue, "queued message")} ${queue === 1 ? "is" : "are"} lost.`
@@ -110,7 +227,7 @@ function askToEnd(row, done) {
     title: connected ? "Disconnect this client?" : "End this session?",
     content: [h("p", {}, first), queue || !isKnown ? notice("warn", queued) : h("p", {}, "No messages are queued."), h("p", {}, "The client can connect again.")],
     verb: queue || !isKnown ? `End session (${lost})` : connected ? "Disconnect" : "End session",
-    act: () => ask(`/client${query({ clientid: id })}`, { method: "DELETE" }),
+    act: () => ask(`/client${query({ clientid })}`, { method: "DELETE" }),
     done: () => done(connected ? `${id} was disconnected, and its session ended.` : `The session of ${id} was ended.`),
   });
 }

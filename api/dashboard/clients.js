@@ -1,10 +1,11 @@
 // @ts-check
-// The list of connected clients and offline sessions.
+// The list of connected clients and offline sessions. `#/clients?id=…` opens the page of one.
 
-import { badge, button, h, heading, show } from "./dom.js";
-import { showClient, userOf, versionOf } from "./client.js";
+import { badge, h, heading, show } from "./dom.js";
+import { openClient, userOf, versionOf } from "./client.js";
 import { count } from "./format.js";
 import { byCursor, List } from "./list.js";
+import { clientLink } from "./losses.js";
 import { field, input, nothingMatches, searchForm, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 import { time } from "./time.js";
@@ -27,6 +28,8 @@ const STATES = [["", "Any"], ["true", "Connected"], ["false", "Offline"]];
  * @param {URLSearchParams} parameters
  */
 export function open(view, parameters) {
+  const id = parameters.get("id");
+  if (id) return openClient(view, id);
   const form = searchForm({
     view: "clients",
     fields: [
@@ -41,7 +44,7 @@ export function open(view, parameters) {
   const list = new List({
     label: "Clients",
     read: byCursor("/clients"),
-    draw: ({ rows }, remark) => clientTable(rows, remark, form, (at, text) => list.say(at, text)),
+    draw: ({ rows }) => clientTable(rows, form),
     empty: (isFiltered) => (isFiltered ? nothingMatches("No client matches this filter.", () => form) : nobody()),
     lost: "The state of clients there is unknown.",
   });
@@ -56,18 +59,16 @@ function nobody() {
 
 /**
  * @param {any[]} rows
- * @param {import("./table.js").Remark | null} remark
  * @param {HTMLFormElement} form
- * @param {(at: number, text: string) => void} say
  */
-function clientTable(rows, remark, form, say) {
+function clientTable(rows, form) {
   const choose = (/** @type {string} */ by) => {
     /** @type {HTMLSelectElement} */ (form.elements.namedItem("_sort")).value = by;
     form.requestSubmit();
   };
   /** @type {import("./table.js").Column<any>[]} */
   const columns = [
-    { title: "Client", phone: "lead", cell: (row, at) => button(row.clientid, () => showClient(row.clientid, (text) => say(at, text)), { class: "link" }) },
+    { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
     { title: "State", kind: "fixed", phone: "side", cell: stateBadge },
     { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
     { title: "User", phone: "hidden", cell: userOf },
@@ -75,11 +76,12 @@ function clientTable(rows, remark, form, say) {
     { title: "MQTT", kind: "number", phone: "hidden", only: "widest", cell: versionOf },
     { title: "Subscriptions", kind: "number", phone: "hidden", sort: "-subscriptions_cnt", cell: (row) => count(row.subscriptions_cnt) },
     { title: "Queue", kind: "number", sort: "-mqueue_len", cell: (row) => (row.mqueue_known ? count(row.mqueue_len) : "unknown") },
+    { title: "Lost recently", kind: "number", cell: (row) => (row.dropped_recently ? badge("bad", count(row.dropped_recently)) : "–") },
     { title: "In flight", kind: "number", phone: "hidden", only: "widest", sort: "-inflight", cell: (row) => (row.mqueue_known ? count(row.inflight) : "unknown") },
     { title: "Since", kind: "fixed", phone: "hidden", only: "widest", cell: (row) => time(row.connected ? row.connected_at_ms : row.disconnected_at_ms) },
   ];
   const order = { by: valuesOf(form)._sort, choose };
-  return table({ label: "Clients", columns, rows, remark, order, attributes: (row) => ({ "data-client": row.clientid }) });
+  return table({ label: "Clients", columns, rows, order, attributes: (row) => ({ "data-client": row.clientid }) });
 }
 
 /** @param {any} row */

@@ -3,21 +3,27 @@
 
 import { adminButton, badge, h, heading, notice, show, update } from "./dom.js";
 import { query } from "./api.js";
+import { Chart } from "./chart.js";
 import { askToDrain, askToUndrain, progressOf } from "./drain.js";
 import { bytes, count, microseconds, milliseconds, short, uptime } from "./format.js";
-import { follow } from "./live.js";
-import { lossNotice } from "./losses.js";
+import { follow, KEPT_MS } from "./live.js";
+import { lastLossAt, LOSSES_PAGE, lossNotice } from "./losses.js";
 import { askToJoin, askToRemove } from "./members.js";
 import { map } from "./map.js";
 import { addressOf, pages, roleOf, stateOf } from "./nodes.js";
-import { newest } from "./samples.js";
+import { newest, SERIES } from "./samples.js";
 import { table } from "./table.js";
+import { span } from "./time.js";
 
 /** @typedef {import("./live.js").Live} Live */
 /** @typedef {import("./live.js").LiveNode} LiveNode */
 /** @typedef {import("./table.js").Column<LiveNode>} NodeColumn */
 
 const NARROW = matchMedia("(max-width: 699px)");
+/** The series that have a chart here. */
+const CHARTED = ["in", "out", "dropped"];
+/** The shortest time that the charts show, and the longest that a line bridges. */
+const [SHORTEST_MS, GAP_MS] = [60_000, 15_000];
 
 /** @param {Element} view */
 export function open(view) {
@@ -27,8 +33,9 @@ export function open(view) {
   const say = (/** @type {string} */ text) => show(said, notice("idle", text));
   const [nodes, machines, links] = ["Nodes", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
   const drawing = h("section", { class: "panel", "aria-label": "Map" });
+  const charts = SERIES.filter(({ key }) => CHARTED.includes(key)).map((series) => new Chart(series));
   const join = adminButton("Add a node…", () => askToJoin(say), { "data-action": "join" });
-  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), tiles, lost, nodes, said, drawing, machines, links);
+  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), lost, tiles, h("div", { class: "charts" }, charts.map((chart) => chart.element)), nodes, said, drawing, machines, links);
   /** @type {Live | null} */
   let latest = null;
   const draw = (/** @type {Live} */ live) => {
@@ -36,6 +43,7 @@ export function open(view) {
     if (!live.nodes.length) return;
     update(tiles, sums(live));
     update(lost, lossNotice(live.nodes));
+    for (const chart of charts) drawChart(chart, live);
     update(nodes, h("h2", {}, "Nodes"), nodeTable(live, say));
     drawing.hidden = live.nodes.length < 2;
     update(drawing, drawing.hidden ? null : [map(live, NARROW.matches), legend(live)]);
@@ -45,7 +53,30 @@ export function open(view) {
   const redraw = () => { if (latest) draw(latest); };
   NARROW.addEventListener("change", redraw);
   const leave = follow(draw);
-  return () => { leave(); NARROW.removeEventListener("change", redraw); };
+  return () => { leave(); charts.forEach((chart) => chart.close()); NARROW.removeEventListener("change", redraw); };
+}
+
+/**
+ * @param {Chart} chart
+ * @param {Live} live
+ */
+function drawChart(chart, live) {
+  const { samples, nodes, isLost } = live;
+  const spanMs = Math.min(KEPT_MS, Math.max(SHORTEST_MS, Date.now() - (samples[0]?.at ?? 0)));
+  chart.element.classList.toggle("lost", chart.series.key === "dropped" && lastLossAt(live) !== undefined);
+  chart.update({ samples, lines: ["sum"], nodes: nodes.length, spanMs, gapMs: GAP_MS }, isLost ? {} : newest(samples));
+}
+
+/**
+ * Red while messages are lost against everybody's will, and tinted for some minutes afterwards.
+ * @param {Live} live
+ * @param {import("./samples.js").Values} now
+ */
+function lossTile(live, now) {
+  const at = lastLossAt(live);
+  const title = h("dt", {}, h("a", { href: LOSSES_PAGE }, now.unwanted ? "Losing messages" : "Messages lost"));
+  if (at === undefined || now.unwanted) return h("div", { class: now.unwanted ? "losing" : null }, title, h("dd", {}, short(now.dropped), h("small", {}, "/s")));
+  return h("div", { class: "lost" }, title, h("dd", {}, span(Date.now() - at), h("small", {}, " ago")));
 }
 
 /** @param {Live} live */
@@ -67,7 +98,7 @@ function sums(live) {
   return [
     tile("Messages in", short(now.in), "/s", "#/rates"),
     tile("Messages out", short(now.out), "/s", "#/rates"),
-    tile("Messages lost", short(now.dropped), "/s", `#/events${query({ event: "dropped" })}`),
+    lossTile(live, now),
     tile("Queued", atLeast + count(total("message_queues.count")), "", `#/clients${query({ _sort: "-mqueue_len" })}`),
     tile("Connections", count(total("connections.count")), "", `#/clients${query({ connected: true })}`),
     tile("Sessions", atLeast + count(total("sessions.count")), "", "#/clients"),

@@ -1,8 +1,8 @@
 // @ts-check
 // Builds elements from data. Text becomes a text node or an attribute, never markup, so client identifiers, topics and
-// payloads cannot inject HTML.
+// payloads cannot inject HTML. Invisible characters become escapes.
 
-import { listed } from "./format.js";
+import { listed, visible } from "./format.js";
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -47,18 +47,20 @@ function fill(element, attributes, children) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
     else element.setAttribute(name, value === true ? "" : value);
   }
-  element.append(...present(children));
+  // The content of a text area is a value that the user saves again.
+  element.append(...present(children, element instanceof HTMLTextAreaElement ? String : visible));
   return element;
 }
 
 /**
  * @param {Child[]} children
+ * @param {(text: string) => string} write
  * @returns {(Node | string)[]}
  */
-function present(children) {
+function present(children, write = visible) {
   const leaves = /** @type {Leaf[]} */ (children.flat(Infinity));
   const shown = leaves.filter((leaf) => leaf !== null && leaf !== undefined && typeof leaf !== "boolean");
-  return shown.map((leaf) => (leaf instanceof Node ? leaf : String(leaf)));
+  return shown.map((leaf) => (leaf instanceof Node ? leaf : write(String(leaf))));
 }
 
 /**

@@ -2,8 +2,9 @@
 // Live client events of all nodes.
 
 import { badge, button, failure, h, heading, show } from "./dom.js";
-import { plural } from "./format.js";
-import { clientLink, showLosses } from "./losses.js";
+import { query } from "./api.js";
+import { plural, shortened } from "./format.js";
+import { causeOf, clientLink, showLosses } from "./losses.js";
 import { field, input, searchForm, select, valuesOf } from "./search.js";
 import { listen } from "./stream.js";
 import { timeOfDay, zone } from "./time.js";
@@ -13,28 +14,10 @@ const SHOWN_MAX = 300;
 /** The redraw interval, regardless of the event rate. */
 const DRAWN_MS = 250;
 
-/** @typedef {import("./dom.js").Kind} Kind */
+/** The losses of a client within this time share a row, if they have one reason. */
+const MERGED_MS = 60_000;
 
-/**
- * Why messages were lost.
- * @type {Record<string, string>}
- */
-const LOSSES = {
-  offline: "the client is offline, and QoS 0 is not queued",
-  queue_full: "the client's queue is full",
-  slow_reader: "the client reads too slowly",
-  too_large: "the message is larger than the client accepts",
-  expired: "the message expired in the queue",
-  no_room: "the queues are short of memory, and this one is among the largest",
-  no_session: "the session has ended",
-  not_stored: "the cluster could not store the retained or delayed message",
-  purged: "an operator emptied the queue",
-  session_ended: "the session ended while the messages were queued",
-  session_expired: "the session expired while the messages were queued",
-  shard_full: "this node has too much to do",
-  link_full: "the link to another node is full",
-  publisher_moved: "the message was late, and its publisher has connected to another node",
-};
+/** @typedef {import("./dom.js").Kind} Kind */
 
 /** @type {Record<string, { kind: Kind, word: string, text: (event: any) => string }>} */
 const KINDS = {
@@ -42,7 +25,7 @@ const KINDS = {
   disconnected: { kind: "idle", word: "Disconnected", text: (event) => event.reason },
   refused: { kind: "bad", word: "Refused", text: (event) => [event.reason, event.ip_address && `from ${event.ip_address}`].filter(Boolean).join(", ") },
   taken_over: { kind: "warn", word: "Taken over", text: (event) => `by a new connection to node ${event.new_node_id}` },
-  dropped: { kind: "bad", word: "Lost", text: (event) => `${plural(event.count, "message")}${event.topic ? ` on ${event.topic}` : ""}: ${LOSSES[event.reason] ?? event.reason.replaceAll("_", " ")}` },
+  dropped: { kind: "bad", word: "Lost", text: (event) => `${plural(event.count, "message")}${event.topic ? ` on ${event.topic}` : ""}${event.hasOtherTopics ? " and other topics" : ""}: ${causeOf(event.reason)}` },
   subscribed: { kind: "ok", word: "Subscribed", text: (event) => `to ${filterOf(event)}, QoS ${event.qos}` },
   unsubscribed: { kind: "idle", word: "Unsubscribed", text: (event) => `from ${filterOf(event)}` },
   skipped: { kind: "warn", word: "Left out", text: (event) => `${plural(event.count, "event")}: there were too many` },
@@ -58,6 +41,9 @@ const CHOICES = [
   ["dropped", "Lost messages"],
   ["subscribed,unsubscribed", "Subscriptions"],
 ];
+
+/** @param {any} event */
+const cut = (event) => ({ ...event, topic: event.topic && shortened(event.topic) });
 
 /** @param {any} event */
 const filterOf = ({ share, topic }) => (share ? `$share/${share}/${topic}` : topic);
@@ -79,7 +65,7 @@ export function open(view, parameters) {
 
   const draw = () => {
     if (isPaused || !waiting.length) return say();
-    rows.prepend(...waiting.reverse().map(line));
+    for (const event of waiting) rows.prepend(event.event === "dropped" ? lossLine(event, rows) : line(event));
     waiting = [];
     while (rows.children.length > SHOWN_MAX) rows.lastElementChild?.remove();
     return say();
@@ -95,7 +81,7 @@ export function open(view, parameters) {
     if (filter.event === "dropped") showLosses(losses); else show(losses);
     waiting = [];
     show(rows);
-    stop = listen(filter, {
+    stop = listen(`/tail${query(filter)}`, {
       events: (events) => { waiting = [...waiting, ...events].slice(-SHOWN_MAX); },
       state: (error) => { trouble = error; },
     });
@@ -123,6 +109,27 @@ export function open(view, parameters) {
   return () => { clearInterval(timer); stop(); };
 }
 
+/** @type {WeakMap<Element, any>} The event of each row that reports a loss. */
+const lossRows = new WeakMap();
+
+/**
+ * The row of a loss. It absorbs the client's previous one, because a full queue reports each topic every second.
+ * @param {any} event
+ * @param {Element} rows
+ */
+function lossLine(event, rows) {
+  const earlier = [...rows.children].find((row) => {
+    const known = lossRows.get(row);
+    return known && known.clientid === event.clientid && known.reason === event.reason && event.at_ms - known.at_ms < MERGED_MS;
+  });
+  const before = earlier && lossRows.get(earlier);
+  const sum = before ? { ...event, count: event.count + before.count, hasOtherTopics: before.hasOtherTopics || before.topic !== event.topic } : event;
+  earlier?.remove();
+  const row = line(sum);
+  lossRows.set(row, sum);
+  return row;
+}
+
 /** @param {any} event */
 function line(event) {
   const known = KINDS[event.event];
@@ -131,6 +138,6 @@ function line(event) {
   return h("li", { "data-event": event.event },
     h("time", {}, timeOfDay(event.at_ms ?? Date.now())),
     badge(known?.kind ?? "idle", known?.word ?? event.event),
-    h("span", { class: "text" }, client, " ", known ? known.text(event) : JSON.stringify(event)),
+    h("span", { class: "text" }, client, " ", known ? known.text(cut(event)) : JSON.stringify(event)),
     h("span", { class: "muted" }, event.node_id ? `node ${event.node_id}` : ""));
 }

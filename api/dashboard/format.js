@@ -2,6 +2,7 @@
 // Numbers, sizes and payloads as people read them.
 
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const SIZES = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /** @typedef {number | null | undefined} Measure `null` and `undefined`: unknown, shown as a dash. */
@@ -80,6 +81,27 @@ export function listed(names) {
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
 
+/** Characters of a name that are shown outside of its own page. */
+const NAME_MAX = 80;
+
+/**
+ * A long name without its middle. The names of a fleet often differ only at their ends.
+ * @param {string} name
+ */
+export function shortened(name) {
+  const characters = [...name];
+  return characters.length <= NAME_MAX ? name : `${characters.slice(0, NAME_MAX - 24).join("")}…${characters.slice(-16).join("")}`;
+}
+
+/** Control characters other than white space, and the invisible ones that reorder or hide text. */
+const INVISIBLE = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff]/g;
+
+/**
+ * Writes such characters as `raftmq ctl` does, so that no name can pass for another or reverse the text behind it.
+ * @param {string} text
+ */
+export const visible = (text) => text.replace(INVISIBLE, (character) => `\\u{${character.charCodeAt(0).toString(16)}}`);
+
 /**
  * The octets of a base64 text.
  * @param {string} base64
@@ -94,7 +116,7 @@ export function decode(base64) {
  */
 export function readable(octets) {
   try {
-    const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(octets).replace(/(?<=[^\0])\0$/, "");
+    const text = decoder.decode(octets).replace(/(?<=[^\0])\0$/, "");
     return /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f]/.test(text) ? null : text;
   } catch {
     return null;

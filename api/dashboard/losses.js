@@ -1,27 +1,64 @@
 // @ts-check
-// Clients that lost most messages in the last minutes, as the doctor counts them.
+// Lost messages: their causes, their sums, and the clients that lost most in the last minutes.
 
 import { failure, h, missing, notice, show } from "./dom.js";
 import { query } from "./api.js";
 import { examine } from "./findings.js";
-import { count, plural } from "./format.js";
+import { count, plural, shortened } from "./format.js";
+import { UNWANTED } from "./samples.js";
 import { table } from "./table.js";
 
-/** The doctor's code for such a client. */
-const LOST = "messages_lost";
+/** The doctor's code for a client that loses messages. */
+export const LOST = "messages_lost";
+export const LOSSES_PAGE = "#/events?event=dropped";
+
+/**
+ * Why messages were lost.
+ * @type {Record<string, string>}
+ */
+const LOSSES = {
+  offline: "the client is offline, and QoS 0 is not queued",
+  queue_full: "the client's queue is full",
+  slow_reader: "the client reads too slowly",
+  too_large: "the message is larger than the client accepts",
+  expired: "the message expired in the queue",
+  no_room: "the queues are short of memory, and this one is among the largest",
+  node_down: "the node of a subscriber was down",
+  not_bridged: "a bridge could not pass the message on",
+  no_session: "the session has ended",
+  not_stored: "the cluster could not store the retained or delayed message",
+  purged: "an operator emptied the queue",
+  session_ended: "the session ended while the messages were queued",
+  session_expired: "the session expired while the messages were queued",
+  shard_full: "this node has too much to do",
+  link_full: "the link to another node is full",
+  publisher_moved: "the message was late, and its publisher has connected to another node",
+};
+
+/** @param {string} reason */
+export const causeOf = (reason) => LOSSES[reason] ?? reason.replaceAll("_", " ");
 
 /** The reasons for which a subscriber misses messages that it expects: `Gravity::Grave` in the broker. */
 const GRAVE = ["no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "too_large"];
 
 /**
- * A notice of such losses, because a burst leaves the rate at 0 a moment later.
+ * The time of the last unwanted loss among the samples, or `undefined`.
+ * @param {import("./live.js").Live} live
+ */
+export const lastLossAt = ({ samples }) => samples.filter(({ sum }) => sum.unwanted).at(-1)?.at;
+
+/**
+ * A notice of unwanted losses, because a burst leaves the rate at 0 a moment later.
  * @param {import("./live.js").LiveNode[]} nodes
  */
 export function lossNotice(nodes) {
   const total = (/** @type {string} */ reason) => nodes.reduce((sum, node) => sum + (node.metrics?.[`messages.dropped.${reason}`] ?? 0), 0);
-  const parts = GRAVE.filter(total).map((reason) => `${plural(total(reason), "message")} (${reason.replaceAll("_", " ")})`);
-  if (!parts.length) return null;
-  return notice("bad", `Lost since the nodes started: ${parts.join(", ")}. `, h("a", { href: `#/events${query({ event: "dropped" })}` }, "Show the clients"));
+  const reasons = UNWANTED.filter(total).sort((one, other) => total(other) - total(one));
+  if (!reasons.length) return null;
+  const all = reasons.reduce((sum, reason) => sum + total(reason), 0);
+  return notice(reasons.some((reason) => GRAVE.includes(reason)) ? "bad" : "warn",
+    h("strong", {}, `Lost since the nodes started: ${plural(all, "message")}. `),
+    reasons.map((reason) => `${count(total(reason))} because ${causeOf(reason)}. `), h("a", { href: LOSSES_PAGE }, "Show the clients"));
 }
 
 /**
@@ -45,10 +82,10 @@ function lossTable(findings) {
   const columns = [
     { title: "Client", phone: "lead", cell: ({ evidence }) => (evidence?.client_id ? clientLink(evidence.client_id) : "unknown") },
     { title: "Lost messages", kind: "number", phone: "side", cell: ({ evidence }) => count(evidence?.messages) },
-    { title: "Why, and what to do", phone: "bare", cell: ({ message, fix }) => `${message.replace(/^.*?: (?=[^:]*$)/, "")} ${fix ?? ""}` },
+    { title: "Why, and what to do", phone: "bare", isProse: true, cell: ({ message, fix }) => `${message.replace(/^.*?: (?=[^:]*$)/, "")} ${fix ?? ""}` },
   ];
   return table({ label: "Clients that lost most", columns, rows: findings });
 }
 
 /** @param {string} id */
-export const clientLink = (id) => h("a", { href: `#/clients${query({ _like_clientid: id })}` }, id);
+export const clientLink = (id) => h("a", { class: "client", href: `#/clients${query({ id })}` }, shortened(id));

@@ -27,6 +27,7 @@ import * as routes from "./routes.js";
 import * as streams from "./streams.js";
 import * as subscriptions from "./subscriptions.js";
 import * as tokens from "./tokens.js";
+import * as topics from "./topics.js";
 import * as users from "./users.js";
 
 /** @typedef {{ title: string, open: (place: Element, parameters: URLSearchParams) => any }} View `open` may return a cleanup function. */
@@ -40,6 +41,7 @@ const VIEWS = new Map([
   ["clients", { title: "Clients", open: clients.open }],
   ["events", { title: "Live events", open: events.open }],
   ["bans", { title: "Bans", open: bans.open }],
+  ["topics", { title: "Topics", open: topics.open }],
   ["subscriptions", { title: "Subscriptions", open: subscriptions.open }],
   ["routes", { title: "Routes", open: routes.open }],
   ["publish", { title: "Publish", open: publish.open }],
@@ -54,7 +56,7 @@ const VIEWS = new Map([
   ["audit", { title: "Audit trail", open: audit.open }],
 ]);
 /** Views that begin a group of the menu. */
-const GROUPS = new Set(["clients", "subscriptions", "users"]);
+const GROUPS = new Set(["clients", "topics", "users"]);
 /** The views of a token that reaches only the accounts. */
 const ACCOUNT_VIEWS = new Set(["users", "groups", "roles", "policy", "audit"]);
 

@@ -62,7 +62,7 @@ function byName(nodes) {
 function pluginTable(rows, nodes, remark, say) {
   /** @type {import("./table.js").Column<Plugin>[]} */
   const columns = [
-    { title: "Plugin", phone: "lead", cell: (row) => [h("strong", {}, row.name), h("span", { class: "about" }, row.descr)] },
+    { title: "Plugin", phone: "lead", isProse: true, cell: (row) => [h("strong", {}, row.name), h("span", { class: "about" }, row.descr)] },
     ...nodes.map(({ node, error }) => ({
       title: `Node ${node}`,
       kind: /** @type {const} */ ("fixed"),

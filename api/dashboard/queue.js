@@ -1,7 +1,7 @@
 // @ts-check
 // The queued messages of one persistent session, and the dialog that deletes them.
 
-import { adminButton, button, failure, h, notice } from "./dom.js";
+import { button, failure, h, notice } from "./dom.js";
 import { ask, query } from "./api.js";
 import { confirm, dialog } from "./dialog.js";
 import { bytes, decode, plural } from "./format.js";
@@ -15,12 +15,11 @@ const PAGE_ROWS = 50;
 /** @typedef {{ number: number, topic: string, qos: number, client_id: string, queued_at_ms: number, in_flight: boolean, payload: string, payload_len: number }} Queued */
 
 /**
- * Shows the queue of a client.
+ * The queue of a client, the oldest message first.
  * @param {string} id
- * @param {(text: string) => void} done Receives the result of an action.
  */
-export function showQueue(id, done) {
-  const list = new List({
+export function queueList(id) {
+  return new List({
     label: "Queued messages",
     read: async (_, after) => {
       const { body } = await ask(`/client/queue${query({ clientid: id, after, limit: PAGE_ROWS })}`);
@@ -29,10 +28,6 @@ export function showQueue(id, done) {
     draw: ({ rows }) => queueTable(rows),
     empty: () => h("p", {}, "No messages are queued."),
   });
-  const purge = adminButton("Empty the queue…", () => { box.close(); askToEmpty(id, done); }, { class: "danger", "data-action": "purge" });
-  const box = dialog(`Queue of ${id}`, list.element, { actions: [purge] });
-  box.classList.add("wide");
-  list.search({});
 }
 
 /** @param {Queued[]} rows */
@@ -52,7 +47,7 @@ function queueTable(rows) {
  * @param {string} id
  * @param {(text: string) => void} done
  */
-async function askToEmpty(id, done) {
+export async function askToEmpty(id, done) {
   const title = "Empty this queue?";
   try {
     const { body } = await ask(`/client/queue${query({ clientid: id, limit: 1 })}`);

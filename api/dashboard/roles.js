@@ -31,7 +31,7 @@ const SIZE = ` *([0-9]{1,15}) *(${UNITS.join("|")})? *`;
 /** @type {import("./table.js").Column<Role>[]} */
 const COLUMNS = [
   { title: "Rules", kind: "number", cell: (role) => count(role.rules.length) },
-  { title: "Limits", cell: limitsOf },
+  { title: "Limits", isProse: true, cell: limitsOf },
 ];
 
 /** @type {import("./table.js").Column<Rule>[]} */

@@ -5,6 +5,7 @@ import { badge, failure, h, heading, missing, notice, show } from "./dom.js";
 import { ask, query } from "./api.js";
 import { count, plural } from "./format.js";
 import { byCursor, List } from "./list.js";
+import { clientLink } from "./losses.js";
 import { field, input, keepInAddress, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 
@@ -113,9 +114,9 @@ function outcomeTable(label, rows, isShared) {
   };
   /** @type {import("./table.js").Column<any>[]} */
   const columns = [
-    { title: "Client", phone: "lead", cell: (row) => h("a", { href: `#/clients${query({ _like_clientid: row.clientid })}` }, row.clientid) },
+    { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
     { title: "Outcome", kind: "fixed", phone: "side", cell: outcome },
-    { title: "Why", cell: (row) => row.why },
+    { title: "Why", isProse: true, cell: (row) => row.why },
     { title: "Filters", phone: "hidden", cell: (row) => h("code", {}, row.filters.join(", ")) },
     { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
     { title: "QoS", kind: "number", phone: "hidden", only: "wide", cell: (row) => String(row.qos) },

@@ -1,7 +1,7 @@
 // @ts-check
 // The samples that the charts draw. Counters become rates.
 
-/** @typedef {Record<string, number | null>} Values By the key of a series; `null`: unknown. */
+/** @typedef {Record<string, number | null>} Values By the key of a series, and `unwanted` for the rate of such losses; `null`: unknown. */
 
 /**
  * @typedef {object} Sample
@@ -10,7 +10,21 @@
  * @property {Values} sum The sum over these nodes.
  */
 
-/** @typedef {{ key: string, title: string, unit: string, metric?: string, stat?: string }} Series */
+/**
+ * @typedef {object} Series
+ * @property {string} key
+ * @property {string} title
+ * @property {string} unit
+ * @property {string} [metric]
+ * @property {string} [stat]
+ * @property {(value: number | null | undefined) => string} [format] Three digits, if it is left out.
+ * @property {boolean} [isFitted] The axis spans the values, instead of beginning at 0.
+ */
+
+/** The reasons for a loss that nobody has chosen: all but `Gravity::Chosen` in the broker. */
+export const UNWANTED = [
+  "link_full", "no_room", "no_session", "node_down", "not_bridged", "not_stored", "publisher_moved", "queue_full", "session_expired", "shard_full", "slow_reader", "too_large",
+];
 
 /** @type {Series[]} */
 export const SERIES = [
@@ -32,14 +46,15 @@ export const SERIES = [
  * @returns {Values}
  */
 export function valuesOf(now, earlier, seconds) {
-  /** @type {(series: Series) => number | null} */
+  /** @type {(series: { metric?: string, stat?: string }) => number | null} */
   const value = ({ metric, stat }) => {
     if (stat) return now.stats?.[stat] ?? null;
     const grown = (now.metrics?.[metric ?? ""] ?? NaN) - (earlier?.metrics?.[metric ?? ""] ?? NaN);
     // A counter that shrank began at 0 again: the node was restarted.
     return grown >= 0 && seconds > 0 ? grown / seconds : null;
   };
-  return Object.fromEntries(SERIES.map((series) => [series.key, value(series)]));
+  const unwanted = UNWANTED.reduce((sum, reason) => sum + (value({ metric: `messages.dropped.${reason}` }) ?? 0), 0);
+  return { unwanted, ...Object.fromEntries(SERIES.map((series) => [series.key, value(series)])) };
 }
 
 /**
@@ -53,7 +68,7 @@ export function sampleOf(at, nodes) {
     const known = Object.values(nodes).map((values) => values[key]).filter((value) => value !== null);
     return known.length ? known.reduce((sum, value) => sum + value, 0) : null;
   };
-  return { at, nodes, sum: Object.fromEntries(SERIES.map(({ key }) => [key, total(key)])) };
+  return { at, nodes, sum: { unwanted: total("unwanted"), ...Object.fromEntries(SERIES.map(({ key }) => [key, total(key)])) } };
 }
 
 /** Older values are not shown as current. */

@@ -3,6 +3,7 @@
 
 import { badge, h, show } from "./dom.js";
 import { listed } from "./format.js";
+import { lastLossAt, LOSSES_PAGE } from "./losses.js";
 import { nodesToStart, pages, silentNodes, stateOf } from "./nodes.js";
 import { span, timeOfDay } from "./time.js";
 
@@ -68,6 +69,9 @@ export function drawAlarm(place, live) {
   if ((place.firstElementChild?.textContent ?? "") !== (content?.textContent ?? "")) show(place, content);
 }
 
+/** The header reports a loss for this long. */
+const LOSING_MS = 60_000;
+
 /**
  * The short status in the header.
  * @param {Live} live
@@ -78,5 +82,6 @@ export function pulse(live) {
   if (!service) return problem ? badge("warn", problem) : "Connecting…";
   if (!service.available) return badge("bad", "Out of service");
   const text = service.members === 1 ? "In service" : `${service.serving} of ${service.members} nodes in service`;
-  return badge(service.serving < service.members ? "warn" : "ok", text);
+  const isLosing = Date.now() - (lastLossAt(live) ?? 0) < LOSING_MS;
+  return [badge(service.serving < service.members || isLosing ? "warn" : "ok", text), isLosing && h("a", { href: LOSSES_PAGE }, badge("bad", "Losing messages"))];
 }

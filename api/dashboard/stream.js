@@ -1,7 +1,7 @@
 // @ts-check
-// The live events of `/tail`. The browser's EventSource cannot send a token, so the stream is read here.
+// Server-sent events, such as those of `/tail`. The browser's EventSource cannot send a token, so the stream is read here.
 
-import { ApiError, authorized, query } from "./api.js";
+import { ApiError, authorized } from "./api.js";
 
 const RETRY_MS = 2_000;
 
@@ -19,18 +19,19 @@ export function split(text) {
 
 /**
  * Follows the events until the returned function is called. A broken stream is opened again.
- * @param {Record<string, string>} filter
+ * @param {string} path With its query.
  * @param {object} heard
  * @param {(events: any[]) => void} heard.events
  * @param {(error: Error | null) => void} heard.state `null`: the stream is open.
  */
-export function listen(filter, { events, state }) {
+export function listen(path, { events, state }) {
   const stop = new AbortController();
   const follow = async () => {
     while (!stop.signal.aborted) {
       try {
-        await read(filter, stop.signal, events, () => state(null));
-        state(new ApiError(0, "no_answer", "The stream ended. It is opened again."));
+        await read(path, stop.signal, events, () => state(null));
+        if (stop.signal.aborted) return;
+        state(new ApiError(0, "no_answer", "The connection ended. The page connects again."));
       } catch (error) {
         if (stop.signal.aborted) return;
         state(error);
@@ -45,13 +46,13 @@ export function listen(filter, { events, state }) {
 }
 
 /**
- * @param {Record<string, string>} filter
+ * @param {string} path With its query.
  * @param {AbortSignal} signal
  * @param {(events: any[]) => void} events
  * @param {() => void} opened
  */
-async function read(filter, signal, events, opened) {
-  const response = await authorized(`/tail${query(filter)}`, { signal });
+async function read(path, signal, events, opened) {
+  const response = await authorized(path, { signal });
   if (!response.ok || !response.body) {
     const body = await response.json().catch(() => ({}));
     throw new ApiError(response.status, body.code ?? "", body.message ?? `The node answered with status ${response.status}.`);
@@ -60,8 +61,9 @@ async function read(filter, signal, events, opened) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let text = "";
   for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return;
+    // A broken connection is an end, too.
+    const { done, value } = await reader.read().catch(() => ({ done: true, value: "" }));
+    if (done || signal.aborted) return;
     const found = split(text + value);
     text = found.rest;
     if (found.events.length) events(found.events);

@@ -2,8 +2,8 @@
 // Subscriptions: of one client, or all that match a topic.
 
 import { adminButton, h, heading, show } from "./dom.js";
-import { query } from "./api.js";
 import { byCursor, List } from "./list.js";
+import { clientLink } from "./losses.js";
 import { field, input, nothingMatches, searchForm, valuesOf } from "./search.js";
 import { askToSubscribe, askToUnsubscribe } from "./subscribe.js";
 import { table } from "./table.js";
@@ -41,21 +41,23 @@ export function open(view, parameters) {
  * @param {any[]} rows
  * @param {import("./table.js").Remark | null} remark
  * @param {List} list
+ * @param {"all" | "one"} owners The subscriptions of one client need no columns for it.
  */
-function subscriptionTable(rows, remark, list) {
+export function subscriptionTable(rows, remark, list, owners = "all") {
+  const isOfAll = owners === "all";
   const options = (/** @type {any} */ { opts }) => [
     opts.no_local && "no local",
     opts.retain_as_published && "retain as published",
     opts.id && `id ${opts.id}`,
     opts.limit && `at most ${opts.limit}`,
   ].filter(Boolean).join(", ") || "–";
-  /** @type {import("./table.js").Column<any>[]} */
+  /** @type {(import("./table.js").Column<any> | null)[]} */
   const columns = [
-    { title: "Client", phone: "lead", sort: "clientid", cell: (row) => h("a", { href: `#/clients${query({ _like_clientid: row.clientid })}` }, row.clientid) },
-    { title: "Filter", sort: "topic", cell: (row) => h("code", {}, row.topic) },
+    isOfAll ? { title: "Client", phone: "lead", sort: "clientid", cell: (row) => clientLink(row.clientid) } : null,
+    { title: "Filter", phone: isOfAll ? undefined : "lead", sort: "topic", cell: (row) => h("code", {}, row.topic) },
     { title: "Share group", phone: "hidden", cell: (row) => row.share ?? "–" },
     { title: "QoS", kind: "number", sort: "-qos", cell: (row) => String(row.qos) },
-    { title: "Node", kind: "number", phone: "hidden", sort: "node_id", cell: (row) => String(row.node_id) },
+    isOfAll ? { title: "Node", kind: "number", phone: "hidden", sort: "node_id", cell: (row) => String(row.node_id) } : null,
     { title: "Options", phone: "hidden", only: "wide", cell: options },
     { title: "Action", kind: "fixed", phone: "side", cell: (row, at) => adminButton("Unsubscribe…", () => askToUnsubscribe(row, (text) => list.say(at, text)), { "data-action": "unsubscribe" }) },
   ];

@@ -1,5 +1,5 @@
 // @ts-check
-// Tables. On a narrow screen each row becomes two short lines.
+// Tables. A long name takes at most two lines. On a narrow screen each row becomes two short lines.
 
 import { button, h } from "./dom.js";
 
@@ -11,6 +11,7 @@ import { button, h } from "./dom.js";
  * @property {string} title
  * @property {(row: Row, index: number) => Child} cell
  * @property {"number" | "fixed"} [kind] `number`: to the right. `fixed`: one line. Otherwise text that can be long.
+ * @property {boolean} [isProse] Sentences, which are shown in full.
  * @property {string} [sort] The value of `_sort` that a click on the title asks for.
  * @property {"lead" | "side" | "bare" | "hidden"} [phone] On a phone `lead` and `side` are the first line. `bare` has no title there.
  * @property {"wide" | "widest"} [only] Left out when the window is narrower than that.
@@ -32,14 +33,27 @@ import { button, h } from "./dom.js";
 export function table({ label, columns, rows, attributes = () => ({}), order, remark = null }) {
   const shown = columns.filter((column) => column !== null);
   // The roles are explicit, because a table loses its implicit ones when CSS changes its layout.
-  const body = rows.map((row, index) => h("tr", { role: "row", ...attributes(row) }, shown.map((column) => h("td", {
-    role: "cell", "data-label": column.title, class: classes(column),
-  }, h("span", {}, column.cell(row, index))))));
+  const body = rows.map((row, index) => h("tr", { role: "row", ...attributes(row) }, shown.map((column) => cell(column, column.cell(row, index)))));
   widen(shown, body);
   if (remark) body.splice(Math.min(remark.at, body.length), 0, remarkRow(remark.text, shown.length));
   return h("div", { class: "sheet" }, h("table", { role: "table", "aria-label": label },
     h("thead", { role: "rowgroup" }, h("tr", { role: "row" }, shown.map((column) => head(column, order)))),
     h("tbody", { role: "rowgroup" }, body)));
+}
+
+/** A longer text can be cut, so it gets a tooltip. */
+const NAME_MAX = 32;
+
+/**
+ * @template Row
+ * @param {Column<Row>} column
+ * @param {Child} content
+ */
+function cell(column, content) {
+  const inner = h("span", {}, content);
+  const text = inner.textContent ?? "";
+  if (!column.kind && !column.isProse && text.length > NAME_MAX) inner.title = text;
+  return h("td", { role: "cell", "data-label": column.title, class: classes(column), "data-empty": text === "–" }, inner);
 }
 
 /**
@@ -60,11 +74,9 @@ function head(column, order) {
  * @template Row
  * @param {Column<Row>} column
  */
-function classes({ kind, phone, only }) {
-  return [kind ?? "text", phone && `phone-${phone}`, only].filter(Boolean).join(" ");
+function classes({ kind, isProse, phone, only }) {
+  return [kind ?? "text", isProse && "prose", phone && `phone-${phone}`, only].filter(Boolean).join(" ");
 }
-
-const NAME_MAX = 32;
 
 /**
  * Reserves width for each column's longest text. Texts can break anywhere, so the browser would squeeze them first.
@@ -78,6 +90,7 @@ function widen(columns, body) {
     const lengths = body.map((row) => row.children[index].textContent?.length ?? 0);
     const cell = /** @type {HTMLElement | undefined} */ (body[0]?.children[index]);
     cell?.style.setProperty("--room", String(Math.min(NAME_MAX, Math.max(6, ...lengths))));
+    cell?.style.setProperty("--texts", String(columns.filter(({ kind }) => !kind).length));
   });
 }
 

@@ -55,6 +55,7 @@ const FILES: &[File] = &files![
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "content.css": "text/css; charset=utf-8",
+    "topics.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
     "theme.js": JAVASCRIPT,
     "main.js": JAVASCRIPT,
@@ -107,6 +108,12 @@ const FILES: &[File] = &files![
     "table.js": JAVASCRIPT,
     "time.js": JAVASCRIPT,
     "tokens.js": JAVASCRIPT,
+    "topic_chart.js": JAVASCRIPT,
+    "topic_feed.js": JAVASCRIPT,
+    "topic_messages.js": JAVASCRIPT,
+    "topic_store.js": JAVASCRIPT,
+    "topic_tree.js": JAVASCRIPT,
+    "topics.js": JAVASCRIPT,
     "users.js": JAVASCRIPT,
 ];
 

@@ -6,9 +6,11 @@ mod accounts;
 mod actions;
 mod buttons;
 mod cleanup;
+mod clients;
 mod non_member;
 mod outage;
 mod streams;
+mod topics;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use raftmq_cluster_tests::{Browser, Client, Cluster, Filter, Page, SOON, Setup, 
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-const VIEWS: [&str; 12] = [
+const VIEWS: &[&str] = &[
     "cluster",
     "doctor",
     "rates",
@@ -25,6 +27,7 @@ const VIEWS: [&str; 12] = [
     "clients",
     "events",
     "bans",
+    "topics",
     "subscriptions",
     "routes",
     "publish",
@@ -183,15 +186,14 @@ async fn a_client_is_found_explained_and_disconnected_from_another_node() {
     .await;
 
     view(&page, "clients").await;
-    page.click("[data-client='sensor-17'] button", SOON).await;
-    page.wait_for_text("dialog .facts", "Keep alive", SOON)
-        .await;
-    page.click("dialog [data-action=kick]", SOON).await;
+    page.click("[data-client='sensor-17'] a", SOON).await;
+    page.wait_for_text(".view .facts", "Keep alive", SOON).await;
+    page.click(".view [data-action=kick]", SOON).await;
     page.click("dialog [data-action=confirm]", SOON).await;
     assert_eq!(wanted.wait_closed(SOON).await.code, Some(0x98));
-    // The result replaces the row.
-    page.wait_for_text("table .said", "sensor-17 was disconnected", SOON)
+    page.wait_for_text(".said", "sensor-17 was disconnected", SOON)
         .await;
+    view(&page, "clients").await;
     let gone = "document.querySelector(\"[data-client='sensor-17']\") === null && document.querySelector(\"[data-client='other']\") !== null";
     page.wait_for(gone, SOON).await;
     assert_quiet(&page, &base(&cluster, 3));
@@ -219,7 +221,7 @@ async fn a_phone_scrolls_no_view_sideways_and_markup_in_names_stays_text() {
     let page = dashboard(&browser, &cluster, 1).await;
     for (width, height) in [(360, 740), (1280, 900)] {
         page.resize(width, height).await;
-        for name in VIEWS {
+        for &name in VIEWS {
             view(&page, name).await;
             if name == "routes" {
                 page.submit("[name=topic]", "house/kitchen/temperature", SOON)

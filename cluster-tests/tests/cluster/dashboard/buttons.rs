@@ -202,8 +202,8 @@ async fn a_client_stays_when_its_disconnection_is_not_confirmed() {
     let client = cluster.connect(1, "sensor-1").open().await;
     let page = dashboard(&browser, &cluster, 1).await;
     view(&page, "clients").await;
-    page.click("[data-client='sensor-1'] button", SOON).await;
-    page.click("dialog[open] [data-action=kick]", SOON).await;
+    page.click("[data-client='sensor-1'] a", SOON).await;
+    page.click(".view [data-action=kick]", SOON).await;
     page.wait_for_text("dialog", "its session with all subscriptions", SOON)
         .await;
     pictures(&page, "kick").await;

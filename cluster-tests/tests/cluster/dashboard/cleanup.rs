@@ -26,19 +26,19 @@ async fn a_queue_is_emptied_one_session_is_ended_and_messages_are_deleted_after_
     }
     let page = dashboard(&browser, &cluster, 1).await;
     view(&page, "clients").await;
-    page.click("[data-client='..'] button", SOON).await;
-    page.click("dialog[open] [data-action=queue]", SOON).await;
-    page.wait_for_text("dialog [data-number='2']", "paint the fence", SOON)
+    page.click("[data-client='..'] a", SOON).await;
+    page.wait_for_text("[data-number='2']", "paint the fence", SOON)
         .await;
     pictures(&page, "queue").await;
-    page.click("dialog[open] [data-action=purge]", SOON).await;
+    page.click(".view [data-action=purge]", SOON).await;
     page.wait_for_text(CONFIRM, "Delete 2 messages", SOON).await;
     page.click(CONFIRM, SOON).await;
     page.wait_for_text(".said", "Deleted 2 queued messages", SOON)
         .await;
 
-    page.click("[data-client=offlines] button", SOON).await;
-    page.click("dialog[open] [data-action=kick]", SOON).await;
+    view(&page, "clients").await;
+    page.click("[data-client=offlines] a", SOON).await;
+    page.click(".view [data-action=kick]", SOON).await;
     page.click(CONFIRM, SOON).await;
     page.wait_for_text(".said", "The session of offlines was ended", SOON)
         .await;

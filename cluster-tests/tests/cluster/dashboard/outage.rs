@@ -71,19 +71,20 @@ async fn ending_a_session_warns_of_the_loss_also_while_its_node_is_down() {
     page.wait_for_text("#pulse", "3 of 3 nodes", SOON).await;
     view(&page, "clients").await;
     row(&page, "truck", "Offline").await;
-    page.click("[data-client='truck'] button", SOON).await;
-    page.click("dialog[open] [data-action=kick]", SOON).await;
+    page.click("[data-client='truck'] a", SOON).await;
+    page.click(".view [data-action=kick]", SOON).await;
     let known = "End session (5 messages are lost)";
     page.wait_for_text("dialog [data-action=confirm]", known, SOON)
         .await;
     page.click("dialog[open] .actions .quiet", SOON).await;
 
+    view(&page, "clients").await;
     cluster.node_mut(3).kill9();
     row(&page, "truck", "Unknown").await;
-    page.click("[data-client='truck'] button", SOON).await;
+    page.click("[data-client='truck'] a", SOON).await;
     let queue = "5 of 1";
-    page.wait_for_text("dialog .facts", queue, POLLED).await;
-    page.click("dialog[open] [data-action=kick]", SOON).await;
+    page.wait_for_text(".view .facts", queue, POLLED).await;
+    page.click(".view [data-action=kick]", SOON).await;
     page.wait_for_text("dialog [data-action=confirm]", known, SOON)
         .await;
     pictures(&page, "end-session").await;
