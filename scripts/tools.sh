@@ -17,6 +17,7 @@ eslint         apt     eslint
 haproxy        apt     haproxy
 iptables       apt     iptables
 jq             apt     jq
+kcat           apt     kcat
 mandoc         apt     mandoc
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients

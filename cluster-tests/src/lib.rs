@@ -21,6 +21,7 @@ mod client;
 mod cluster;
 mod hooks;
 mod http;
+mod kafka;
 mod latency;
 mod lender;
 mod long_run;
@@ -59,6 +60,7 @@ pub use client::{
 pub use cluster::{Cluster, Setup};
 pub use hooks::{HookRequest, HookServer};
 pub use http::{Answer, Http};
+pub use kafka::{KafkaFront, KafkaRecord, MockKafka};
 pub use latency::{Way, percentiles};
 pub use lender::lend_clusters;
 pub use long_run::rounds;

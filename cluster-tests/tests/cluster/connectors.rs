@@ -1,6 +1,7 @@
 //! Connectors, against real servers. The aids here use the same HTTP routes as `raftmq ctl connector`.
 
 mod http_target;
+mod kafka;
 mod postgres;
 
 use raftmq_cluster_tests::{Cluster, HookServer, NumberedStream, START, eventually};
