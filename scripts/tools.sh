@@ -14,6 +14,7 @@ docker         apt     docker.io
 docker-compose apt     docker-compose
 dpkg-deb       apt     dpkg
 eslint         apt     eslint
+git            apt     git
 haproxy        apt     haproxy
 iptables       apt     iptables
 jq             apt     jq
@@ -63,7 +64,9 @@ has() { # <tool>
         # Cargo 1.90 is the first that packs crates that need each other.
         cargo-1.90) printf 'cargo 1.90.0\n%s\n' "$(cargo --version)" | sort -V -C ;;
         ca-certificates) [ -r /etc/ssl/certs/ca-certificates.crt ] ;;
+        cgroup-v1) [ -d /sys/fs/cgroup/memory ] ;;
         chromium) command -v chromium || command -v chromium-browser || command -v google-chrome ;;
+        conda) conda_client ;;
         docker) docker version ;;
         docker-compose) docker compose version || command -v docker-compose ;;
         eslint) command -v node && [ -e "$eslint_program" ] ;;
@@ -72,6 +75,7 @@ has() { # <tool>
         # Debian keeps the server out of the PATH.
         postgres) compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb ;;
         python3-venv) python3 -c 'import ensurepip, venv' ;;
+        root) [ "$(id -u)" = 0 ] ;;
         tsc) command -v node && [ -e "$tsc_program" ] ;;
         *) command -v "$1" ;;
     esac </dev/null >/dev/null 2>&1
@@ -86,6 +90,9 @@ missing() { # <tool>...
 why_missing() { # <tool>
     case "$1" in
         cargo-1.90) printf 'cargo is older than 1.90' ;;
+        cgroup-v1) printf 'the control groups are not of version 1' ;;
+        conda) printf 'neither micromamba, mamba nor conda is installed' ;;
+        root) printf 'this user is not root' ;;
         docker) if command -v docker >/dev/null; then printf 'the docker daemon does not answer this user'; else printf 'docker is not installed'; fi ;;
         glibc-2.36) printf 'the C library is newer than that of Debian 12, so the containers cannot run the program' ;;
         *) printf '%s is not installed' "$1" ;;

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the last stage of deploy/Dockerfile, with a finished program in the place of the build.
 #
-#   image.sh PROGRAM TAG
+#   image.sh PROGRAM TAG [DOCKERFILE]
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -14,6 +14,6 @@ strip -o "$scratch/raftmq" "$1"
 cp "$root"/LICENSE-* /etc/ssl/certs/ca-certificates.crt "$scratch"
 {
     printf 'FROM scratch AS build\nCOPY ca-certificates.crt /etc/ssl/certs/\nCOPY raftmq /out/\n'
-    tac "$root/deploy/Dockerfile" | sed -n '1,/^FROM /p' | tac
+    tac "${3:-$root/deploy/Dockerfile}" | sed -n '1,/^FROM /p' | tac
 } >"$scratch/Dockerfile"
 docker build --force-rm --tag "$2" "$scratch"

@@ -1,6 +1,9 @@
 """Renders the Helm chart."""
 
 import json
+import shutil
+import tempfile
+from pathlib import Path
 from typing import Any
 
 import yaml
@@ -10,12 +13,30 @@ from commands import ROOT, run
 CHART = ROOT / "deploy/helm/raftmq"
 OLDEST_KUBERNETES = "1.28"
 NAMESPACE = "iot"
+# Takes the place of the chart's only lookup. The long tests use the real one.
+FIND = """{{- define "raftmq.find" -}}
+{{ get ((first .).Files.Get "cluster.json" | fromJson) (print (index . 2) "/" (index . 3)) | default dict | toJson }}
+{{- end }}"""
 
 Json = dict[str, Any]
 
 
-def render(values: Json, release: str = "raftmq") -> dict[str, Json]:
-    """The objects, by `kind/name`."""
+def render(values: Json, release: str = "raftmq", cluster: dict[str, Json] | None = None) -> dict[str, Json]:
+    """The objects, by `kind/name`. With `cluster`, the chart finds these objects, as in an install or an upgrade."""
     options = ["--namespace", NAMESPACE, "--kube-version", OLDEST_KUBERNETES, "--values", "-"]
-    text = run("helm", "template", release, CHART, *options, stdin=json.dumps(values))
+    with tempfile.TemporaryDirectory() as folder:
+        chart = shutil.copytree(CHART, Path(folder, "raftmq"))
+        if cluster is not None:
+            sets = [each for name, each in cluster.items() if name.startswith("StatefulSet/")]
+            (chart / "cluster.json").write_text(json.dumps(cluster | {"StatefulSet/": {"items": sets}}))
+            (chart / "templates/_find.tpl").write_text(FIND)
+            options += ["--is-upgrade"] if cluster else []
+        text = run("helm", "template", release, chart, *options, stdin=json.dumps(values))
     return {f"{each['kind']}/{each['metadata']['name']}": each for each in yaml.safe_load_all(text) if each}
+
+
+def installed(objects: dict[str, Json]) -> dict[str, Json]:
+    """The objects with a ready pod for each replica."""
+    pods = objects["StatefulSet/raftmq"]["spec"]
+    ready = pods["template"] | {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    return objects | {f"Pod/raftmq-{pod + 1}": ready for pod in range(pods["replicas"])}

@@ -29,9 +29,11 @@ def run(*words: object, stdin: str = "") -> str:
     return ended.stdout.strip()
 
 
-def await_value(expected: object, ask: Callable[..., object], *arguments: object) -> None:
+def await_value(
+    expected: object, ask: Callable[..., object], *arguments: object, seconds: float = WAIT_SECONDS, pause_seconds: float = 0.1
+) -> None:
     """Repeats the question, also after a failure, until it has the expected answer."""
-    deadline = time.monotonic() + WAIT_SECONDS
+    deadline = time.monotonic() + seconds
     while True:
         try:
             answer = ask(*arguments)
@@ -40,7 +42,7 @@ def await_value(expected: object, ask: Callable[..., object], *arguments: object
         if answer == expected:
             return
         assert time.monotonic() < deadline, f"expected {expected!r}, got {answer}"
-        time.sleep(0.1)
+        time.sleep(pause_seconds)
 
 
 def program() -> Path:

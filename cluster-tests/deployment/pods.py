@@ -50,6 +50,13 @@ class Pods:
         run("docker", "volume", "rm", "--force", *map(self.name, self.ids))
         run("docker", "network", "rm", self.network)
 
+    def upgrade(self, objects: dict[str, Json]) -> None:
+        """Follows an upgrade that changes only the files and the number of the pods."""
+        self.objects, upgraded = objects, objects["StatefulSet/raftmq"]["spec"]
+        assert upgraded["template"] == self.set["template"]
+        self.ids = list(range(1, upgraded["replicas"] + 1))
+        self._write_volumes()
+
     def name(self, pod: int) -> str:
         return f"{self.network}-{pod}"
 
@@ -142,7 +149,7 @@ class Pods:
                 files = self.secrets[name]
             else:
                 files = {key: base64.b64decode(text).decode() for key, text in self.objects[f"Secret/{name}"].get("data", {}).items()}
-            (self.folder / volume["name"]).mkdir()
+            (self.folder / volume["name"]).mkdir(exist_ok=True)
             (self.folder / volume["name"]).chmod(0o755)
             for file, text in files.items():
                 self._write(f"{volume['name']}/{file}", text)

@@ -6,7 +6,7 @@ import pytest
 import yaml
 from kubernetes_validate.utils import ValidationError, latest_version, validate
 
-from chart import CHART, OLDEST_KUBERNETES, render
+from chart import CHART, OLDEST_KUBERNETES, installed, render
 from commands import ROOT, VERSION, Failed, run
 
 AWKWARD_TEXT = '  # {{ .Release.Name }} "ä" \\n\r\n---\n\tkind: Pod\n'
@@ -94,7 +94,7 @@ def test_services_and_the_network_policy_lead_to_the_ports_of_the_pods(values, m
 
 def test_files_arrive_unchanged_and_a_change_restarts_the_pods():
     objects = render(EVERYTHING)
-    assert objects["ConfigMap/raftmq"]["data"] == {"raftmq.toml": AWKWARD_TEXT}
+    assert objects["ConfigMap/raftmq"]["data"]["raftmq.toml"] == AWKWARD_TEXT
     assert base64.b64decode(objects["Secret/raftmq-plugins"]["data"]["rmqtt-acl.toml"]).decode() == AWKWARD_TEXT
     for change in [{"config": ""}, {"plugins": {}}]:
         assert render(EVERYTHING | change)["StatefulSet/raftmq"]["spec"]["template"] != objects["StatefulSet/raftmq"]["spec"]["template"]
@@ -113,3 +113,110 @@ def test_the_longest_release_name_gives_valid_names():
 def test_wrong_values_are_refused(values, named):
     with pytest.raises(Failed, match=named):
         render(values)
+
+
+def variables(objects):
+    (container,) = objects["StatefulSet/raftmq"]["spec"]["template"]["spec"]["containers"]
+    names = [variable["name"] for variable in container["env"]]
+    assert len(names) == len(set(names))
+    return {variable["name"].removeprefix("RAFTMQ_"): variable.get("value") for variable in container["env"]}
+
+
+def hooks(objects, event):
+    return {name for name, each in objects.items() if each["metadata"].get("annotations", {}).get("helm.sh/hook") == event}
+
+
+def members_arguments(objects):
+    """Replicas, the treatment of surplus members and of failures, and the limit of the queues."""
+    return objects["Job/raftmq-members"]["spec"]["template"]["spec"]["containers"][0]["command"][-4:]
+
+
+def test_replicas_change_the_list_of_peers_and_not_the_pods():
+    three, five = render({}), render({"replicas": 5})
+    assert three["StatefulSet/raftmq"]["spec"]["template"] == five["StatefulSet/raftmq"]["spec"]["template"]
+    assert five["ConfigMap/raftmq"]["data"]["peers"].split()[4] == "5@raftmq-5.raftmq-nodes.iot.svc.cluster.local:5363"
+
+
+def test_an_install_generates_certificates_and_upgrades_keep_all_generated_secrets():
+    first = render({"http": {"generateToken": True}}, cluster={})
+    assert variables(first)["CLUSTER_MANAGE_MEMBERS"] == "true"
+    second = render({"replicas": 5}, cluster=installed(first))
+    other = render({"http": {"generateToken": True}}, cluster={})
+    for name in ["Secret/raftmq-node-certificates", "Secret/raftmq-api-token"]:
+        assert second[name]["data"] == first[name]["data"] != other[name]["data"]
+    assert "Secret/raftmq-api-token" not in render({"http": {"generateToken": False}}, cluster=installed(first))
+
+
+def test_an_existing_release_and_helm_template_get_no_tls_unasked():
+    own_tls = {"config": '[rpc]\ntls_ca = "/etc/raftmq/secrets/nodes/ca.crt"'}
+    for objects in [render({}), render({}, cluster=installed(render({}))), render(own_tls, cluster={})]:
+        assert not {"RPC_TLS_CA", "CLUSTER_MANAGE_MEMBERS"} & variables(objects).keys()
+    assert not [name for name in render({}) if name.startswith("Job/")]
+
+
+@pytest.mark.parametrize(
+    ("values", "memory", "queues"),
+    [
+        ({}, "256MiB", None),
+        ({"resources": {"requests": {"memory": "1.5Gi"}}, "persistence": {"size": "1G"}}, "1536MiB", "238MiB"),
+        ({"resources": {"requests": {"memory": 2**30}}}, "1024MiB", None),
+        ({"resources": {"requests": {"memory": "32Mi"}}}, "64MiB", None),
+        ({"resources": {"limits": {"memory": "64Gi"}}}, None, "2560MiB"),
+        ({"resources": None}, None, None),
+        ({"config": "node.max_memory = '1GiB'"}, None, None),
+        ({"config": "# max_memory = '1GiB'"}, "256MiB", None),
+        ({"env": [{"name": "RAFTMQ_NODE_MAX_MEMORY", "value": "2GiB"}]}, "2GiB", None),
+    ],
+)
+def test_the_budgets_fit_request_and_volume_unless_they_are_set(values, memory, queues):
+    found = variables(render(values))
+    assert (found.get("NODE_MAX_MEMORY"), found.get("MQTT_MAX_QUEUED_BYTES")) == (memory, queues)
+
+
+@pytest.mark.parametrize(("grace", "wait"), [(600, "580s"), (30, "10s"), (6, "0s")])
+def test_a_node_waits_as_long_as_its_grace_period_allows(grace, wait):
+    assert variables(render({"terminationGracePeriodSeconds": grace}))["NODE_STOP_WAIT"] == wait
+
+
+@pytest.mark.parametrize(
+    ("change", "values", "reason"),
+    [
+        ({"Pod/raftmq-1": {}}, {}, "raftmq-1 is missing"),
+        ({"Pod/raftmq-2": {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}}, {}, "raftmq-2 is not ready"),
+        ({}, {"secrets": ["users"]}, "users does not exist"),
+        ({}, {"cluster": {"generateCertificates": True}}, "from off to required"),
+        ({"PersistentVolumeClaim/data-raftmq-5": {"status": {"phase": "Bound"}}}, {"replicas": 5}, "delete pvc data-raftmq-5"),
+    ],
+)
+def test_a_dangerous_upgrade_is_refused_unless_the_checks_are_skipped(change, values, reason):
+    cluster = installed(render({})) | change
+    with pytest.raises(Failed, match=reason):
+        render(values, cluster=cluster)
+    assert not hooks(render(values | {"skipChecks": True}, cluster=cluster), "pre-upgrade")
+
+
+def test_the_hooks_fit_the_schemas_check_the_new_files_and_get_no_clients():
+    cluster = installed(render(EVERYTHING)) | {f"Secret/{name}": {"data": {}} for name in ["123", "tls", "no", "nodes", "users.v1"]}
+    objects = render(EVERYTHING | {"replicas": 3, "config": "new"}, cluster=cluster)
+    check_schemas(objects.values())
+    assert base64.b64decode(objects["Secret/raftmq-new-config"]["data"]["raftmq.toml"]) == b"new"
+    volumes = objects["Job/raftmq-settings"]["spec"]["template"]["spec"]["volumes"]
+    assert {"name": "config", "secret": {"secretName": "raftmq-new-config"}} in volumes
+    for job in ["settings", "members", "rollback"]:
+        labels = objects[f"Job/raftmq-{job}"]["spec"]["template"]["metadata"]["labels"]
+        assert not objects["Service/raftmq-nodes"]["spec"]["selector"].items() <= labels.items()
+
+
+def test_claims_are_deleted_only_after_a_removal_that_has_to_succeed():
+    managed, plain = installed(render({"replicas": 5}, cluster={})), installed(render({"replicas": 5}))
+    objects = render({}, cluster=managed)
+    check_schemas(objects.values())
+    assert members_arguments(objects) == ["3", "remove", "stop", "64"]
+    assert hooks(objects, "post-upgrade") == {f"PersistentVolumeClaim/data-raftmq-{pod}" for pod in [4, 5]}
+    for values, cluster, arguments in [
+        ({"replicas": 5}, managed, ["5", "remove", "warn", "64"]),
+        ({"skipChecks": True}, managed, ["3", "remove", "warn", "0"]),
+        ({}, plain, ["3", "refuse", "stop", "64"]),
+    ]:
+        objects = render(values, cluster=cluster)
+        assert (members_arguments(objects), hooks(objects, "post-upgrade")) == (arguments, set())

@@ -4,7 +4,7 @@ import pytest
 import trustme
 
 import images
-from chart import render
+from chart import installed, render
 from commands import Failed, await_value, program, run
 from pods import Pods
 
@@ -131,3 +131,22 @@ def test_secrets_give_tls_on_all_ports_a_token_and_passwords(image, tmp_path):
         assert pods.get(1, {"scheme": "HTTPS", "port": "http", "path": "/api/v1/cluster"})[0] == 401
         assert pods.api(1, "/api/v1/cluster", "for-reading")[0] == 200
         assert "/etc/raftmq/tls/cluster/ca.crt" in pods.execute(1, "raftmq", "config")
+        # The certificate names neither the pod nor its address.
+        assert "3 of 3 nodes serve" in pods.execute(1, "raftmq", "ctl", "cluster")
+
+
+def test_with_generated_certificates_pods_join_and_replace_each_other_by_the_list(image, tmp_path):
+    objects = render({"replicas": 1}, cluster={})
+    with Pods(image, tmp_path, objects, {}) as pods:
+        pods.start(1)
+        pods.publish_names()
+        leave_message(pods, 1, 1, "before")
+        pods.upgrade(render({}, cluster=installed(objects)))
+        pods.start(2)
+        pods.start(3)
+        publish_names_and_await_service(pods)
+        pods.kill(1)
+        run("docker", "volume", "rm", pods.name(1))
+        pods.start(1)
+        publish_names_and_await_service(pods)
+        fetch_message(pods, 1, "before")

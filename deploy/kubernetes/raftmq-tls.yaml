@@ -143,7 +143,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 600
       securityContext:
         fsGroup: 1883
         fsGroupChangePolicy: OnRootMismatch
@@ -187,6 +187,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - {name: RAFTMQ_PLATFORM, value: kubernetes}
             - name: RAFTMQ_CLUSTER_PEERS
               value: "1@raftmq-1.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363,2@raftmq-2.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363,3@raftmq-3.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363"
             - {name: RAFTMQ_CONFIG, value: /etc/raftmq/config/raftmq.toml}
@@ -195,10 +196,14 @@ spec:
             - {name: RAFTMQ_MQTT_ADDR, value: "0.0.0.0:1883"}
             - {name: RAFTMQ_HTTP_ADDR, value: "0.0.0.0:6060"}
             - {name: RAFTMQ_RPC_ADDR, value: "0.0.0.0:5363"}
+            # These follow the pod's memory request, volume and grace period.
+            - {name: RAFTMQ_NODE_MAX_MEMORY, value: "256MiB"}
+            - {name: RAFTMQ_NODE_STOP_WAIT, value: "580s"}
             - {name: RAFTMQ_RPC_TLS_CA, value: /etc/raftmq/tls/cluster/ca.crt}
             - {name: RAFTMQ_RPC_TLS_CERTIFICATE, value: /etc/raftmq/tls/cluster/tls.crt}
             - {name: RAFTMQ_RPC_TLS_KEY, value: /etc/raftmq/tls/cluster/tls.key}
             - {name: RAFTMQ_RPC_TLS_REQUIRED, value: "true"}
+            - {name: RAFTMQ_CLUSTER_MANAGE_MEMBERS, value: "true"}
             - {name: RAFTMQ_LISTENER_MQTTS_TRANSPORT, value: tls}
             - {name: RAFTMQ_LISTENER_MQTTS_ADDR, value: "0.0.0.0:8883"}
             - {name: RAFTMQ_LISTENER_MQTTS_TLS_CERTIFICATE, value: /etc/raftmq/tls/mqtt/tls.crt}
@@ -211,7 +216,7 @@ spec:
             - name: RAFTMQ_HTTP_READ_ONLY_TOKEN
               valueFrom:
                 secretKeyRef: {name: "raftmq-token", key: read-only-token, optional: true}
-            # For `raftmq ctl` inside the pod.
+            # For `raftmq ctl --url` inside the pod.
             - {name: RAFTMQ_TOKEN, value: $(RAFTMQ_HTTP_BEARER_TOKEN)}
           ports:
             - {name: "mqtt", containerPort: 1883, protocol: TCP}
@@ -253,22 +258,37 @@ spec:
             readOnlyRootFilesystem: true
           volumeMounts:
             - {name: data, mountPath: /var/lib/raftmq}
-            - {name: config, mountPath: /etc/raftmq/config, readOnly: true}
-            - {name: plugins, mountPath: /etc/raftmq/plugins, readOnly: true}
-            - {name: cluster-tls, mountPath: /etc/raftmq/tls/cluster, readOnly: true}
-            - {name: mqtt-tls, mountPath: /etc/raftmq/tls/mqtt, readOnly: true}
-            - {name: http-tls, mountPath: /etc/raftmq/tls/http, readOnly: true}
+            - mountPath: /etc/raftmq/config
+              name: config
+              readOnly: true
+            - mountPath: /etc/raftmq/plugins
+              name: plugins
+              readOnly: true
+            - mountPath: /etc/raftmq/tls/cluster
+              name: cluster-tls
+              readOnly: true
+            - mountPath: /etc/raftmq/tls/mqtt
+              name: mqtt-tls
+              readOnly: true
+            - mountPath: /etc/raftmq/tls/http
+              name: http-tls
+              readOnly: true
       volumes:
-        - name: config
-          configMap: {name: raftmq}
+        - configMap:
+            name: raftmq
+          name: config
         - name: plugins
-          secret: {secretName: raftmq-plugins}
+          secret:
+            secretName: raftmq-plugins
         - name: cluster-tls
-          secret: {secretName: "raftmq-cluster-tls"}
+          secret:
+            secretName: raftmq-cluster-tls
         - name: mqtt-tls
-          secret: {secretName: "raftmq-tls"}
+          secret:
+            secretName: raftmq-tls
         - name: http-tls
-          secret: {secretName: "raftmq-tls"}
+          secret:
+            secretName: raftmq-tls
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -141,7 +141,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 600
       securityContext:
         fsGroup: 1883
         fsGroupChangePolicy: OnRootMismatch
@@ -185,6 +185,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - {name: RAFTMQ_PLATFORM, value: kubernetes}
             - name: RAFTMQ_CLUSTER_PEERS
               value: "1@raftmq-1.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363,2@raftmq-2.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363,3@raftmq-3.raftmq-nodes.$(NAMESPACE).svc.cluster.local:5363"
             - {name: RAFTMQ_CONFIG, value: /etc/raftmq/config/raftmq.toml}
@@ -193,6 +194,9 @@ spec:
             - {name: RAFTMQ_MQTT_ADDR, value: "0.0.0.0:1883"}
             - {name: RAFTMQ_HTTP_ADDR, value: "0.0.0.0:6060"}
             - {name: RAFTMQ_RPC_ADDR, value: "0.0.0.0:5363"}
+            # These follow the pod's memory request, volume and grace period.
+            - {name: RAFTMQ_NODE_MAX_MEMORY, value: "256MiB"}
+            - {name: RAFTMQ_NODE_STOP_WAIT, value: "580s"}
           ports:
             - {name: "mqtt", containerPort: 1883, protocol: TCP}
             - {name: http, containerPort: 6060}
@@ -232,13 +236,19 @@ spec:
             readOnlyRootFilesystem: true
           volumeMounts:
             - {name: data, mountPath: /var/lib/raftmq}
-            - {name: config, mountPath: /etc/raftmq/config, readOnly: true}
-            - {name: plugins, mountPath: /etc/raftmq/plugins, readOnly: true}
+            - mountPath: /etc/raftmq/config
+              name: config
+              readOnly: true
+            - mountPath: /etc/raftmq/plugins
+              name: plugins
+              readOnly: true
       volumes:
-        - name: config
-          configMap: {name: raftmq}
+        - configMap:
+            name: raftmq
+          name: config
         - name: plugins
-          secret: {secretName: raftmq-plugins}
+          secret:
+            secretName: raftmq-plugins
   volumeClaimTemplates:
     - metadata:
         name: data

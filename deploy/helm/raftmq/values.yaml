@@ -1,5 +1,9 @@
-# Number of nodes: 1, 3 or 5. Read docs/kubernetes.md before you change it for a running cluster.
+# Number of nodes: 1, 3 or 5. With TLS between the nodes, a running cluster follows a change by itself. A lower number
+# deletes the claims of the surplus pods.
 replicas: 3
+
+# For repairs: upgrade although a pod is not ready, or another check fails.
+skipChecks: false
 
 image:
   repository: raftmq
@@ -24,8 +28,10 @@ mqtt:
 http:
   # Secret with tls.crt and tls.key. Port 6060 then accepts only TLS.
   tlsSecret: ""
-  # Secret with the key `token`, and optionally `read-only-token`. Without it, anyone who reaches port 6060 controls the cluster.
+  # Secret with the key `token`, and optionally `read-only-token`. Without a token, anyone who reaches port 6060 controls the cluster.
   tokenSecret: ""
+  # Without tokenSecret, true generates both tokens in the secret <name>-api-token. Unset, a release keeps generated tokens.
+  generateToken:
   service:
     type: ClusterIP
     annotations: {}
@@ -34,8 +40,15 @@ http:
 cluster:
   # Secret with ca.crt, tls.crt and tls.key, for mutual TLS between the nodes.
   tlsSecret: ""
+  # Without tlsSecret, true generates the certificates in the secret <name>-node-certificates. Unset, `helm install` generates
+  # them, an upgrade keeps the state of the release, and `helm template` generates none.
+  generateCertificates:
   # Set to false only while a running cluster changes to TLS.
   tlsRequired: true
+  # Whether the cluster admits new and emptied pods, and removes surplus ones. It does so only while TLS is required.
+  manageMembers: true
+  # false puts the members into a variable. The objects then fit any namespace, but a change of replicas restarts the pods.
+  peersFile: true
   # Whether a NetworkPolicy closes port 5363 to all other pods.
   networkPolicy: true
   # DNS domain of the Kubernetes cluster.
@@ -59,14 +72,15 @@ persistence:
   # Empty: the default class.
   storageClass: ""
 
+# The memory budget of a node is its limit, or else its request. The queues get a quarter of it, or of a smaller volume.
 # A CPU limit can stall a node for long enough to cause an election, so there is none.
 resources:
   requests:
     cpu: 250m
     memory: 256Mi
 
-# Must exceed node.stop_timeout by more than 5 seconds.
-terminationGracePeriodSeconds: 30
+# A pod usually stops within seconds. While the cluster cannot spare it, it serves until 20 seconds before this time.
+terminationGracePeriodSeconds: 600
 
 # Whether each pod needs a machine of its own: `required`, or `preferred` to also run on fewer machines.
 spread: preferred

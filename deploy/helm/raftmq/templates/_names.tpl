@@ -25,3 +25,7 @@ labels:
 {{- if not $ports }}{{ fail "mqtt.plain=false leaves no port for clients: set mqtt.tlsSecret or mqtt.extraPorts" }}{{ end }}
 {{- toJson $ports }}
 {{- end }}
+
+{{- define "raftmq.image" -}}
+{{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- end }}

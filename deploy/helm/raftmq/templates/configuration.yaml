@@ -5,6 +5,11 @@ metadata:
   {{- include "raftmq.metadata" . | nindent 2 }}
 data:
   raftmq.toml: {{ quote .Values.config }}
+  {{- if (include "raftmq.state" . | fromJson).hasPeersFile }}
+  # The nodes follow this file while they run. It is not part of the pods' checksum.
+  peers: |
+    {{- include "raftmq.peers" (list . .Release.Namespace) | nindent 4 }}
+  {{- end }}
 ---
 # A <plugin>.toml for each plugin. Such files often contain passwords.
 apiVersion: v1

@@ -1,14 +1,7 @@
 {{- $name := include "raftmq.name" . }}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.http.tlsSecret) }}
-{{- $secrets := list }}
-{{- range $port := list "cluster" "mqtt" "http" }}
-{{- with (index $.Values $port).tlsSecret }}
-{{- $secrets = append $secrets (dict "volume" (print $port "-tls") "secret" . "path" (print "tls/" $port)) }}
-{{- end }}
-{{- end }}
-{{- range $index, $secret := .Values.secrets }}
-{{- $secrets = append $secrets (dict "volume" (print "secret-" $index) "secret" $secret "path" (print "secrets/" $secret)) }}
-{{- end -}}
+{{- $state := include "raftmq.state" . | fromJson }}
+{{- $files := include "raftmq.files" (list . $state) | fromJson -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -70,11 +63,11 @@ spec:
       {{- end }}
       containers:
         - name: raftmq
-          image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          image: {{ include "raftmq.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [run]
           env:
-            {{- include "raftmq.environment" . | nindent 12 }}
+            {{- include "raftmq.environment" (list . $state) | nindent 12 }}
           ports:
             {{- range include "raftmq.mqttPorts" . | fromJsonArray }}
             - {name: {{ quote .name }}, containerPort: {{ .port }}, protocol: {{ .protocol | default "TCP" }}}
@@ -110,20 +103,9 @@ spec:
             {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/raftmq}
-            - {name: config, mountPath: /etc/raftmq/config, readOnly: true}
-            - {name: plugins, mountPath: /etc/raftmq/plugins, readOnly: true}
-            {{- range $secrets }}
-            - {name: {{ .volume }}, mountPath: /etc/raftmq/{{ .path }}, readOnly: true}
-            {{- end }}
+            {{- toYaml $files.mounts | nindent 12 }}
       volumes:
-        - name: config
-          configMap: {name: {{ $name }}}
-        - name: plugins
-          secret: {secretName: {{ $name }}-plugins}
-        {{- range $secrets }}
-        - name: {{ .volume }}
-          secret: {secretName: {{ quote .secret }}}
-        {{- end }}
+        {{- toYaml $files.volumes | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,95 @@
+#!/usr/bin/env bash
+# Runs before an upgrade or rollback, and makes sure that the cluster fits the new values.
+set -uo pipefail
+
+readonly name=$1 domain=$2 replicas=$3
+# `remove` or `refuse` the members that would lose their pods.
+readonly on_surplus=$4
+# `stop` or `warn` if the cluster does not answer, or keeps a surplus member.
+readonly on_failure=$5
+# The new limit of the queues, or 0 if it is not to be checked.
+readonly queue_bytes=$(($6 * 1024 * 1024))
+readonly drain_seconds=30
+
+stop() {
+    printf '%s\nThe upgrade has stopped before any pod has changed. For a repair, --set skipChecks=true skips all checks.\n' "$1"
+    exit 1
+}
+
+give_up() {
+    if [ "$on_failure" = stop ]; then stop "$1"; fi
+    printf '%s\n' "$1"
+    exit 0
+}
+
+# Prints the largest number of this field in the JSON on standard input.
+largest() { { echo 0; grep -oE "\"$1\":[0-9]+" | cut -d: -f2; } | sort -n | tail -n 1; }
+
+# Points `raftmq ctl` to a pod that stays. It expects the certificate of the settings there, whatever its names.
+find_cluster() {
+    local node address
+    unset RAFTMQ_URL
+    for node in $(seq "$replicas"); do
+        read -r address _ < <(getent ahosts "$name-$node.$domain") || continue
+        if [[ $address == *:* ]]; then address="[$address]"; fi
+        export RAFTMQ_HTTP_ADDR=$address:6060
+        if cluster=$(raftmq ctl cluster --json) && [[ $cluster == *'"available":true'* ]]; then return; fi
+    done
+    return 1
+}
+
+check_queues() {
+    local used limit
+    used=$(largest bytes <<<"$cluster")
+    limit=$(largest max_bytes <<<"$cluster")
+    # Queues drop messages from 90 % on. The margin of 1 % covers the rounding of an unchanged limit.
+    if ((queue_bytes > 0 && queue_bytes * 101 < limit * 100 && used * 10 > queue_bytes * 9)); then
+        stop "The queues hold $((used >> 20)) MiB, and would drop messages at their new limit of $((queue_bytes >> 20)) MiB. Raise resources.requests.memory."
+    fi
+}
+
+# A node that is down has no clients, so a failure is no obstacle.
+drain() { # <node>...
+    local node pace status deadline=$((SECONDS + 2 * drain_seconds))
+    for node; do
+        pace=$(($(raftmq ctl drain "$node" --status --json | largest clients) / drain_seconds))
+        raftmq ctl drain "$node" --yes --clients-per-second $((pace > 100 ? pace : 100))
+    done
+    for node; do
+        while status=$(raftmq ctl drain "$node" --status --json) && [[ $status == *'"step":'* ]]; do
+            if [[ $status == *'"step":"drained"'* ]] || ((SECONDS > deadline)); then break; fi
+            sleep 1
+        done
+    done
+}
+
+# A removal fails while the leader changes, and its answer can get lost.
+remove() { # <node>
+    for _ in {1..10}; do
+        if raftmq ctl remove "$1" --yes; then return; fi
+        sleep 2
+        if find_cluster && ! is_member "$1"; then return; fi
+    done
+    return 1
+}
+
+is_member() { [[ $cluster == *"\"node_name\":\"$1@$name-$1."* ]]; }
+
+find_cluster || give_up 'No pod reports a cluster that serves, so its members are unknown.'
+check_queues
+surplus=()
+for node in $(seq 5 -1 $((replicas + 1))); do
+    if is_member "$node"; then surplus+=("$node"); fi
+done
+if [ "${#surplus[@]}" = 0 ]; then exit 0; fi
+if [ "$on_surplus" = refuse ]; then
+    stop "The cluster has more members than replicas=$replicas, and does not manage them itself, which needs TLS between the nodes. First remove them:
+$(printf "  kubectl exec $name-1 -- raftmq ctl remove %s\n" "${surplus[@]}")"
+fi
+drain "${surplus[@]}"
+for node in "${surplus[@]}"; do
+    if ! remove "$node"; then
+        for drained in "${surplus[@]}"; do raftmq ctl undrain "$drained"; done
+        give_up "Node $node cannot be removed."
+    fi
+done

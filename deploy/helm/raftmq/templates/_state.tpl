@@ -1,0 +1,40 @@
+{{/*
+Decisions that depend on the objects in the cluster, as JSON. After `helm upgrade --reuse-values` from an older chart, newer
+values are absent, so each of them has its default in the templates, too.
+*/}}
+{{- define "raftmq.state" -}}
+{{- if not (hasKey . "raftmqState") }}
+{{- $name := include "raftmq.name" . }}
+{{- $sets := include "raftmq.find" (list . "apps/v1" "StatefulSet" "") | fromJson }}
+{{- $state := dict "isLive" (hasKey $sets "items") "running" dict }}
+{{- range $sets.items }}
+{{- if eq .metadata.name $name }}{{ $_ := set $state "running" .spec }}{{ end }}
+{{- end }}
+
+{{- /* `helm template` generates nothing unasked: each run would give other certificates to a running cluster. */}}
+{{- $_ := set $state "hasOwnTls" (contains "rpc_tls_ca" (toJson .Values.env | lower) | or (regexMatch "(?m)^[^#]*tls_ca" .Values.config)) }}
+{{- $isNew := and $state.isLive (not $state.running) (not $state.hasOwnTls) }}
+{{- $secrets := dict
+  "certificates" (list .Values.cluster.tlsSecret .Values.cluster.generateCertificates $isNew "node-certificates")
+  "token" (list .Values.http.tokenSecret .Values.http.generateToken false "api-token") }}
+{{- range $purpose, $choice := $secrets }}
+{{- $secret := dict "name" (first $choice) }}
+{{- if not $secret.name }}
+{{- $generated := print $name "-" (last $choice) }}
+{{- $data := (include "raftmq.find" (list $ "v1" "Secret" $generated) | fromJson).data }}
+{{- $wish := index $choice 1 }}
+{{- if ternary $wish (or $data (index $choice 2)) (kindIs "bool" $wish) }}
+{{- $secret = dict "name" $generated "isGenerated" true "data" $data }}
+{{- end }}
+{{- end }}
+{{- $_ := set $state $purpose $secret }}
+{{- end }}
+
+{{- $requiresTls := and $state.certificates.name .Values.cluster.tlsRequired }}
+{{- $_ := set $state "managesMembers" (and $requiresTls (ne (toString .Values.cluster.manageMembers) "false") | empty | not) }}
+{{- $_ := set $state "hasPeersFile" (ne (toString .Values.cluster.peersFile) "false") }}
+{{- $_ := set $state "isChecked" (and .Release.IsUpgrade (not .Values.skipChecks)) }}
+{{- $_ := set . "raftmqState" $state }}
+{{- end }}
+{{- toJson .raftmqState }}
+{{- end }}

@@ -1,0 +1,22 @@
+{{/* The pod's files, as JSON with `volumes` and `mounts`. The argument is (list $ state). */}}
+{{- define "raftmq.files" -}}
+{{- $root := first . }}
+{{- $name := include "raftmq.name" $root }}
+{{- $volumes := list (dict "name" "config" "configMap" (dict "name" $name)) }}
+{{- $mounts := list (dict "name" "config" "mountPath" "/etc/raftmq/config" "readOnly" true) }}
+{{- $secrets := list
+  (list "plugins" (print $name "-plugins") "plugins")
+  (list "cluster-tls" (last .).certificates.name "tls/cluster")
+  (list "mqtt-tls" $root.Values.mqtt.tlsSecret "tls/mqtt")
+  (list "http-tls" $root.Values.http.tlsSecret "tls/http") }}
+{{- range $index, $secret := $root.Values.secrets }}
+{{- $secrets = append $secrets (list (print "secret-" $index) $secret (print "secrets/" $secret)) }}
+{{- end }}
+{{- range $secrets }}
+{{- if index . 1 }}
+{{- $volumes = append $volumes (dict "name" (first .) "secret" (dict "secretName" (index . 1))) }}
+{{- $mounts = append $mounts (dict "name" (first .) "mountPath" (print "/etc/raftmq/" (last .)) "readOnly" true) }}
+{{- end }}
+{{- end }}
+{{- dict "volumes" $volumes "mounts" $mounts | toJson }}
+{{- end }}

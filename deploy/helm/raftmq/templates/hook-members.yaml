@@ -1,0 +1,72 @@
+{{- /* Surplus nodes leave the cluster before their pods end: see files/members.sh. */}}
+{{- $state := include "raftmq.state" . | fromJson }}
+{{- $name := include "raftmq.name" . }}
+{{- $wanted := int .Values.replicas }}
+{{- $present := int $state.running.replicas }}
+{{- $shrinks := lt $wanted $present }}
+{{- $jobs := list }}
+
+{{- /* To reach the API, the job needs the token and the certificate of the running pods. */}}
+{{- if and .Release.IsUpgrade $present (or $state.isChecked $shrinks) }}
+{{- $pod := $state.running.template.spec }}
+{{- $container := first $pod.containers }}
+{{- $surplus := ternary "remove" "refuse" (or $state.managesMembers (not $state.isChecked)) }}
+{{- $queues := (include "raftmq.budgets" . | fromJson).queueMebibytes | default 0 | int }}
+{{- $arguments := list $surplus (ternary "stop" "warn" (and $state.isChecked $shrinks)) (ternary $queues 0 $state.isChecked) }}
+{{- $jobs = append $jobs (dict "name" "members" "hook" "pre-upgrade" "arguments" $arguments
+  "env" $container.env "volumes" $pod.volumes "mounts" $container.volumeMounts) }}
+{{- end }}
+
+{{- /* Helm stores this job with the revision, and runs it before a rollback to it. */}}
+{{- if and $state.isLive (lt $wanted 5) }}
+{{- $files := include "raftmq.files" (list . $state) | fromJson }}
+{{- $jobs = append $jobs (dict "name" "rollback" "hook" "pre-rollback" "arguments" (list "remove" "warn" 0)
+  "env" (include "raftmq.environment" (list . $state) | fromYamlArray) "volumes" $files.volumes "mounts" $files.mounts) }}
+{{- end }}
+
+{{- range $job := $jobs }}
+{{- /* A secret that is gone must not keep the job from starting. */}}
+{{- range $job.env }}
+{{- with dig "valueFrom" "secretKeyRef" dict . }}{{ $_ := set . "optional" true }}{{ end }}
+{{- end }}
+{{- $volumes := dict }}
+{{- range $volume := $job.volumes }}
+{{- with or .secret .configMap }}{{ $_ := set . "optional" true }}{{ $_ := set $volumes $volume.name $volume }}{{ end }}
+{{- end }}
+{{- $mounts := list }}
+{{- $mounted := list }}
+{{- range $job.mounts }}
+{{- if hasKey $volumes .name }}{{ $mounts = append $mounts . }}{{ $mounted = append $mounted (get $volumes .name) }}{{ end }}
+{{- end }}
+{{- /* In a command, Kubernetes reads $$ as $, and $(NAME) as a variable. */}}
+{{- $script := $.Files.Get "files/members.sh" | replace "$" "$$" }}
+{{- $domain := printf "%s-nodes.%s.svc.%s" $name $.Release.Namespace $.Values.cluster.domain }}
+{{- $command := concat (list "bash" "-c" $script "members.sh" $name $domain $wanted) $job.arguments | toStrings }}
+---
+{{- include "raftmq.job" (dict "root" $ "name" $job.name "hook" $job.hook "weight" 2 "command" $command
+  "env" $job.env "volumes" (uniq $mounted) "mounts" $mounts) }}
+{{- end }}
+
+{{- if and $state.isChecked $state.managesMembers }}
+{{- range untilStep (int (add1 $wanted)) (int (add1 $present)) 1 }}
+---
+# The job has removed this node, whose data can never return. Helm deletes the claim of this name before it creates the
+# hook, and then the hook, which matches no volume. So no pod needs the right to delete claims.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $name }}-{{ . }}
+  {{- include "raftmq.metadata" $ | nindent 2 }}
+  annotations:
+    helm.sh/hook: post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+spec:
+  accessModes: [ReadWriteOnce]
+  storageClassName: ""
+  selector:
+    matchLabels: {raftmq-matches: nothing}
+  resources:
+    requests:
+      storage: {{ quote $.Values.persistence.size }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,42 @@
+{{- /* Before an upgrade, the new image checks copies of the new files. The files of the pods have not changed yet. */}}
+{{- $state := include "raftmq.state" . | fromJson }}
+{{- if $state.isChecked }}
+{{- $name := include "raftmq.name" . }}
+{{- $plugins := dict }}
+{{- range $plugin, $text := .Values.plugins }}{{ $_ := set $plugins (print $plugin ".toml") $text }}{{ end }}
+{{- $copies := dict "config" (dict "raftmq.toml" .Values.config "peers" (include "raftmq.peers" (list . .Release.Namespace))) "plugins" $plugins }}
+
+{{- /* Secrets that this upgrade generates do not exist yet. */}}
+{{- range $purpose := list "certificates" "token" }}
+{{- $secret := get $state $purpose }}
+{{- if and $secret.isGenerated (not $secret.data) }}{{ $_ := set $state $purpose dict }}{{ end }}
+{{- end }}
+{{- $files := include "raftmq.files" (list . $state) | fromJson }}
+{{- $volumes := list }}
+{{- range $files.volumes }}
+{{- $copy := dict "name" .name "secret" (dict "secretName" (print $name "-new-" .name)) }}
+{{- $volumes = append $volumes (ternary $copy . (hasKey $copies .name)) }}
+{{- end }}
+
+{{- range $volume, $texts := $copies }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-new-{{ $volume }}
+  {{- include "raftmq.metadata" $ | nindent 2 }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+{{- with $texts }}
+data:
+  {{- range $file, $text := . }}
+  {{ $file }}: {{ b64enc $text | quote }}
+  {{- end }}
+{{- end }}
+{{- end }}
+---
+{{- $script := "raftmq check || { echo 'The upgrade has stopped before any change, because a node would not start with these settings.'; exit 1; }" }}
+{{- include "raftmq.job" (dict "root" . "name" "settings" "hook" "pre-upgrade" "weight" 1 "command" (list "sh" "-c" $script)
+  "env" (include "raftmq.environment" (list . $state) | fromYamlArray) "volumes" $volumes "mounts" $files.mounts) }}
+{{- end }}
