@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 40] = [
+const KEYS: [&str; 41] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -40,6 +40,7 @@ const KEYS: [&str; 40] = [
     "mqtt.allow_anonymous",
     "mqtt.bind_sessions_to_users",
     "http.max_row_limit",
+    "cluster.manage_members",
     "cluster.heartbeat",
     "cluster.election_min",
     "cluster.election_max",

@@ -62,12 +62,15 @@ impl Store {
 
     /// Warns the operator at startup. Before this node is a member, `formation` logs the reason for waiting.
     pub(super) fn warn_of_peers_outside(&self) {
+        if self.inner.local.wanted.borrow().is_some() {
+            return;
+        }
         for peer in self.peers_outside() {
             tracing::warn!(
                 node = peer.id,
                 address = peer.address,
-                "cluster.peers names a node that is not a member of the cluster. The list adds no node to a cluster that \
-                 exists: run 'raftmq ctl join', or take the node out of the list"
+                "cluster.peers names a node that is not a member of the cluster. Without cluster.manage_members, the \
+                 list adds no node to a cluster that exists: run 'raftmq ctl join', or take the node out of the list"
             );
         }
     }

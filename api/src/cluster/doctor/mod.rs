@@ -2,7 +2,7 @@
 //!
 //! Each rule is a pure function of the evidence, in a file of its own: it queries no node and reads no clock. One cause
 //! yields one finding, so a rule skips evidence that another rule explains. In an outage, for example, `quorum` reports
-//! all missing nodes and `nodes` reports none. `platform` then fits the remedies to containers and pods.
+//! all missing nodes and `nodes` reports none. `managed` and `platform` then fit the remedies to the deployment.
 
 mod access;
 mod backlog;
@@ -17,6 +17,7 @@ mod lag;
 mod links;
 mod logins;
 mod losses;
+mod managed;
 mod memory;
 mod naming;
 mod nodes;
@@ -199,6 +200,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
         }
     };
     findings.sort_by_key(|finding| finding.severity);
+    managed::fit(&mut findings, evidence);
     platform::fitted(findings, evidence, Platform::of_this_process())
 }
 

@@ -111,12 +111,9 @@ fn for_pods(finding: &Finding, evidence: &Evidence) -> Option<String> {
             "Lower replicas. To use the node again, give it an empty volume: kubectl delete pvc/data-{name} \
              pod/{name}."
         ),
-        "peers_not_members" => format!(
-            "{} A pod on the claim of a removed node cannot join: delete the claim and the pod.",
-            finding.fix.replace("take it out of cluster.peers", "lower replicas").replace(
-                "take them out of cluster.peers",
-                "lower replicas"
-            )
+        "peers_not_members" | "no_spare_node" => format!(
+            "{} A pod on the claim of a removed node cannot join: delete the claim and the pod, or lower replicas.",
+            finding.fix.split(" Otherwise take ").next()?
         ),
         "single_node" => "Raise replicas to 3.".to_owned(),
         "link_down" => format!(
