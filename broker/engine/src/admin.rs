@@ -158,6 +158,45 @@ pub fn submit(
     submit_later(engine, by, publication, 0)
 }
 
+/// Publishes messages in one turn of the shard that owns `by`, and returns their outcomes. It ends at the first message
+/// that is refused for now, so that no later one overtakes its repeat. `None`: the node stops.
+pub async fn publish_in_order(
+    engine: &Engine,
+    by: &str,
+    publications: &[Publication<'_>],
+) -> Option<Vec<PublishOutcome>> {
+    let frames = publications.iter().map(|publication| {
+        let mut frame = Vec::new();
+        publication.append_to(&mut frame);
+        frame
+    });
+    let frames: Vec<_> = frames.collect();
+    let (begun, has_begun) = oneshot::channel();
+    engine.mailbox_of(by).put(Mail::Run(Box::new(move |shard| {
+        let (mut shard, mut answers) = (shard.lock(), Vec::with_capacity(frames.len()));
+        for frame in &frames {
+            let (answer, mut answered) = oneshot::channel();
+            shard.publishing().publish_for_admin(frame, 0, answer);
+            let early = answered.try_recv().ok();
+            answers.push(early.ok_or(answered));
+            match early {
+                Some(PublishOutcome::Failed) => break,
+                Some(PublishOutcome::NotRetained(why)) if why.is_temporary() => break,
+                _ => {}
+            }
+        }
+        let _ = begun.send(answers);
+    })));
+    let mut outcomes = Vec::with_capacity(publications.len());
+    for answer in has_begun.await.ok()? {
+        outcomes.push(match answer {
+            Ok(outcome) => outcome,
+            Err(answered) => answered.await.ok()?,
+        });
+    }
+    Some(outcomes)
+}
+
 /// Like `submit`, with a delay. The reply comes as soon as the later publication is guaranteed.
 fn submit_later(
     engine: &Engine,

@@ -4,12 +4,14 @@
 //! ready while some of its clients get no answer. The cluster survives the end of a process, and the service manager
 //! starts it again.
 
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
+    cell::Cell,
     fmt::Display,
     io::Write,
     panic::PanicHookInfo,
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::watch;
 
@@ -18,14 +20,35 @@ const EXIT_STATUS: i32 = 1;
 /// The time for the last log line. Writing it blocks if the reader of standard error has stopped reading.
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// From now on a panic on any thread ends the process. The hook runs before the stack unwinds, so a runtime that
+thread_local! {
+    static SURVIVES_PANICS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A panic on the calling thread is only logged. For threads that run the client libraries of other servers, and change
+/// no state of the node but through its mailboxes and proposals.
+pub fn survive_panics() {
+    SURVIVES_PANICS.set(true);
+}
+
+/// From now on a panic on any other thread ends the process. The hook runs before the stack unwinds, so a runtime that
 /// catches the panics of its tasks cannot hide one.
 pub fn end_at_panic() {
     std::panic::set_hook(Box::new(|panic| {
-        if !raftmq_store::is_panic_handled() {
+        if SURVIVES_PANICS.get() {
+            log_survived(panic);
+        } else if !raftmq_store::is_panic_handled() {
             end_after_panic(panic);
         }
     }));
+}
+
+/// Leaves out the message, in which a library may quote a password.
+fn log_survived(panic: &PanicHookInfo<'_>) {
+    static LINES: LogLimit = LogLimit::new(1);
+    if LINES.admit(Instant::now()).is_some() {
+        let location = panic.location().map(ToString::to_string);
+        tracing::error!(location, "a task of a connector panicked. The node goes on");
+    }
 }
 
 fn end_after_panic(panic: &PanicHookInfo<'_>) -> ! {

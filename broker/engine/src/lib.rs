@@ -40,7 +40,7 @@ pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier};
 pub use drain::Step as DrainStep;
 pub use engine::Engine;
 pub use events::{Terms, Watch, Watched, count_loss};
-pub use fatal::{end_at_panic, permanent};
+pub use fatal::{end_at_panic, permanent, survive_panics};
 pub use ids::shard_of;
 pub use link::{LinkStatus, endpoint};
 pub use queues::{

@@ -20,6 +20,9 @@ use raftmq_config::check_filter;
 use raftmq_config::{self as config, Sources};
 
 const OVERRIDE_BYTES_MAX: usize = 1_024;
+/// The client libraries of the connectors log only if a filter names them. Their lines have no rate limit, and can have
+/// payloads and secrets. The runner reports their errors.
+const SILENT_LIBRARIES: &str = "async_nats=off,krafka=off,tokio_postgres=off";
 
 /// Global, as the log itself is.
 static FILTER: OnceLock<Mutex<LiveFilter>> = OnceLock::new();
@@ -59,7 +62,9 @@ fn installed() -> Result<&'static Mutex<LiveFilter>, String> {
 }
 
 fn compile(directives: &str) -> Result<EnvFilter, String> {
-    EnvFilter::try_new(renamed::with_present_paths(directives)).map_err(|error| error.to_string())
+    // Of two directives for one module the later one wins.
+    let directives = format!("{SILENT_LIBRARIES},{}", renamed::with_present_paths(directives));
+    EnvFilter::try_new(directives).map_err(|error| error.to_string())
 }
 
 /// Checks a filter that an operator has typed, and removes its spaces. Directives for spans are refused: they contain

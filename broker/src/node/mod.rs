@@ -9,6 +9,7 @@ mod certificates;
 mod cleanup;
 mod client_row;
 mod clock_source;
+mod connectors;
 mod control;
 mod data_dir;
 mod drain;
@@ -61,6 +62,8 @@ pub struct Node {
     http: HttpEndpoint,
     phase: watch::Sender<Phase>,
     servers: Vec<JoinHandle<()>>,
+    /// Ends when this node has handed its connectors over.
+    supervisor: JoinHandle<()>,
     /// The threads that serve the HTTP API, including the queries that other nodes send for it.
     questions: query_threads::QuestionThreads,
     stop_timeout: std::time::Duration,

@@ -1,7 +1,7 @@
 //! Starts a node. All ports are opened right after the checks, so that a port in use is the first error reported.
 
 use super::{
-    Addresses, Node, data_dir, history,
+    Addresses, Node, connectors::NodeConnectors, data_dir, history,
     http::{self, Http},
     local::LocalNode,
     preparation::Preparation,
@@ -72,6 +72,7 @@ impl Node {
         }
         let started = runner.start(config, ports.listen_sockets, ports.quic);
         started.map_err(StartError::Thread)?;
+        let (connectors, supervisor) = NodeConnectors::start(&engine);
         let http = Http {
             listener: ports.http,
             later: later_listeners,
@@ -104,6 +105,7 @@ impl Node {
             http: http_face,
             phase,
             servers,
+            supervisor,
             questions,
             stop_timeout,
         })

@@ -59,9 +59,9 @@ impl Node {
         let deadline = Instant::now() + self.stop_timeout;
         tracing::info!("stopping: no new connections");
         self.phase.send_replace(Phase::Draining);
-        self.runner
-            .close_connections(self.stop_timeout / FINISH_SHARE)
-            .await;
+        let limit = self.stop_timeout / FINISH_SHARE;
+        let handed_over = tokio::time::timeout(limit, self.supervisor);
+        let _ = tokio::join!(self.runner.close_connections(limit), handed_over);
         let told = tokio::time::Instant::now() + self.stop_timeout / FINISH_SHARE;
         // The queues get the clients' last acknowledgements, and the plugins their last events.
         let recorded = self.engine.records_applied();

@@ -32,6 +32,13 @@ pub enum NotRetained {
     UserFull,
 }
 
+impl NotRetained {
+    /// Whether the same message can be retained once there is room again.
+    pub fn is_temporary(self) -> bool {
+        matches!(self, NotRetained::DiskFull | NotRetained::TableFull)
+    }
+}
+
 /// The properties of a message that decide whether it may be retained.
 pub(crate) struct Candidate<'a> {
     topic: &'a str,

@@ -24,10 +24,10 @@ use raftmq_mqtt::{
 use raftmq_store::queues::Source;
 use tokio::sync::oneshot;
 
-/// An HTTP request waits for its retained message also with QoS 0. Its further topics would otherwise pile up copies.
+/// An HTTP request or a connector waits for its retained message also with QoS 0. Further ones would otherwise pile up.
 fn awaits_table(publication: &Publication<'_>, reply_to: &ReplyTo) -> bool {
     publication.retain
-        && publication.origin == Origin::Admin
+        && matches!(publication.origin, Origin::Admin | Origin::Bridge)
         && matches!(reply_to, ReplyTo::Admin(_))
 }
 

@@ -1,0 +1,102 @@
+//! Guards each call of a target: with a time limit, against panics, and against secrets in its errors.
+
+use futures::FutureExt;
+use raftmq_connector_api::{Definition, Failure, Setup, Target};
+use std::{panic::AssertUnwindSafe, time::Duration};
+
+/// The default of [`Definition::timeout_seconds`].
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A target's error may quote a whole message. Logs, answers and dead letters get only its beginning.
+const ERROR_BYTES_MAX: usize = 1_000;
+/// A shorter secret occurs in ordinary words, and hiding it there would give it away.
+const HIDDEN_BYTES_MIN: usize = 4;
+
+/// The time limit for one call of a connector's target.
+pub fn timeout_of(definition: &Definition) -> Duration {
+    let seconds = definition.timeout_seconds.filter(|seconds| *seconds > 0);
+    seconds.map_or(DEFAULT_TIMEOUT, |seconds| Duration::from_secs(seconds.into()))
+}
+
+/// Runs [`Target::probe`] with the guards of all other calls.
+///
+/// # Errors
+/// The target's, without secrets. A target that hangs is [`Failure::Unavailable`].
+pub async fn probe(target: &dyn Target, setup: &Setup) -> Result<Vec<String>, Failure> {
+    let probing = async { target.probe(setup).await };
+    let remarks = guarded(setup, setup.timeout, "the test", probing).await?;
+    Ok(remarks.into_iter().map(|remark| scrubbed(setup, remark)).collect())
+}
+
+/// `request` completes the sentence "the target did not answer ...".
+pub(crate) async fn guarded<T>(
+    setup: &Setup,
+    limit: Duration,
+    request: &str,
+    call: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    // The caller drops the sink or source after a panic, so nobody sees its state.
+    let failure = match tokio::time::timeout(limit, AssertUnwindSafe(call).catch_unwind()).await {
+        Ok(Ok(Ok(answer))) => return Ok(answer),
+        Ok(Ok(Err(failure))) => failure,
+        Ok(Err(_)) => Failure::Unavailable(format!("the target's client library panicked at {request}")),
+        Err(_) => Failure::Unavailable(format!(
+            "the target did not answer {request} within {} s",
+            limit.as_secs()
+        )),
+    };
+    Err(match failure {
+        Failure::Unavailable(text) => Failure::Unavailable(scrubbed(setup, text)),
+        Failure::Misconfigured(text) => Failure::Misconfigured(scrubbed(setup, text)),
+        Failure::BadMessage { index, reason } => Failure::BadMessage { index, reason: scrubbed(setup, reason) },
+        Failure::Fenced => Failure::Fenced,
+    })
+}
+
+/// The text without the secrets, and of a bounded length.
+pub(crate) fn scrubbed(setup: &Setup, mut text: String) -> String {
+    let mut secrets: Vec<_> = setup.secrets.values().map(|secret| secret.expose()).collect();
+    // One secret may contain another.
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    for secret in secrets.iter().filter(|secret| secret.len() >= HIDDEN_BYTES_MIN) {
+        text = text.replace(secret, "(hidden)");
+    }
+    if text.len() > ERROR_BYTES_MAX {
+        let end = (0..=ERROR_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
+        text.truncate(end.unwrap_or(0));
+        text.push_str("...");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftmq_connector_api::Secret;
+
+    fn setup() -> Setup {
+        let secrets = [("password", "open"), ("token", "open sesame")];
+        Setup {
+            secrets: secrets.map(|(name, text)| (name.to_owned(), Secret::new(text))).into(),
+            ..Setup::default()
+        }
+    }
+
+    async fn failure_of(call: impl Future<Output = Result<(), Failure>>) -> String {
+        let limit = Duration::from_millis(10);
+        guarded(&setup(), limit, "a batch", call).await.unwrap_err().to_string()
+    }
+
+    #[tokio::test]
+    async fn an_error_has_no_secret_and_a_bounded_length() {
+        let said = format!("wrong: open sesame, open! {}", "é".repeat(5_000));
+        let text = failure_of(async { Err(Failure::Misconfigured(said)) }).await;
+        assert!(text.starts_with("wrong: (hidden), (hidden)! é"), "{text}");
+        assert!(text.len() <= ERROR_BYTES_MAX + 3);
+    }
+
+    #[tokio::test]
+    async fn a_call_that_hangs_or_panics_is_a_failure() {
+        assert!(failure_of(std::future::pending()).await.contains("did not answer a batch"));
+        assert!(failure_of(async { panic!("a bug of a library") }).await.contains("panicked"));
+    }
+}

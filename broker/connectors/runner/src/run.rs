@@ -1,0 +1,180 @@
+//! Runs one version of one connector under one claim: connects, and tries again after each failure.
+
+use crate::{
+    Connector, Ledger, LedgerError, calls, inbound, outbound::Outbound, recorder::Recorder, report::Report, secrets,
+    status::State,
+};
+use raftmq_connector_api::{Direction, Failure, Setup, Target};
+use raftmq_engine::Engine;
+use raftmq_store::StreamReadError;
+use std::{convert::Infallible, sync::Arc, time::Duration};
+use tokio::{sync::watch, time::sleep};
+
+/// The default of `batch_messages`. With fewer, the commits of a database take much of its time.
+const DEFAULT_BATCH_MESSAGES: u32 = 10_000;
+/// The first pause after a failure. It doubles with each further one.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// How long a run that must stop waits for the answer to its last batch. Without the answer, the batch is sent again.
+pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
+/// How often a run looks for the lease, or for room in the log, while it has none.
+pub(crate) const POLL: Duration = Duration::from_millis(10);
+
+/// The end of an attempt.
+#[derive(Debug)]
+pub(crate) enum Setback {
+    /// The run is over.
+    Stop,
+    /// Another node or an operator has changed the position.
+    Superseded,
+    /// The run tries again, and shows this state and cause meanwhile.
+    Failed(State, String),
+}
+
+impl From<Failure> for Setback {
+    fn from(failure: Failure) -> Setback {
+        let state = match failure {
+            Failure::Unavailable(_) | Failure::Fenced => State::Retrying,
+            Failure::Misconfigured(_) | Failure::BadMessage { .. } => State::Misconfigured,
+        };
+        Setback::Failed(state, failure.to_string())
+    }
+}
+
+impl From<LedgerError> for Setback {
+    fn from(error: LedgerError) -> Setback {
+        match error {
+            LedgerError::Superseded => Setback::Superseded,
+            LedgerError::Unavailable(why) => Setback::Failed(State::Retrying, why),
+        }
+    }
+}
+
+impl From<StreamReadError> for Setback {
+    fn from(error: StreamReadError) -> Setback {
+        let state = match error {
+            StreamReadError::Ended => State::Misconfigured,
+            StreamReadError::Unavailable(_) => State::Retrying,
+        };
+        Setback::Failed(state, error.to_string())
+    }
+}
+
+pub(crate) struct Run {
+    pub engine: Arc<Engine>,
+    pub target: Arc<dyn Target>,
+    pub connector: Connector,
+    pub report: Arc<Report>,
+    pub stop: watch::Receiver<bool>,
+}
+
+impl Run {
+    /// Returns when the run was asked to stop, or the table has another version or claim.
+    pub async fn run(self) {
+        let (mut outbound, mut pause) = (Outbound::new(self.batch_messages()), PAUSE_MIN);
+        loop {
+            let Err(setback) = Box::pin(self.attempt(&mut outbound)).await;
+            if self.report.state() == Some(State::Running) {
+                pause = PAUSE_MIN;
+            }
+            match setback {
+                Setback::Stop => return,
+                Setback::Failed(state, why) => self.report.failed(state, why),
+                // The table usually explains it within moments.
+                Setback::Superseded if pause < PAUSE_MAX => {}
+                Setback::Superseded => {
+                    let why = "the cluster does not accept this node's position of the connector";
+                    self.report.failed(State::Retrying, why.to_owned());
+                }
+            }
+            if self.unless_stopped(sleep(pause)).await.is_err() {
+                return;
+            }
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    async fn attempt(&self, outbound: &mut Outbound) -> Result<Infallible, Setback> {
+        self.permission().await?;
+        let setup = self.unless_stopped(self.setup()).await??;
+        let ledger = Ledger::begin(self.engine.clone(), &self.connector);
+        let recorder = Recorder::new(self.unless_stopped(ledger).await??);
+        let working = async {
+            match self.connector.definition.direction {
+                Direction::Out => outbound.send(self, &setup, &recorder).await,
+                Direction::In => inbound::receive(self, &setup, &recorder).await,
+            }
+        };
+        let ending = async {
+            let Err(setback) = tokio::select! {
+                biased;
+                ended = working => ended,
+                () = self.grace_has_passed() => Err(Setback::Stop),
+            };
+            recorder.close();
+            Ok(setback)
+        };
+        let (setback, ()) = futures::future::try_join(ending, recorder.follow()).await?;
+        Err(setback)
+    }
+
+    /// Reads the secrets anew for each connection, so that a rotated password needs no command.
+    async fn setup(&self) -> Result<Setup, Failure> {
+        let definition = &self.connector.definition;
+        let (copy, timeout) = (definition.clone(), calls::timeout_of(definition));
+        let reading = raftmq_platform::spawn_blocking(move || secrets::resolve(&copy));
+        let Ok(Ok(secrets)) = tokio::time::timeout(timeout, reading).await else {
+            return Err(Failure::Misconfigured("reading the secrets did not end in time".to_owned()));
+        };
+        Ok(Setup {
+            definition: definition.clone(),
+            secrets: secrets?,
+            id: self.connector.target_id(&self.engine.cluster_id()),
+            epoch: self.connector.epoch,
+            timeout,
+        })
+    }
+
+    pub fn batch_messages(&self) -> usize {
+        let wanted = self.connector.definition.batch_messages;
+        wanted.unwrap_or(DEFAULT_BATCH_MESSAGES).max(1) as usize
+    }
+
+    /// Waits for the lease. Every batch asks, so none begins after a pause or a takeover has returned.
+    pub async fn permission(&self) -> Result<(), Setback> {
+        loop {
+            let has_lease = self.engine.lease.is_held();
+            if *self.stop.borrow() || !self.is_current() {
+                return Err(Setback::Stop);
+            }
+            if has_lease {
+                return Ok(());
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    fn is_current(&self) -> bool {
+        let (table, own) = (self.engine.store.table().read(), &self.connector);
+        let row = table.connector_by_id(own.id);
+        row.is_some_and(|row| (row.version, row.epoch) == (own.version, own.epoch))
+    }
+
+    /// For waits that can end at any time without a repeated message.
+    pub async fn unless_stopped<T>(&self, wait: impl Future<Output = T>) -> Result<T, Setback> {
+        tokio::select! {
+            biased;
+            () = self.stopped() => Err(Setback::Stop),
+            result = wait => Ok(result),
+        }
+    }
+
+    async fn stopped(&self) {
+        let _ = self.stop.clone().wait_for(|stop| *stop).await;
+    }
+
+    async fn grace_has_passed(&self) {
+        self.stopped().await;
+        sleep(STOP_GRACE).await;
+    }
+}
