@@ -63,7 +63,10 @@ fn installed() -> Result<&'static Mutex<LiveFilter>, String> {
 
 fn compile(directives: &str) -> Result<EnvFilter, String> {
     // Of two directives for one module the later one wins.
-    let directives = format!("{SILENT_LIBRARIES},{}", renamed::with_present_paths(directives));
+    let directives = format!(
+        "{SILENT_LIBRARIES},{}",
+        renamed::with_present_paths(directives)
+    );
     EnvFilter::try_new(directives).map_err(|error| error.to_string())
 }
 

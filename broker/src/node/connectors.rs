@@ -16,7 +16,11 @@ const THREADS_MAX: usize = 4;
 
 /// All kinds of servers that a connector can reach.
 pub(crate) fn targets() -> Vec<Arc<dyn Target>> {
-    vec![Arc::new(raftmq_connector_postgres::Postgres), Arc::new(raftmq_connector_kafka::Kafka), Arc::new(raftmq_connector_http::Http)]
+    vec![
+        Arc::new(raftmq_connector_postgres::Postgres),
+        Arc::new(raftmq_connector_kafka::Kafka),
+        Arc::new(raftmq_connector_http::Http),
+    ]
 }
 
 /// Runs all calls of targets, so that a slow or faulty client library delays neither Raft nor the shards. The threads
@@ -69,7 +73,10 @@ impl NodeConnectors {
             statuses: supervisor.statuses(),
             threads,
         };
-        (connectors, tokio::spawn(permanent("connectors", &engine.stopping, supervisor.run())))
+        (
+            connectors,
+            tokio::spawn(permanent("connectors", &engine.stopping, supervisor.run())),
+        )
     }
 
     /// The connectors that this node runs or has run.
@@ -78,10 +85,21 @@ impl NodeConnectors {
     }
 
     /// Tests a connection from this node, with the time limit of `setup`.
-    pub async fn probe(&self, target: Arc<dyn Target>, setup: Setup) -> Result<Vec<String>, Failure> {
-        let failed = |why: String| Failure::Unavailable(format!("this node could not run the test: {why}"));
-        let threads = self.threads.handle().map_err(|error| failed(error.to_string()))?;
-        let probing = threads.spawn(async move { raftmq_connector_runner::probe(&*target, &setup).await });
-        probing.await.map_err(|_| failed("its task has ended".to_owned()))?
+    pub async fn probe(
+        &self,
+        target: Arc<dyn Target>,
+        setup: Setup,
+    ) -> Result<Vec<String>, Failure> {
+        let failed =
+            |why: String| Failure::Unavailable(format!("this node could not run the test: {why}"));
+        let threads = self
+            .threads
+            .handle()
+            .map_err(|error| failed(error.to_string()))?;
+        let probing =
+            threads.spawn(async move { raftmq_connector_runner::probe(&*target, &setup).await });
+        probing
+            .await
+            .map_err(|_| failed("its task has ended".to_owned()))?
     }
 }

@@ -1,7 +1,9 @@
 //! Starts a node. All ports are opened right after the checks, so that a port in use is the first error reported.
 
 use super::{
-    Addresses, Node, connectors::NodeConnectors, data_dir, history,
+    Addresses, Node,
+    connectors::NodeConnectors,
+    data_dir, history,
     http::{self, Http},
     local::LocalNode,
     preparation::Preparation,

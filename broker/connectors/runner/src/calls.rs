@@ -14,7 +14,9 @@ const HIDDEN_BYTES_MIN: usize = 4;
 /// The time limit for one call of a connector's target.
 pub fn timeout_of(definition: &Definition) -> Duration {
     let seconds = definition.timeout_seconds.filter(|seconds| *seconds > 0);
-    seconds.map_or(DEFAULT_TIMEOUT, |seconds| Duration::from_secs(seconds.into()))
+    seconds.map_or(DEFAULT_TIMEOUT, |seconds| {
+        Duration::from_secs(seconds.into())
+    })
 }
 
 /// Runs [`Target::probe`] with the guards of all other calls.
@@ -24,7 +26,10 @@ pub fn timeout_of(definition: &Definition) -> Duration {
 pub async fn probe(target: &dyn Target, setup: &Setup) -> Result<Vec<String>, Failure> {
     let probing = async { target.probe(setup).await };
     let remarks = guarded(setup, setup.timeout, "the test", probing).await?;
-    Ok(remarks.into_iter().map(|remark| scrubbed(setup, remark)).collect())
+    Ok(remarks
+        .into_iter()
+        .map(|remark| scrubbed(setup, remark))
+        .collect())
 }
 
 /// `request` completes the sentence "the target did not answer ...".
@@ -38,7 +43,9 @@ pub(crate) async fn guarded<T>(
     let failure = match tokio::time::timeout(limit, AssertUnwindSafe(call).catch_unwind()).await {
         Ok(Ok(Ok(answer))) => return Ok(answer),
         Ok(Ok(Err(failure))) => failure,
-        Ok(Err(_)) => Failure::Unavailable(format!("the target's client library panicked at {request}")),
+        Ok(Err(_)) => {
+            Failure::Unavailable(format!("the target's client library panicked at {request}"))
+        }
         Err(_) => Failure::Unavailable(format!(
             "the target did not answer {request} within {} s",
             limit.as_secs()
@@ -47,17 +54,27 @@ pub(crate) async fn guarded<T>(
     Err(match failure {
         Failure::Unavailable(text) => Failure::Unavailable(scrubbed(setup, text)),
         Failure::Misconfigured(text) => Failure::Misconfigured(scrubbed(setup, text)),
-        Failure::BadMessage { index, reason } => Failure::BadMessage { index, reason: scrubbed(setup, reason) },
+        Failure::BadMessage { index, reason } => Failure::BadMessage {
+            index,
+            reason: scrubbed(setup, reason),
+        },
         Failure::Fenced => Failure::Fenced,
     })
 }
 
 /// The text without the secrets, and of a bounded length.
 pub(crate) fn scrubbed(setup: &Setup, mut text: String) -> String {
-    let mut secrets: Vec<_> = setup.secrets.values().map(|secret| secret.expose()).collect();
+    let mut secrets: Vec<_> = setup
+        .secrets
+        .values()
+        .map(|secret| secret.expose())
+        .collect();
     // One secret may contain another.
     secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    for secret in secrets.iter().filter(|secret| secret.len() >= HIDDEN_BYTES_MIN) {
+    for secret in secrets
+        .iter()
+        .filter(|secret| secret.len() >= HIDDEN_BYTES_MIN)
+    {
         text = text.replace(secret, "(hidden)");
     }
     if text.len() > ERROR_BYTES_MAX {
@@ -76,14 +93,19 @@ mod tests {
     fn setup() -> Setup {
         let secrets = [("password", "open"), ("token", "open sesame")];
         Setup {
-            secrets: secrets.map(|(name, text)| (name.to_owned(), Secret::new(text))).into(),
+            secrets: secrets
+                .map(|(name, text)| (name.to_owned(), Secret::new(text)))
+                .into(),
             ..Setup::default()
         }
     }
 
     async fn failure_of(call: impl Future<Output = Result<(), Failure>>) -> String {
         let limit = Duration::from_millis(10);
-        guarded(&setup(), limit, "a batch", call).await.unwrap_err().to_string()
+        guarded(&setup(), limit, "a batch", call)
+            .await
+            .unwrap_err()
+            .to_string()
     }
 
     #[tokio::test]
@@ -96,7 +118,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_call_that_hangs_or_panics_is_a_failure() {
-        assert!(failure_of(std::future::pending()).await.contains("did not answer a batch"));
-        assert!(failure_of(async { panic!("a bug of a library") }).await.contains("panicked"));
+        assert!(
+            failure_of(std::future::pending())
+                .await
+                .contains("did not answer a batch")
+        );
+        assert!(
+            failure_of(async { panic!("a bug of a library") })
+                .await
+                .contains("panicked")
+        );
     }
 }

@@ -7,7 +7,10 @@ pub(crate) struct Loads(BTreeMap<u64, usize>);
 
 impl Loads {
     /// `owners` has one node for each running connector.
-    pub fn new(nodes: impl IntoIterator<Item = u64>, owners: impl IntoIterator<Item = u64>) -> Loads {
+    pub fn new(
+        nodes: impl IntoIterator<Item = u64>,
+        owners: impl IntoIterator<Item = u64>,
+    ) -> Loads {
         let mut loads: BTreeMap<_, _> = nodes.into_iter().map(|node| (node, 0)).collect();
         for owner in owners {
             loads.entry(owner).and_modify(|load| *load += 1);

@@ -27,7 +27,11 @@ pub(crate) struct Recorder {
 impl Recorder {
     pub fn new(ledger: Ledger) -> Recorder {
         Recorder {
-            latest: Mutex::new(Latest { progress: ledger.progress(), is_recorded: true, is_closed: false }),
+            latest: Mutex::new(Latest {
+                progress: ledger.progress(),
+                is_recorded: true,
+                is_closed: false,
+            }),
             ledger: tokio::sync::Mutex::new(Some(ledger)),
             changed: Notify::new(),
             closed: Notify::new(),
@@ -42,7 +46,10 @@ impl Recorder {
     /// See [`Ledger::resume_at`].
     pub async fn resume_at(&self, stored: Option<Position>) -> Result<Position, Setback> {
         let ledger = self.ledger.lock().await;
-        Ok(ledger.as_ref().ok_or(Setback::Superseded)?.resume_at(stored))
+        Ok(ledger
+            .as_ref()
+            .ok_or(Setback::Superseded)?
+            .resume_at(stored))
     }
 
     /// Changes the progress. [`Recorder::follow`] records it soon.
@@ -55,15 +62,27 @@ impl Recorder {
 
     /// Holds the connector while the dead letters are full. A resent letter needs no room: it replaces its earlier copy.
     pub async fn check_room(&self, reason: &str) -> Result<(), Setback> {
-        if self.ledger.lock().await.as_ref().is_none_or(Ledger::has_room) {
+        if self
+            .ledger
+            .lock()
+            .await
+            .as_ref()
+            .is_none_or(Ledger::has_room)
+        {
             return Ok(());
         }
-        let why = format!("the dead letters are full, so resend or discard them; the next one waits: {reason}");
+        let why = format!(
+            "the dead letters are full, so resend or discard them; the next one waits: {reason}"
+        );
         Err(Setback::Failed(State::Held, why))
     }
 
     /// Stores dead letters and the progress behind them in one record.
-    pub async fn store(&self, letters: &[DeadLetter<'_>], change: impl FnOnce(&mut Progress)) -> Result<(), Setback> {
+    pub async fn store(
+        &self,
+        letters: &[DeadLetter<'_>],
+        change: impl FnOnce(&mut Progress),
+    ) -> Result<(), Setback> {
         let mut place = self.ledger.lock().await;
         let mut ledger = place.take().ok_or(Setback::Superseded)?;
         let mut progress = self.progress();

@@ -26,7 +26,11 @@ impl Report {
     pub fn new(id: u64, name: &str) -> Report {
         Report {
             name: name.to_owned(),
-            status: Mutex::new(Status { id, name: name.to_owned(), ..Status::default() }),
+            status: Mutex::new(Status {
+                id,
+                name: name.to_owned(),
+                ..Status::default()
+            }),
             lines: LogLimits::default(),
         }
     }
@@ -56,12 +60,18 @@ impl Report {
     pub fn stopped(&self) {
         self.enter(None);
         self.set_waiting(None);
-        tracing::info!(connector = self.name, "this node no longer runs the connector");
+        tracing::info!(
+            connector = self.name,
+            "this node no longer runs the connector"
+        );
     }
 
     /// The target has answered, or is connected while no message waits.
     pub fn works(&self) {
-        let had_failed = !matches!(self.enter(Some(State::Running)), Some(State::Starting | State::Running));
+        let had_failed = !matches!(
+            self.enter(Some(State::Running)),
+            Some(State::Starting | State::Running)
+        );
         if had_failed && self.lines.admit(Line::Recovery, Instant::now()).is_some() {
             tracing::info!(connector = self.name, "the connector works again");
         }
@@ -79,7 +89,11 @@ impl Report {
     pub fn failed(&self, state: State, text: String) {
         self.enter(Some(state));
         self.count(|counts| counts.errors += 1);
-        self.error(Line::Failure(state as u8), "the connector cannot go on, and keeps trying", text);
+        self.error(
+            Line::Failure(state as u8),
+            "the connector cannot go on, and keeps trying",
+            text,
+        );
     }
 
     pub fn dead_letter(&self, reason: &str) {
@@ -88,7 +102,11 @@ impl Report {
         }
         self.count(|counts| counts.dead_letters += 1);
         let text = format!("a message became a dead letter: {reason}");
-        self.error(Line::DeadLetter, "the connector has stored a dead letter", text);
+        self.error(
+            Line::DeadLetter,
+            "the connector has stored a dead letter",
+            text,
+        );
     }
 
     pub fn missed(&self, messages: u64) {

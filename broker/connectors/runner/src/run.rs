@@ -1,8 +1,8 @@
 //! Runs one version of one connector under one claim: connects, and tries again after each failure.
 
 use crate::{
-    Connector, Ledger, LedgerError, calls, inbound, outbound::Outbound, recorder::Recorder, report::Report, secrets,
-    status::State,
+    Connector, Ledger, LedgerError, calls, inbound, outbound::Outbound, recorder::Recorder,
+    report::Report, secrets, status::State,
 };
 use raftmq_connector_api::{Direction, Failure, Setup, Target};
 use raftmq_engine::Engine;
@@ -124,7 +124,9 @@ impl Run {
         let (copy, timeout) = (definition.clone(), calls::timeout_of(definition));
         let reading = raftmq_platform::spawn_blocking(move || secrets::resolve(&copy));
         let Ok(Ok(secrets)) = tokio::time::timeout(timeout, reading).await else {
-            return Err(Failure::Misconfigured("reading the secrets did not end in time".to_owned()));
+            return Err(Failure::Misconfigured(
+                "reading the secrets did not end in time".to_owned(),
+            ));
         };
         Ok(Setup {
             definition: definition.clone(),

@@ -51,7 +51,11 @@ pub struct Statuses(Arc<Mutex<BTreeMap<u64, Arc<Report>>>>);
 impl Statuses {
     /// One for each existing connector that this node runs or has run.
     pub fn all(&self) -> Vec<Status> {
-        self.0.lock().values().map(|report| report.status()).collect()
+        self.0
+            .lock()
+            .values()
+            .map(|report| report.status())
+            .collect()
     }
 }
 
@@ -128,7 +132,11 @@ impl Supervisor {
     pub async fn run(mut self) {
         let mut stopping = self.engine.stopping.clone();
         loop {
-            let pause = if self.tick(Instant::now()) { TICK } else { IDLE_TICK };
+            let pause = if self.tick(Instant::now()) {
+                TICK
+            } else {
+                IDLE_TICK
+            };
             tokio::select! {
                 biased;
                 () = stopping.wait_for(|stop| *stop).map(drop) => break,
@@ -165,7 +173,10 @@ impl Supervisor {
         }
         let (wanted, mut loads) = {
             let table = engine.store.table().read();
-            self.statuses.0.lock().retain(|id, _| table.connector_by_id(*id).is_some());
+            self.statuses
+                .0
+                .lock()
+                .retain(|id, _| table.connector_by_id(*id).is_some());
             let wanted = wanted(&table);
             let loads = Loads::new(takers(&table), wanted.iter().filter_map(|it| it.owner));
             (wanted, loads)
@@ -192,10 +203,16 @@ impl Supervisor {
             }
         }
         let mut free_since = BTreeMap::new();
-        for connector in wanted.iter().filter(|it| it.owner.is_none() && has_lease && !is_stopping) {
+        for connector in wanted
+            .iter()
+            .filter(|it| it.owner.is_none() && has_lease && !is_stopping)
+        {
             let since = self.free_since.get(&connector.id).copied().unwrap_or(now);
             free_since.insert(connector.id, since);
-            if loads.place(me).is_some_and(|rank| now >= since + TURN * rank) {
+            if loads
+                .place(me)
+                .is_some_and(|rank| now >= since + TURN * rank)
+            {
                 self.propose(connector, Claiming::Take);
             }
         }
@@ -207,41 +224,67 @@ impl Supervisor {
     fn end_runs(&mut self, own: &[&Wanted], now: Instant) {
         let is_cut_off = now.duration_since(self.lease_seen_at) >= LEASE_PATIENCE;
         self.runs.retain(|id, run| {
-            if !own.iter().any(|it| (it.id, it.version, it.epoch) == (*id, run.version, run.epoch)) {
+            if !own
+                .iter()
+                .any(|it| (it.id, it.version, it.epoch) == (*id, run.version, run.epoch))
+            {
                 run.stop.send_replace(true);
                 run.stopped_at.get_or_insert(now);
             }
-            let is_overdue = run.stopped_at.is_some_and(|at| now >= at + STOP_GRACE + RECORD_PATIENCE);
+            let is_overdue = run
+                .stopped_at
+                .is_some_and(|at| now >= at + STOP_GRACE + RECORD_PATIENCE);
             let ended = (&mut run.task).now_or_never();
             if ended.is_none() && !is_overdue && !is_cut_off {
                 return true;
             }
             run.report.stopped();
             if ended.is_some_and(|ended| ended.is_err()) {
-                run.report.failed(State::Retrying, "the connector has panicked".to_owned());
+                run.report
+                    .failed(State::Retrying, "the connector has panicked".to_owned());
                 self.not_before.insert(*id, now + RESTART_PAUSE);
             }
             false
         });
         let statuses = self.statuses.0.lock();
         let is_idle = |id: &u64| !self.runs.contains_key(id) && !own.iter().any(|it| it.id == *id);
-        for (_, report) in statuses.iter().filter(|(id, report)| is_idle(id) && report.state().is_some()) {
+        for (_, report) in statuses
+            .iter()
+            .filter(|(id, report)| is_idle(id) && report.state().is_some())
+        {
             report.stopped();
         }
     }
 
     fn start(&mut self, wanted: &Wanted, now: Instant) {
         let id = wanted.id;
-        if self.runs.contains_key(&id) || self.not_before.contains_key(&id) || self.proposed.contains(&id) {
+        if self.runs.contains_key(&id)
+            || self.not_before.contains_key(&id)
+            || self.proposed.contains(&id)
+        {
             return;
         }
-        let row = self.engine.store.table().read().connector_by_id(id).cloned();
-        let Some(row) = row.filter(|row| (row.version, row.epoch) == (wanted.version, wanted.epoch)) else {
+        let row = self
+            .engine
+            .store
+            .table()
+            .read()
+            .connector_by_id(id)
+            .cloned();
+        let Some(row) =
+            row.filter(|row| (row.version, row.epoch) == (wanted.version, wanted.epoch))
+        else {
             return;
         };
         let name = row.connector.as_ref().map_or("", |it| &it.name);
         let new_report = || Arc::new(Report::new(id, name));
-        let report = self.statuses.0.lock().entry(id).or_insert_with(new_report).clone();
+        let report = self
+            .statuses
+            .0
+            .lock()
+            .entry(id)
+            .or_insert_with(new_report)
+            .clone();
         match self.spawn(&row, &report) {
             Ok(run) => _ = self.runs.insert(id, run),
             Err(why) => {
@@ -254,11 +297,23 @@ impl Supervisor {
     fn spawn(&self, row: &v1::TableConnector, report: &Arc<Report>) -> Result<Running, String> {
         let connector = Connector::read(row)?;
         let scheme = connector.definition.scheme();
-        let target = self.targets.iter().find(|target| target.schemes().contains(&scheme));
-        let target = target.ok_or_else(|| format!("this node knows no target for {scheme}://"))?.clone();
-        let runtime = (self.runtime)().map_err(|error| format!("cannot start a thread: {error}"))?;
+        let target = self
+            .targets
+            .iter()
+            .find(|target| target.schemes().contains(&scheme));
+        let target = target
+            .ok_or_else(|| format!("this node knows no target for {scheme}://"))?
+            .clone();
+        let runtime =
+            (self.runtime)().map_err(|error| format!("cannot start a thread: {error}"))?;
         let (stop, stopped) = watch::channel(false);
-        let run = Run { engine: self.engine.clone(), target, connector, report: report.clone(), stop: stopped };
+        let run = Run {
+            engine: self.engine.clone(),
+            target,
+            connector,
+            report: report.clone(),
+            stop: stopped,
+        };
         report.started();
         Ok(Running {
             version: row.version,
@@ -276,8 +331,14 @@ impl Supervisor {
         if !self.proposed.insert(id) {
             return;
         }
-        let claim = v1::ClaimConnector { id, epoch: connector.epoch, releases: claiming == Claiming::Release };
-        let op = v1::Op { kind: Some(v1::op::Kind::ClaimConnector(claim)) };
+        let claim = v1::ClaimConnector {
+            id,
+            epoch: connector.epoch,
+            releases: claiming == Claiming::Release,
+        };
+        let op = v1::Op {
+            kind: Some(v1::op::Kind::ClaimConnector(claim)),
+        };
         self.proposals.push(Box::pin(async move {
             if let Err(error) = engine.propose(op).await {
                 tracing::debug!(id, %error, "the claim of a connector was not decided");
@@ -294,7 +355,9 @@ enum Claiming {
 }
 
 fn wanted(table: &Table) -> Vec<Wanted> {
-    let active = table.connectors().filter(|row| row.connector.as_ref().is_some_and(|it| !it.is_paused));
+    let active = table
+        .connectors()
+        .filter(|row| row.connector.as_ref().is_some_and(|it| !it.is_paused));
     let described = active.map(|row| Wanted {
         id: row.id,
         version: row.version,
@@ -307,6 +370,8 @@ fn wanted(table: &Table) -> Vec<Wanted> {
 /// The nodes that may get a connector. Drained ones do only if there is no other.
 fn takers(table: &Table) -> Vec<u64> {
     let has_undrained = table.nodes().any(|(_, node)| node.takes_clients());
-    let takers = table.nodes().filter(|(_, node)| node.takes_clients() || (node.is_up && !has_undrained));
+    let takers = table
+        .nodes()
+        .filter(|(_, node)| node.takes_clients() || (node.is_up && !has_undrained));
     takers.map(|(id, _)| id.into()).collect()
 }

@@ -17,10 +17,14 @@ pub(super) fn encode_properties(incoming: &Incoming) -> Result<Vec<u8>, String> 
     for (name, value) in &incoming.user_properties {
         // [MQTT-1.5.4-2]
         if name.contains('\0') || value.contains('\0') {
-            return Err("a header has the character U+0000, which a user property cannot have".to_owned());
+            return Err(
+                "a header has the character U+0000, which a user property cannot have".to_owned(),
+            );
         }
         let property = Property::UserProperty(name, value);
-        property.encode(&mut encoded).map_err(|error| format!("a header does not fit a user property: {error}"))?;
+        property
+            .encode(&mut encoded)
+            .map_err(|error| format!("a header does not fit a user property: {error}"))?;
     }
     Ok(encoded)
 }
@@ -39,7 +43,10 @@ pub(super) fn publication<'a>(
         properties,
         qos: incoming.qos,
         retain: incoming.retain,
-        expiry: incoming.expiry_seconds.map(|seconds| Expiry { seconds, received_at_ms: now_ms }),
+        expiry: incoming.expiry_seconds.map(|seconds| Expiry {
+            seconds,
+            received_at_ms: now_ms,
+        }),
         origin: Origin::Bridge,
         publisher,
         target: None,
@@ -60,11 +67,16 @@ pub(super) fn check_topic(engine: &Engine, topic: &str) -> Result<(), String> {
 
 pub(super) fn check_size(engine: &Engine, publication: &Publication<'_>) -> Result<(), String> {
     let (settings, payload) = (&engine.settings, publication.payload.len());
-    let packet = PACKET_OVERHEAD_BYTES + publication.topic.len() + publication.properties.len() + payload;
+    let packet =
+        PACKET_OVERHEAD_BYTES + publication.topic.len() + publication.properties.len() + payload;
     if payload > settings.payload_bytes_max {
-        Err(format!("the payload has {payload} bytes, more than mqtt.max_payload_size"))
+        Err(format!(
+            "the payload has {payload} bytes, more than mqtt.max_payload_size"
+        ))
     } else if packet > settings.max_packet_size as usize {
-        Err(format!("the message has {packet} bytes, more than mqtt.max_packet_size"))
+        Err(format!(
+            "the message has {packet} bytes, more than mqtt.max_packet_size"
+        ))
     } else {
         Ok(())
     }

@@ -26,23 +26,45 @@ pub(crate) const PUBLISHER_PREFIX: &str = "connector/";
 /// A source waits about a second for messages, beside the time for its requests.
 const READ_WAIT: Duration = Duration::from_secs(2);
 const HELD_PAUSE: Duration = Duration::from_secs(1);
-const RESEND_LIMITS: ReadLimits = ReadLimits { messages: 1_000, bytes: 1 << 20 };
+const RESEND_LIMITS: ReadLimits = ReadLimits {
+    messages: 1_000,
+    bytes: 1 << 20,
+};
 
 /// Opens a source, and publishes until something fails.
-pub(crate) async fn receive(run: &Run, setup: &Setup, recorder: &Recorder) -> Result<Infallible, Setback> {
+pub(crate) async fn receive(
+    run: &Run,
+    setup: &Setup,
+    recorder: &Recorder,
+) -> Result<Infallible, Setback> {
     let publisher = format!("{PUBLISHER_PREFIX}{}", setup.definition.name);
-    let intake = Intake { run, setup, recorder, publisher: &publisher };
+    let intake = Intake {
+        run,
+        setup,
+        recorder,
+        publisher: &publisher,
+    };
     while intake.resend().await? {}
     let opening = async { run.target.open_source(setup).await };
-    let mut source = run.unless_stopped(guarded(setup, setup.timeout, "the connection", opening)).await??;
+    let mut source = run
+        .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
+        .await??;
     loop {
         let reading = async { source.read(run.batch_messages()).await };
-        let reading = guarded(setup, setup.timeout + READ_WAIT, "a request for messages", reading);
+        let reading = guarded(
+            setup,
+            setup.timeout + READ_WAIT,
+            "a request for messages",
+            reading,
+        );
         let messages = run.unless_stopped(reading).await??;
         run.permission().await?;
         if !messages.is_empty() {
             let (count, bytes) = intake.take(&messages).await?;
-            guarded(setup, setup.timeout, "a commit", async { source.commit().await }).await?;
+            guarded(setup, setup.timeout, "a commit", async {
+                source.commit().await
+            })
+            .await?;
             run.report.sent(count, bytes);
         }
         run.report.works();
@@ -65,7 +87,10 @@ impl Intake<'_> {
         let mut candidates = Vec::with_capacity(messages.len());
         for (incoming, properties) in messages.iter().zip(&properties) {
             let encoded = properties.as_deref().unwrap_or_default();
-            let fault = incoming.fault.clone().or_else(|| properties.as_ref().err().cloned());
+            let fault = incoming
+                .fault
+                .clone()
+                .or_else(|| properties.as_ref().err().cloned());
             let letter = DeadLetter {
                 reason: "".into(),
                 sequence: 0,
@@ -83,8 +108,14 @@ impl Intake<'_> {
 
     /// Publishes some of the dead letters that are to be sent again. Returns `false` if there are none.
     async fn resend(&self) -> Result<bool, Setback> {
-        let (connector, next) = (&self.run.connector, self.recorder.progress().next_dead_letter);
-        let Some(stream) = connector.dead_letters.filter(|_| next < connector.resend_before) else {
+        let (connector, next) = (
+            &self.run.connector,
+            self.recorder.progress().next_dead_letter,
+        );
+        let Some(stream) = connector
+            .dead_letters
+            .filter(|_| next < connector.resend_before)
+        else {
             return Ok(false);
         };
         self.run.permission().await?;
@@ -96,9 +127,13 @@ impl Intake<'_> {
         };
         let mut candidates = Vec::with_capacity(entries.len());
         for entry in &entries {
-            let mut letter = DeadLetter::parse(entry).map_err(|why| Setback::Failed(State::Misconfigured, why))?;
+            let mut letter = DeadLetter::parse(entry)
+                .map_err(|why| Setback::Failed(State::Misconfigured, why))?;
             letter.is_resent = true;
-            let renewed = |expiry| Expiry { received_at_ms: wall_clock_ms(), ..expiry };
+            let renewed = |expiry| Expiry {
+                received_at_ms: wall_clock_ms(),
+                ..expiry
+            };
             letter.publication.expiry = letter.publication.expiry.map(renewed);
             let fault = match letter.publication.topic {
                 "" => Some(letter.reason.to_string()),
@@ -118,7 +153,9 @@ impl Intake<'_> {
         };
         while let Err(Setback::Failed(state, why)) = self.recorder.check_room(reason).await {
             self.run.report.failed(state, scrubbed(self.setup, why));
-            self.run.unless_stopped(tokio::time::sleep(HELD_PAUSE)).await?;
+            self.run
+                .unless_stopped(tokio::time::sleep(HELD_PAUSE))
+                .await?;
         }
         Ok(())
     }
@@ -133,8 +170,17 @@ impl Intake<'_> {
         let (mut good, mut bad) = (VecDeque::with_capacity(candidates.len()), Vec::new());
         for (index, (letter, fault)) in candidates.iter().enumerate() {
             let qos = letter.publication.qos.min(engine.settings.max_qos);
-            match fault.clone().or_else(|| check::check_size(engine, &letter.publication).err()) {
-                None => good.push_back((index, Publication { qos, ..letter.publication })),
+            match fault
+                .clone()
+                .or_else(|| check::check_size(engine, &letter.publication).err())
+            {
+                None => good.push_back((
+                    index,
+                    Publication {
+                        qos,
+                        ..letter.publication
+                    },
+                )),
                 Some(fault) => bad.push((index, fault)),
             }
         }
@@ -151,11 +197,20 @@ impl Intake<'_> {
         let mut letters = Vec::with_capacity(bad.len());
         for (index, reason) in bad {
             let reason = scrubbed(self.setup, reason).into();
-            letters.push(DeadLetter { reason, ..candidates[index].0.clone() });
+            letters.push(DeadLetter {
+                reason,
+                ..candidates[index].0.clone()
+            });
         }
         let count = (candidates.len() - letters.len()) as u64;
-        let all_bytes: usize = candidates.iter().map(|(letter, _)| letter.publication.payload.len()).sum();
-        let bad_bytes: usize = letters.iter().map(|letter| letter.publication.payload.len()).sum();
+        let all_bytes: usize = candidates
+            .iter()
+            .map(|(letter, _)| letter.publication.payload.len())
+            .sum();
+        let bad_bytes: usize = letters
+            .iter()
+            .map(|letter| letter.publication.payload.len())
+            .sum();
         let change = |progress: &mut Progress| {
             progress.sent += count;
             progress.next_dead_letter = next_dead_letter.unwrap_or(progress.next_dead_letter);
@@ -164,7 +219,9 @@ impl Intake<'_> {
             true => self.recorder.note(change),
             false => self.recorder.store(&letters, change).await?,
         }
-        letters.iter().for_each(|letter| self.run.report.dead_letter(&letter.reason));
+        letters
+            .iter()
+            .for_each(|letter| self.run.report.dead_letter(&letter.reason));
         Ok((count, (all_bytes - bad_bytes) as u64))
     }
 }

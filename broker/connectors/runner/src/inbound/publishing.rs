@@ -25,13 +25,18 @@ pub(super) async fn publish(
     while !waiting.is_empty() {
         wait_for_room(run).await?;
         let mut bytes = 0;
-        let turn = waiting.iter().take(TURN_MESSAGES_MAX).take_while(|(_, publication)| {
-            let has_room = bytes < TURN_BYTES_MAX;
-            bytes += publication.frame_len();
-            has_room
-        });
+        let turn = waiting
+            .iter()
+            .take(TURN_MESSAGES_MAX)
+            .take_while(|(_, publication)| {
+                let has_room = bytes < TURN_BYTES_MAX;
+                bytes += publication.frame_len();
+                has_room
+            });
         let turn: Vec<_> = turn.map(|(_, publication)| *publication).collect();
-        let outcomes = admin::publish_in_order(&run.engine, publisher, &turn).await.ok_or(Setback::Stop)?;
+        let outcomes = admin::publish_in_order(&run.engine, publisher, &turn)
+            .await
+            .ok_or(Setback::Stop)?;
         // Without the lease, this node's routes may have been out of date.
         if !run.engine.lease.is_held() {
             continue;
@@ -49,7 +54,10 @@ pub(super) async fn publish(
         if !again.is_empty() {
             let why = "the broker cannot store a message now: a stream, a queue, the table or a disk is full";
             run.report.failed(State::Retrying, why.to_owned());
-            again.into_iter().rev().for_each(|item| waiting.push_front(item));
+            again
+                .into_iter()
+                .rev()
+                .for_each(|item| waiting.push_front(item));
             run.unless_stopped(sleep(REFUSED_PAUSE)).await?;
         }
     }

@@ -73,7 +73,11 @@ impl Delivery<'_> {
         if gap > 0 {
             self.skip(lane.kind, first - gap..first);
         }
-        let entries = lane.window.batch(lane.pace.length_from(first).min(lane.end.saturating_sub(first)));
+        let entries = lane.window.batch(
+            lane.pace
+                .length_from(first)
+                .min(lane.end.saturating_sub(first)),
+        );
         if entries.is_empty() {
             return Ok(false);
         }
@@ -88,15 +92,28 @@ impl Delivery<'_> {
     }
 
     /// Returns the number at which the lane continues.
-    async fn attempt(&mut self, kind: LaneKind, pace: &mut Pace, first: u64, entries: &[StoredEntry]) -> Result<u64, Setback> {
+    async fn attempt(
+        &mut self,
+        kind: LaneKind,
+        pace: &mut Pace,
+        first: u64,
+        entries: &[StoredEntry],
+    ) -> Result<u64, Setback> {
         let (numbers, origin) = (first..first + entries.len() as u64, self.origin);
         let letters: Vec<DeadLetter<'_>>;
         let selected = match kind {
             LaneKind::Messages => select(entries, origin, &self.selection)?,
             LaneKind::DeadLetters => {
-                letters = entries.iter().map(DeadLetter::parse).collect::<Result<_, _>>().map_err(damaged)?;
+                letters = entries
+                    .iter()
+                    .map(DeadLetter::parse)
+                    .collect::<Result<_, _>>()
+                    .map_err(damaged)?;
                 Selected {
-                    messages: letters.iter().map(|letter| letter.message(origin)).collect(),
+                    messages: letters
+                        .iter()
+                        .map(|letter| letter.message(origin))
+                        .collect(),
                     numbers: numbers.clone().collect(),
                     looped: 0,
                 }
@@ -104,7 +121,9 @@ impl Delivery<'_> {
         };
         let next = self.send(kind, pace, numbers, &selected).await?;
         if next > first {
-            self.run.report.count(|counts| counts.looped += selected.looped);
+            self.run
+                .report
+                .count(|counts| counts.looped += selected.looped);
         }
         Ok(next)
     }
@@ -128,13 +147,20 @@ impl Delivery<'_> {
     ) -> Result<u64, Setback> {
         let Some(last) = selected.numbers.last() else {
             pace.grow();
-            self.recorder.note(|progress| kind.move_to(numbers.end, progress));
+            self.recorder
+                .note(|progress| kind.move_to(numbers.end, progress));
             return Ok(numbers.end);
         };
         let position = self.position_behind(kind, numbers.end);
-        let batch = Batch { messages: &selected.messages, position };
+        let batch = Batch {
+            messages: &selected.messages,
+            position,
+        };
         let (setup, began, sink) = (self.setup, Instant::now(), &mut self.sink);
-        let answer = guarded(setup, setup.timeout, "a batch", async { sink.write(batch).await }).await;
+        let answer = guarded(setup, setup.timeout, "a batch", async {
+            sink.write(batch).await
+        })
+        .await;
         match answer {
             Ok(()) => {
                 pace.confirmed();
@@ -145,7 +171,8 @@ impl Delivery<'_> {
                 Ok(numbers.end)
             }
             Err(Failure::BadMessage { reason, .. }) if selected.messages.len() == 1 => {
-                self.store_dead_letter(kind, &selected.messages[0], &reason, numbers.end).await?;
+                self.store_dead_letter(kind, &selected.messages[0], &reason, numbers.end)
+                    .await?;
                 pace.refused(*last);
                 Ok(numbers.end)
             }
@@ -168,12 +195,24 @@ impl Delivery<'_> {
     }
 
     fn position_behind(&self, kind: LaneKind, end: u64) -> Position {
-        let Progress { generation, next, next_dead_letter, .. } = self.recorder.progress();
-        let own = Position { generation, next, next_dead_letter };
+        let Progress {
+            generation,
+            next,
+            next_dead_letter,
+            ..
+        } = self.recorder.progress();
+        let own = Position {
+            generation,
+            next,
+            next_dead_letter,
+        };
         match kind {
             LaneKind::Messages => Position { next: end, ..own },
             // A sink recognises resent letters by a position that is otherwise unchanged.
-            LaneKind::DeadLetters => Position { next_dead_letter: end, ..self.stored.unwrap_or(own) },
+            LaneKind::DeadLetters => Position {
+                next_dead_letter: end,
+                ..self.stored.unwrap_or(own)
+            },
         }
     }
 
@@ -184,12 +223,19 @@ impl Delivery<'_> {
         self.recorder.note(|progress| {
             progress.sent += count;
             match kind {
-                LaneKind::Messages => (progress.next, progress.confirmed) = (position.next, position.next),
+                LaneKind::Messages => {
+                    (progress.next, progress.confirmed) = (position.next, position.next)
+                }
                 LaneKind::DeadLetters => progress.next_dead_letter = position.next_dead_letter,
             }
         });
-        let payloads = batch.messages.iter().map(|message| message.publication.payload);
-        self.run.report.sent(count, payloads.map(|payload| payload.len() as u64).sum());
+        let payloads = batch
+            .messages
+            .iter()
+            .map(|message| message.publication.payload);
+        self.run
+            .report
+            .sent(count, payloads.map(|payload| payload.len() as u64).sum());
     }
 
     async fn store_dead_letter(
@@ -203,7 +249,11 @@ impl Delivery<'_> {
         if !is_resent {
             self.recorder.check_room(reason).await?;
         }
-        if !is_resent && self.refusals.holds(message.publication.publisher, Instant::now()) {
+        if !is_resent
+            && self
+                .refusals
+                .holds(message.publication.publisher, Instant::now())
+        {
             let why = format!("the target refuses nearly all messages: {reason}");
             return Err(Setback::Failed(State::Held, why));
         }
@@ -216,7 +266,9 @@ impl Delivery<'_> {
             is_resent,
             publication: message.publication,
         };
-        self.recorder.store(&[letter], |progress| kind.move_to(next, progress)).await?;
+        self.recorder
+            .store(&[letter], |progress| kind.move_to(next, progress))
+            .await?;
         self.run.report.dead_letter(reason);
         Ok(())
     }
@@ -226,14 +278,25 @@ fn damaged(why: String) -> Setback {
     Setback::Failed(State::Misconfigured, why)
 }
 
-fn select<'e>(entries: &'e [StoredEntry], origin: &'e str, selection: &Selection<'_>) -> Result<Selected<'e>, Setback> {
+fn select<'e>(
+    entries: &'e [StoredEntry],
+    origin: &'e str,
+    selection: &Selection<'_>,
+) -> Result<Selected<'e>, Setback> {
     let (mut selected, mut frames) = (Selected::default(), FrameSeries::default());
     selected.messages.reserve(entries.len());
     for entry in entries {
         let (sequence, at_ms) = (entry.sequence, entry.at_ms);
         let parsed = frames.parse(&entry.frame);
-        let (publication, _) = parsed.map_err(|error| damaged(format!("message {sequence} is damaged: {error}")))?;
-        let message = Message { origin, sequence, at_ms, user: &entry.user, publication };
+        let (publication, _) =
+            parsed.map_err(|error| damaged(format!("message {sequence} is damaged: {error}")))?;
+        let message = Message {
+            origin,
+            sequence,
+            at_ms,
+            user: &entry.user,
+            publication,
+        };
         if !selection.matches(&message) {
             continue;
         }

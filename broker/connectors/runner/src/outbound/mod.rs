@@ -46,13 +46,23 @@ impl Outbound {
     }
 
     /// Opens a sink, and sends until something fails.
-    pub async fn send(&mut self, run: &Run, setup: &Setup, recorder: &Recorder) -> Result<Infallible, Setback> {
+    pub async fn send(
+        &mut self,
+        run: &Run,
+        setup: &Setup,
+        recorder: &Recorder,
+    ) -> Result<Infallible, Setback> {
         let connector = &run.connector;
         let (Some(stream), Some(letters)) = (connector.stream, connector.dead_letters) else {
-            return Err(Setback::Failed(State::Misconfigured, "the connector has no stream".to_owned()));
+            return Err(Setback::Failed(
+                State::Misconfigured,
+                "the connector has no stream".to_owned(),
+            ));
         };
         let opening = async { run.target.open_sink(setup).await };
-        let opened = run.unless_stopped(guarded(setup, setup.timeout, "the connection", opening)).await??;
+        let opened = run
+            .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
+            .await??;
         let start = resume(run, recorder, stream, opened.position).await?;
         let origin = connector.origin(&run.engine.cluster_id());
         let mut delivery = Delivery {
@@ -85,7 +95,8 @@ impl Outbound {
                 tokio::task::yield_now().await;
             } else {
                 run.report.works();
-                run.unless_stopped(files.wait_for(stream, messages.window.next())).await??;
+                run.unless_stopped(files.wait_for(stream, messages.window.next()))
+                    .await??;
             }
         }
     }
@@ -123,7 +134,8 @@ async fn resume(
         ));
     }
     if (start.next, start.next_dead_letter) != (known.next, known.next_dead_letter) {
-        let has_filter = run.connector.definition.stream.is_some() && !run.connector.definition.topics.is_empty();
+        let has_filter = run.connector.definition.stream.is_some()
+            && !run.connector.definition.topics.is_empty();
         recorder.note(|progress| {
             if !has_filter {
                 progress.sent += start.next.saturating_sub(known.next);

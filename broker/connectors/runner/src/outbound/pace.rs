@@ -26,7 +26,13 @@ pub(super) struct Pace {
 
 impl Pace {
     pub fn new(most: u64) -> Pace {
-        Pace { most, length: most, aim: None, last_refused: 0, has_timed_out: false }
+        Pace {
+            most,
+            length: most,
+            aim: None,
+            last_refused: 0,
+            has_timed_out: false,
+        }
     }
 
     /// The most numbers of the batch that begins at `next`.

@@ -64,7 +64,10 @@ mod tests {
     fn refusals_of_several_clients_pass_in_small_groups() {
         let (mut refusals, start) = (Refusals::default(), Instant::now());
         let times = [start, start + HOLD / 2, start + HOLD];
-        assert_eq!(times.map(|now| passed(&mut refusals, 3, now)), [100, 0, 100]);
+        assert_eq!(
+            times.map(|now| passed(&mut refusals, 3, now)),
+            [100, 0, 100]
+        );
     }
 
     #[test]

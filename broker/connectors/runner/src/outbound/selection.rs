@@ -16,7 +16,11 @@ impl<'r> Selection<'r> {
         let definition = &run.connector.definition;
         Selection {
             // An own stream has only messages that matched when they arrived.
-            filters: if definition.stream.is_some() { &definition.topics } else { &[] },
+            filters: if definition.stream.is_some() {
+                &definition.topics
+            } else {
+                &[]
+            },
             can_loop: run.target.settings(Direction::In).is_some(),
         }
     }
@@ -24,7 +28,11 @@ impl<'r> Selection<'r> {
     /// An expired message matches, too: its expiry is for subscribers, and the target is to get all that was acknowledged.
     pub fn matches(&self, message: &Message<'_>) -> bool {
         let name = message.publication.topic;
-        self.filters.is_empty() || self.filters.iter().any(|filter| topic::matches(filter, name))
+        self.filters.is_empty()
+            || self
+                .filters
+                .iter()
+                .any(|filter| topic::matches(filter, name))
     }
 
     /// Whether an inbound connector has brought back a message that was sent from this stream. The header with its id
@@ -32,12 +40,18 @@ impl<'r> Selection<'r> {
     pub fn has_looped(&self, message: &Message<'_>) -> bool {
         let publication = &message.publication;
         let is_own_id = |value: &str| {
-            let number = value.strip_prefix(message.origin).and_then(|rest| rest.strip_prefix('-'));
+            let number = value
+                .strip_prefix(message.origin)
+                .and_then(|rest| rest.strip_prefix('-'));
             number.is_some_and(|number| number.parse::<u64>().is_ok())
         };
         self.can_loop
             && publication.origin == Origin::Bridge
             && publication.publisher.starts_with(PUBLISHER_PREFIX)
-            && message.properties().user.iter().any(|(_, value)| is_own_id(value))
+            && message
+                .properties()
+                .user
+                .iter()
+                .any(|(_, value)| is_own_id(value))
     }
 }

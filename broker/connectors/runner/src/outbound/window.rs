@@ -1,6 +1,8 @@
 //! The entries of a stream that are read but not sent yet: at most the present batch and the next one.
 
-use raftmq_store::{Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError, streams::StreamId};
+use raftmq_store::{
+    Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError, streams::StreamId,
+};
 
 /// The most bytes of a batch, as the stream stores them. A larger message is a batch of its own.
 pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
@@ -23,7 +25,14 @@ fn bytes_of(entry: &StoredEntry) -> usize {
 
 impl Window {
     pub fn new(stream: StreamId, next: u64, batch_messages: usize) -> Window {
-        Window { stream, batch_messages, entries: Vec::new(), passed: 0, bytes: 0, end: next }
+        Window {
+            stream,
+            batch_messages,
+            entries: Vec::new(),
+            passed: 0,
+            bytes: 0,
+            end: next,
+        }
     }
 
     /// The number of the first entry that is not done.
@@ -47,10 +56,16 @@ impl Window {
     }
 
     /// Reads the entries that a full batch will lack once `sending` is done. Pass the result to [`Window::add`].
-    pub async fn read_behind(&self, sending: &[StoredEntry], files: &StreamFiles) -> Result<Batch, StreamReadError> {
+    pub async fn read_behind(
+        &self,
+        sending: &[StoredEntry],
+        files: &StreamFiles,
+    ) -> Result<Batch, StreamReadError> {
         let bytes = self.bytes - sending.iter().map(bytes_of).sum::<usize>();
         let limits = ReadLimits {
-            messages: self.batch_messages.saturating_sub(self.waiting().len() - sending.len()),
+            messages: self
+                .batch_messages
+                .saturating_sub(self.waiting().len() - sending.len()),
             bytes: BATCH_BYTES_MAX.saturating_sub(bytes),
         };
         if limits.messages == 0 || limits.bytes == 0 {
@@ -90,12 +105,14 @@ impl Window {
 
     /// The entries below `next` are done.
     pub fn pass(&mut self, next: u64) {
-        let count = self.waiting().partition_point(|entry| entry.sequence < next);
+        let count = self
+            .waiting()
+            .partition_point(|entry| entry.sequence < next);
         for entry in &mut self.entries[self.passed..][..count] {
             self.bytes -= bytes_of(entry);
             // An entry keeps its whole block in memory.
             entry.frame = Default::default();
- entry.user = Default::default();
+            entry.user = Default::default();
         }
         self.passed += count;
         if self.waiting().is_empty() {
