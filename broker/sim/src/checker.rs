@@ -3,6 +3,7 @@
 //! Clients and operator check G1, G8 and G9 while they run, and `inspection` checks G7. An exception of a guarantee is
 //! named where the checker makes it.
 
+mod connectors;
 mod streams;
 
 use crate::{
@@ -44,6 +45,7 @@ pub fn check(history: &History, roles: &[Role]) -> Vec<String> {
         (0..roles.len()).for_each(|client| checker.rights(client));
     }
     streams::check(&mut checker);
+    connectors::check(&mut checker);
     checker.violations
 }
 
@@ -197,6 +199,7 @@ impl<'a> Checker<'a> {
                 .stream
                 .as_ref()
                 .is_some_and(|it| it.definition.refuses)
+            || history.connector.as_ref().is_some_and(|it| it.is_small)
             || self.roles.iter().any(|it| it.work == Work::ReadRefusing)
     }
 

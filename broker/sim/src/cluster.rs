@@ -1,6 +1,7 @@
 //! The machines of a run, with a service manager that restarts their processes and an operator who replaces disks.
 
 use crate::{
+    connectors::Database,
     disk::{Condition, Disk, Fuse, Image},
     history::History,
     machine::{Machine, SKEW_MS_MAX, now_ms},
@@ -67,6 +68,7 @@ pub struct Node {
 pub struct Cluster {
     pub setup: Setup,
     pub network: Network,
+    pub database: Database,
     pub dice: StdRng,
     pub history: History,
     /// The operator has the nodes' jobs wait.
@@ -101,6 +103,7 @@ impl Cluster {
         Cluster {
             nodes: (0..setup.nodes).map(node).collect(),
             network: Network::new(setup.nodes, StdRng::from_rng(&mut dice)),
+            database: Database::new(dice.random()),
             setup,
             dice,
             history,
@@ -213,6 +216,7 @@ impl Cluster {
             },
             &self.setup,
             &self.network,
+            &self.database,
         ));
     }
 

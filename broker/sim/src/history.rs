@@ -1,13 +1,13 @@
-//! The packets that the clients have sent and seen, and the stream as an operator sees it.
+//! The packets that the clients have sent and seen, and the stream and the connector as an operator sees them.
 
 use crate::{
     accounts::{Editions, Login},
     machine::now_ms,
 };
 use raftmq_proto::v1;
-use raftmq_store::streams::StreamId;
+use raftmq_store::streams::{Progress, StreamId};
 use rumqttc::v5::mqttbytes::QoS;
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::{BTreeMap, BTreeSet}, ops::Range};
 
 /// A lease of 800 ms on a slow clock, and the time of an answer on its way.
 const LEASE_MS: u64 = 900;
@@ -154,6 +154,41 @@ impl StreamHistory {
     }
 }
 
+/// A message in the target of the connector.
+#[derive(Clone, Copy, Debug)]
+pub struct Row {
+    /// That of its batch.
+    pub generation: u64,
+    pub sequence: u64,
+    pub item: Item,
+}
+
+/// A dead letter that waits.
+#[derive(Clone, Copy, Debug)]
+pub struct Letter {
+    pub sequence: u64,
+    pub item: Item,
+}
+
+/// The connector and its target at the end of a run.
+#[derive(Default)]
+pub struct ConnectorHistory {
+    /// Its stream can be full.
+    pub is_small: bool,
+    /// It leaves out the wills of its stream.
+    pub is_filtered: bool,
+    /// The time at which the command has returned.
+    pub added_at_ms: Option<u64>,
+    /// In the order of their commits.
+    pub rows: Vec<Row>,
+    /// The sequence numbers of the messages that the target has ever refused.
+    pub refused: BTreeSet<u64>,
+    pub letters: Vec<Letter>,
+    pub progress: Progress,
+    /// The sequence number of the latest rewind.
+    pub start: u64,
+}
+
 #[derive(Default)]
 pub struct Record {
     pub connections: Vec<Connection>,
@@ -169,6 +204,7 @@ pub struct History {
     /// Empty in a run without accounts.
     pub accounts: Editions,
     pub stream: Option<StreamHistory>,
+    pub connector: Option<ConnectorHistory>,
     pub violations: Vec<String>,
     pub faults: u32,
     /// Nodes may have refused messages.

@@ -8,6 +8,7 @@
 //! | `faults`, `outages` | overlapping faults at random; one lasting fault that a majority must survive |
 //! | `accounts` | changes of users and rules |
 //! | `streams` | changes of streams; their content and files on each node |
+//! | `connectors` | a connector, its operator, and a model of its database |
 //! | `fleet`, `client` | the MQTT clients |
 //! | `history`, `checker` | the clients' packets, and the guarantees that must hold for them |
 //! | `inspection` | the checks that read the state of the nodes |
@@ -17,6 +18,7 @@ mod accounts;
 mod checker;
 mod client;
 mod cluster;
+mod connectors;
 mod disk;
 mod faults;
 mod fleet;

@@ -1,10 +1,12 @@
 //! One process of a node: the real engine and store on a tokio runtime whose clock moves only when it is stepped.
 
 use crate::{
+    connectors::Database,
     machine::Machine,
     network::{self, Network, PeerPort},
 };
 use raftmq_config::{Config, FlagValue, Sources};
+use raftmq_connector_runner::Supervisor;
 use raftmq_engine::{ClusterPort, Engine, Parts, Runner, local_client, store_config, upgrade};
 use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
 use raftmq_store::{Limits, Readiness, queues::IdSpace};
@@ -15,7 +17,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
-use tokio::{runtime::Runtime, sync::Notify};
+use tokio::{runtime::{Handle, Runtime}, sync::Notify};
 use tonic::service::Routes;
 
 /// The port of the listener at `mqtt.addr`, and of two with short queues. Named listeners follow by name.
@@ -125,7 +127,7 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn start(machine: Machine, setup: &Setup, network: &Network) -> Process {
+    pub fn start(machine: Machine, setup: &Setup, network: &Network, database: &Database) -> Process {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder
             .enable_time()
@@ -135,8 +137,9 @@ impl Process {
         let (machine, shared) = (Arc::new(machine), Arc::<Shared>::default());
         let config = setup.config(&machine).expect("valid settings");
         let (setup, network, own) = (setup.clone(), network.clone(), shared.clone());
+        let database = database.clone();
         runtime.spawn(async move {
-            let exit = Box::pin(serve(config, setup, network, &own)).await;
+            let exit = Box::pin(serve(config, setup, network, database, &own)).await;
             own.exit.get_or_init(|| exit);
         });
         Process {
@@ -209,6 +212,7 @@ async fn serve(
     config: Config,
     setup: Setup,
     network: Network,
+    database: Database,
     shared: &Shared,
 ) -> Result<(), String> {
     let id = config.node.id as usize;
@@ -262,6 +266,8 @@ async fn serve(
             }
         });
     }
+    let supervisor = Supervisor::new(engine.clone(), vec![Arc::new(database)], || Ok(Handle::current()));
+    let supervisor = tokio::spawn(supervisor.run());
     shared.engine.get_or_init(|| engine.clone());
     let exit = tokio::select! {
         () = shared.stop.notified() => Ok(()),
@@ -271,6 +277,7 @@ async fn serve(
     let deadline = Instant::now() + limit;
     runner.close_connections(limit / 3).await;
     let _ = tokio::time::timeout(limit / 6, engine.records_applied()).await;
+    let _ = tokio::time::timeout(limit / 6, supervisor).await;
     runner.stop(deadline, servers).await;
     exit
 }

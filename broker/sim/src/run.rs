@@ -5,6 +5,7 @@ use crate::{
     checker,
     client::Client,
     cluster::{Cluster, Ending},
+    connectors::{self, ConnectorOperator},
     disk::Condition,
     faults::Faults,
     fleet::Fleet,
@@ -32,6 +33,7 @@ pub struct Run {
     pub stream_watch: StreamWatch,
     seed: u64,
     stream_operator: Option<StreamOperator>,
+    connector_operator: Option<ConnectorOperator>,
     faults: Option<Faults>,
     administrator: Option<Administrator>,
     /// The clients wait for their users.
@@ -65,6 +67,7 @@ pub fn run(seed: u64) -> Report {
         stream_watch: StreamWatch::default(),
         seed,
         stream_operator: None,
+        connector_operator: None,
         faults: None,
         administrator: None,
         is_fleet_held: false,
@@ -77,7 +80,7 @@ pub fn run(seed: u64) -> Report {
     let Run { mut cluster, .. } = run;
     let records = || cluster.history.clients.values();
     let summary = format!(
-        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, trace {:08x}",
+        "seed {seed}: {} nodes, {} ms simulated, {} faults, {} messages, {} deliveries, {} captured, {} rows, trace {:08x}",
         cluster.setup.nodes,
         now_ms(),
         cluster.history.faults,
@@ -90,6 +93,7 @@ pub fn run(seed: u64) -> Report {
             .stream
             .as_ref()
             .map_or(0, |it| it.next() - 1),
+        cluster.database.0.lock().rows.len(),
         cluster.network.trace(),
     );
     cluster
@@ -121,6 +125,12 @@ impl Run {
                 self.await_stream()?;
             }
         }
+        if self.seed % 3 == 2 {
+            self.connector_operator = Some(ConnectorOperator::new(&mut self.cluster));
+            if self.cluster.dice.random_ratio(3, 4) {
+                self.await_connector()?;
+            }
+        }
         self.faults = Some(Faults::new(&mut self.cluster));
         let chaos_ms = self.cluster.dice.random_range(10_000..30_000);
         self.pass(chaos_ms)?;
@@ -129,6 +139,7 @@ impl Run {
         }
         self.recover()?;
         self.await_stream()?;
+        self.await_connector()?;
         outages::survive_one(self, self.seed)?;
         self.recover()?;
         if self.stream_operator.is_some() {
@@ -153,6 +164,13 @@ impl Run {
         self.until("the stream", RECOVERY_MS, |run| {
             let stream = run.cluster.history.stream.as_ref();
             stream.is_none_or(|stream| stream.created.is_some())
+        })
+    }
+
+    fn await_connector(&mut self) -> Result<(), Stuck> {
+        self.until("the connector", RECOVERY_MS, |run| {
+            let connector = run.cluster.history.connector.as_ref();
+            connector.is_none_or(|connector| connector.added_at_ms.is_some())
         })
     }
 
@@ -243,6 +261,7 @@ impl Run {
         self.await_silence(SILENCE_MS)?;
         self.fleet.add_late_readers(&mut self.cluster.dice);
         self.await_silence(500)?;
+        connectors::await_rest(self)?;
         streams::await_equal_files(self)
     }
 
@@ -282,6 +301,9 @@ impl Run {
                 && operator.step(&mut self.cluster, self.fleet.is_calm)
             {
                 self.fleet.add_stream_readers(&mut self.cluster.dice);
+            }
+            if let Some(operator) = &mut self.connector_operator {
+                operator.step(&mut self.cluster, self.faults.is_some());
             }
             if !self.is_fleet_held {
                 self.fleet

@@ -14,7 +14,7 @@ fn simulated(arguments: &[&str]) -> String {
 
 #[test]
 fn a_seed_repeats_its_run() {
-    // The first one has streams, and the last one has accounts.
+    // The first one has streams, the second a connector, and the last one accounts.
     let runs = ["1", "2", "4"].map(|seed| {
         // The line has a checksum of all bytes on the network, with their times.
         let first = simulated(&[seed]);

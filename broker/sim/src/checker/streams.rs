@@ -8,9 +8,10 @@ mod tests;
 use super::Checker;
 use crate::{
     fleet::{Session, Topics, Work},
-    history::{ClientIndex, Delivery, Item, Place, Start, StreamHistory},
+    history::{ClientIndex, ConnectorHistory, Delivery, Item, Place, Start, StreamHistory},
     machine::{SKEW_MS_MAX, unix_ms_at},
 };
+use raftmq_store::streams::StreamId;
 use rumqttc::v5::mqttbytes::QoS;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,6 +34,8 @@ pub(super) fn check(checker: &mut Checker<'_>) {
         .iter()
         .map(|(at, stored)| (*at, stored.item));
     let mut checker = StreamChecker {
+        promise: "G11",
+        lacks_wills: stream.definition.refuses,
         items: items.collect(),
         checker,
         stream,
@@ -53,16 +56,36 @@ pub(super) fn check(checker: &mut Checker<'_>) {
     checker.workers(&workers);
 }
 
+/// The rows and dead letters of a connector, by sequence number, must be the content of a stream that drops nothing.
+pub(super) fn check_export(checker: &mut Checker<'_>, connector: &ConnectorHistory, items: BTreeMap<u64, Item>) {
+    let stream = &StreamHistory {
+        created: connector.added_at_ms.map(|at_ms| (StreamId(0), at_ms)),
+        ..StreamHistory::default()
+    };
+    let mut checker = StreamChecker {
+        promise: "G12",
+        lacks_wills: connector.is_small || connector.is_filtered,
+        items,
+        checker,
+        stream,
+    };
+    checker.content();
+    checker.completeness();
+}
+
 struct StreamChecker<'c, 'a> {
+    promise: &'static str,
+    /// Whether the stream can be full, or leaves the wills out.
+    lacks_wills: bool,
     checker: &'c mut Checker<'a>,
-    stream: &'a StreamHistory,
+    stream: &'c StreamHistory,
     /// By sequence number. It lacks the messages that the stream has dropped before anybody saw them.
     items: BTreeMap<u64, Item>,
 }
 
 impl StreamChecker<'_, '_> {
     fn report(&mut self, fault: String) {
-        self.checker.violations.push(format!("G11: {fault}"));
+        self.checker.violations.push(format!("{}: {fault}", self.promise));
     }
 
     fn report_of(&mut self, reader: ClientIndex, fault: String) {
@@ -70,7 +93,7 @@ impl StreamChecker<'_, '_> {
     }
 
     fn may_have_refused(&self) -> bool {
-        self.stream.definition.refuses || self.checker.history.has_lacked_space
+        self.lacks_wills || self.checker.history.has_lacked_space
     }
 
     /// Each delivery has the number under which the stream has its message.

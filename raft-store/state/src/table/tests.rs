@@ -9,6 +9,7 @@ use super::*;
 mod account_model;
 mod accounts;
 mod bans;
+mod connectors;
 mod counted;
 mod delayed;
 mod drain;

@@ -1,0 +1,192 @@
+//! The connector of a run, and the operator who adds, pauses, changes and rewinds it.
+
+mod database;
+
+pub use database::Database;
+
+use crate::{
+    cluster::Cluster,
+    history::{ConnectorHistory, Item, Letter},
+    machine::now_ms,
+    run::{RECOVERY_MS, Run, Stuck},
+};
+use raftmq_connector_api::Definition;
+use raftmq_connector_runner::{ConnectorError, Connectors, DeadLetter, Known};
+use raftmq_engine::Engine;
+use raftmq_mqtt::stream_filter::Start;
+use raftmq_proto::v1;
+use raftmq_store::{ReadLimits, streams::MAX_BYTES_MIN};
+use rand::RngExt;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+const NAME: &str = "export";
+/// The stream that the connector reads in some runs.
+const NAMED_STREAM: &str = "feed";
+const RETRY_MS: u64 = 100;
+/// The operator repeats a command that has had no answer for this long.
+const PATIENCE_MS: u64 = 3000;
+const READ: ReadLimits = ReadLimits { messages: 100, bytes: 16 << 10 };
+
+pub struct ConnectorOperator {
+    definition: Definition,
+    max_bytes: u64,
+    rewinds: bool,
+    /// Whether the latest attempt has added the connector.
+    answer: Arc<OnceLock<bool>>,
+    act_at_ms: u64,
+}
+
+fn handle(engine: Arc<Engine>, database: &Database) -> Connectors {
+    Connectors::new(engine, vec![Arc::new(database.clone())])
+}
+
+impl ConnectorOperator {
+    pub fn new(cluster: &mut Cluster) -> ConnectorOperator {
+        let dice = &mut cluster.dice;
+        let (is_small, is_filtered) = (dice.random_ratio(1, 4), dice.random_ratio(1, 3));
+        let max_bytes = if is_small { MAX_BYTES_MIN } else { 4 << 20 };
+        let definition = Definition {
+            name: NAME.into(),
+            url: "model://".into(),
+            topics: vec![if is_filtered { "fleet/value/+" } else { "fleet/#" }.into()],
+            stream: is_filtered.then(|| NAMED_STREAM.into()),
+            max_bytes: (!is_filtered).then_some(max_bytes),
+            batch_messages: Some(1 << dice.random_range(2..8)),
+            timeout_seconds: Some(1),
+            ..Definition::default()
+        };
+        tracing::info!(max_bytes, "{definition:?}");
+        cluster.database.0.lock().refuses_some = dice.random_ratio(3, 4);
+        cluster.history.connector = Some(ConnectorHistory { is_small, is_filtered, ..ConnectorHistory::default() });
+        ConnectorOperator { definition, max_bytes, rewinds: dice.random_ratio(1, 3), answer: Arc::default(), act_at_ms: 0 }
+    }
+
+    pub fn step(&mut self, cluster: &mut Cluster, has_faults: bool) {
+        cluster.database.0.lock().has_faults = has_faults;
+        cluster.database.step();
+        let history = cluster.history.connector.as_mut().expect("set by `new`");
+        if let Some(is_added) = self.answer.get().copied() {
+            history.added_at_ms = is_added.then(now_ms);
+            (self.answer, self.act_at_ms) = (Arc::default(), now_ms() + RETRY_MS);
+        }
+        match history.added_at_ms {
+            _ if now_ms() < self.act_at_ms => {}
+            None => self.add(cluster),
+            Some(_) => self.operate(cluster, has_faults),
+        }
+    }
+
+    fn add(&mut self, cluster: &mut Cluster) {
+        let (definition, database) = (self.definition.clone(), cluster.database.clone());
+        let stream = v1::Stream {
+            name: NAMED_STREAM.into(),
+            filters: vec!["fleet/#".into()],
+            max_bytes: self.max_bytes,
+            refuses: true,
+            ..v1::Stream::default()
+        };
+        let Some(process) = cluster.any_ready() else {
+            self.act_at_ms = now_ms() + RETRY_MS;
+            return;
+        };
+        self.act_at_ms = now_ms() + PATIENCE_MS;
+        self.answer = process.begin(|engine| async move {
+            if definition.stream.is_some() {
+                let _ = engine.streams().add(stream).await;
+            }
+            let connectors = handle(engine, &database);
+            let answer = match connectors.add(definition, Start::Earliest, "").await {
+                // The answer to an earlier attempt was lost.
+                Err(ConnectorError::Exists(_)) => connectors.resume(NAME).await,
+                answer => answer,
+            };
+            tracing::info!("the addition of the connector: {answer:?}");
+            answer.is_ok()
+        });
+    }
+
+    /// After the faults, the operator only ends a pause.
+    fn operate(&mut self, cluster: &mut Cluster, has_faults: bool) {
+        let (dice, database) = (&mut cluster.dice, cluster.database.clone());
+        let roll = if has_faults { dice.random_range(0..24) } else { u32::MAX };
+        let (length, back) = (1 << dice.random_range(2..8), dice.random_range(1..40));
+        self.act_at_ms = now_ms() + dice.random_range(1..1500);
+        if roll == 0 {
+            database.0.lock().refuses_some = false;
+        }
+        let (Some(process), rewinds) = (cluster.any_ready(), self.rewinds) else {
+            return;
+        };
+        process.begin(|engine| async move {
+            let connectors = handle(engine, &database);
+            let known = connectors.named(NAME).unwrap_or_default();
+            let answer = match roll {
+                _ if known.connector.is_paused => connectors.resume(NAME).await,
+                0..5 => connectors.resend(NAME).await.map(drop),
+                5..7 => connectors.pause(NAME).await,
+                7..9 => connectors.change(NAME, "", |it| it.batch_messages = Some(length)).await,
+                9..13 if rewinds => {
+                    let start = Start::Sequence(known.progress.next.saturating_sub(back));
+                    connectors.rewind(NAME, start).await.map(drop)
+                }
+                _ => return,
+            };
+            tracing::info!("command {roll} for the connector: {answer:?}");
+        });
+    }
+}
+
+/// Waits until the connector has nothing left to send, and takes its rows and dead letters into the history.
+pub fn await_rest(run: &mut Run) -> Result<(), Stuck> {
+    if run.cluster.history.connector.is_none() {
+        return Ok(());
+    }
+    let database = run.cluster.database.clone();
+    run.until("the late requests", RECOVERY_MS, |_| database.is_idle())?;
+    let reading = |engine| {
+        let connectors = handle(engine, &database);
+        async move {
+            loop {
+                match at_rest(&connectors).await {
+                    Some(found) => return found,
+                    None => tokio::time::sleep(Duration::from_millis(RETRY_MS)).await,
+                }
+            }
+        }
+    };
+    let result = run.cluster.process(1).map(|it| it.begin(reading)).unwrap_or_default();
+    run.until("the last batch of the connector", RECOVERY_MS / 3, |_| result.get().is_some())?;
+    let (known, letters) = result.get().cloned().ok_or(Stuck)?;
+    let history = run.cluster.history.connector.as_mut().ok_or(Stuck)?;
+    let server = database.0.lock();
+    (history.rows, history.refused, history.letters) = (server.rows.clone(), server.refused.clone(), letters);
+    (history.progress, history.start) = (known.progress, known.connector.start);
+    Ok(())
+}
+
+/// The connector, and the dead letters that wait.
+async fn at_rest(connectors: &Connectors) -> Option<(Known, Vec<Letter>)> {
+    connectors.caught_up().await.ok()?;
+    let known = connectors.named(NAME)?;
+    if known.lag > 0 || known.dead_letters_to_resend > 0 {
+        tracing::debug!("the connector is not at rest: {known:?}");
+        return None;
+    }
+    let (mut letters, mut next) = (Vec::new(), 1);
+    loop {
+        let batch = connectors.dead_letters(NAME, next, READ).await.ok()?;
+        for entry in &batch.entries {
+            let letter = DeadLetter::parse(entry).expect("a letter");
+            let (topic, payload) = (letter.publication.topic, letter.publication.payload);
+            let item = Item::of(topic.as_bytes(), payload).expect("a message of the fleet");
+            letters.push(Letter { sequence: letter.sequence, item });
+        }
+        if batch.at_end {
+            return Some((known, letters));
+        }
+        next = batch.next;
+    }
+}
