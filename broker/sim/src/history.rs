@@ -7,7 +7,10 @@ use crate::{
 use raftmq_proto::v1;
 use raftmq_store::streams::{Progress, StreamId};
 use rumqttc::v5::mqttbytes::QoS;
-use std::{collections::{BTreeMap, BTreeSet}, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 /// A lease of 800 ms on a slow clock, and the time of an answer on its way.
 const LEASE_MS: u64 = 900;

@@ -17,7 +17,10 @@ use std::{
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
-use tokio::{runtime::{Handle, Runtime}, sync::Notify};
+use tokio::{
+    runtime::{Handle, Runtime},
+    sync::Notify,
+};
 use tonic::service::Routes;
 
 /// The port of the listener at `mqtt.addr`, and of two with short queues. Named listeners follow by name.
@@ -127,7 +130,12 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn start(machine: Machine, setup: &Setup, network: &Network, database: &Database) -> Process {
+    pub fn start(
+        machine: Machine,
+        setup: &Setup,
+        network: &Network,
+        database: &Database,
+    ) -> Process {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder
             .enable_time()
@@ -266,7 +274,9 @@ async fn serve(
             }
         });
     }
-    let supervisor = Supervisor::new(engine.clone(), vec![Arc::new(database)], || Ok(Handle::current()));
+    let supervisor = Supervisor::new(engine.clone(), vec![Arc::new(database)], || {
+        Ok(Handle::current())
+    });
     let supervisor = tokio::spawn(supervisor.run());
     shared.engine.get_or_init(|| engine.clone());
     let exit = tokio::select! {

@@ -173,7 +173,8 @@ impl Absent<'_> {
 
     /// While the cluster has no stream, all filters are ordinary ones.
     fn reads_stream(&self, parsed: &SharedFilter<'_>) -> bool {
-        StreamFilter::is_one(parsed.filter) && self.engine.store.table().read().has_streams()
+        StreamFilter::is_one(parsed.filter)
+            && self.engine.store.table().read().has_streams_for_clients()
     }
 
     /// Whether the stream exists, and the rules allow its name. The reader checks the topic of each message.

@@ -1,8 +1,10 @@
 //! Connectors, against real servers. The aids here use the same HTTP routes as `raftmq ctl connector`.
 
+mod backup;
 mod http_target;
 mod kafka;
 mod postgres;
+mod replication;
 
 use raftmq_cluster_tests::{Cluster, HookServer, NumberedStream, START, eventually};
 use serde_json::Value;

@@ -23,19 +23,28 @@ pub(super) fn check(checker: &mut Checker<'_>) {
             faults.push(format!("message {sequence} does not match the topics"));
         // Exception: each rewind sends a message again.
         } else if *count > 1 + connector.progress.generation {
-            faults.push(format!("message {sequence} is {count} rows and dead letters"));
+            faults.push(format!(
+                "message {sequence} is {count} rows and dead letters"
+            ));
         }
     }
     order(connector, &mut faults);
     gaps(connector, &items.keys().copied().collect(), &mut faults);
-    checker.violations.extend(faults.into_iter().map(|fault| format!("G12: {fault}")));
-    let items = items.into_iter().map(|(sequence, (item, _))| (sequence, item));
+    checker
+        .violations
+        .extend(faults.into_iter().map(|fault| format!("G12: {fault}")));
+    let items = items
+        .into_iter()
+        .map(|(sequence, (item, _))| (sequence, item));
     streams::check_export(checker, connector, items.collect());
 }
 
 /// Exception: a refused message can be sent again, at any later time.
 fn order(connector: &ConnectorHistory, faults: &mut Vec<String>) {
-    let rows = connector.rows.iter().filter(|row| !connector.refused.contains(&row.sequence));
+    let rows = connector
+        .rows
+        .iter()
+        .filter(|row| !connector.refused.contains(&row.sequence));
     let place = |row: &Row| (row.generation, row.sequence);
     for (earlier, row) in rows.clone().zip(rows.skip(1)) {
         if place(row) <= place(earlier) {
@@ -47,20 +56,37 @@ fn order(connector: &ConnectorHistory, faults: &mut Vec<String>) {
 fn gaps(connector: &ConnectorHistory, seen: &BTreeSet<u64>, faults: &mut Vec<String>) {
     let (progress, refused) = (connector.progress, &connector.refused);
     if progress.missed > 0 {
-        faults.push(format!("the stream has dropped {} unsent messages", progress.missed));
+        faults.push(format!(
+            "the stream has dropped {} unsent messages",
+            progress.missed
+        ));
     }
-    for letter in connector.letters.iter().filter(|it| !refused.contains(&it.sequence)) {
+    for letter in connector
+        .letters
+        .iter()
+        .filter(|it| !refused.contains(&it.sequence))
+    {
         faults.push(format!("the target has never refused {letter:?}"));
     }
-    let rewound = connector.rows.iter().filter(|row| row.generation == progress.generation);
+    let rewound = connector
+        .rows
+        .iter()
+        .filter(|row| row.generation == progress.generation);
     let rewound: BTreeSet<_> = rewound.map(|row| row.sequence).collect();
     for sequence in 1..progress.next {
         match seen.contains(&sequence) {
             // Exception: a will does not match the topics. The check of the acknowledged messages finds other gaps.
             false if connector.is_filtered => {}
-            false => faults.push(format!("message {sequence} is neither a row nor a dead letter")),
-            true if sequence < connector.start || rewound.contains(&sequence) || refused.contains(&sequence) => {}
-            true => faults.push(format!("the rewind to {} has skipped message {sequence}", connector.start)),
+            false => faults.push(format!(
+                "message {sequence} is neither a row nor a dead letter"
+            )),
+            true if sequence < connector.start
+                || rewound.contains(&sequence)
+                || refused.contains(&sequence) => {}
+            true => faults.push(format!(
+                "the rewind to {} has skipped message {sequence}",
+                connector.start
+            )),
         }
     }
 }

@@ -57,7 +57,11 @@ pub(super) fn check(checker: &mut Checker<'_>) {
 }
 
 /// The rows and dead letters of a connector, by sequence number, must be the content of a stream that drops nothing.
-pub(super) fn check_export(checker: &mut Checker<'_>, connector: &ConnectorHistory, items: BTreeMap<u64, Item>) {
+pub(super) fn check_export(
+    checker: &mut Checker<'_>,
+    connector: &ConnectorHistory,
+    items: BTreeMap<u64, Item>,
+) {
     let stream = &StreamHistory {
         created: connector.added_at_ms.map(|at_ms| (StreamId(0), at_ms)),
         ..StreamHistory::default()
@@ -85,7 +89,9 @@ struct StreamChecker<'c, 'a> {
 
 impl StreamChecker<'_, '_> {
     fn report(&mut self, fault: String) {
-        self.checker.violations.push(format!("{}: {fault}", self.promise));
+        self.checker
+            .violations
+            .push(format!("{}: {fault}", self.promise));
     }
 
     fn report_of(&mut self, reader: ClientIndex, fault: String) {

@@ -7,9 +7,14 @@ use crate::{
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use raftmq_connector_api::{Batch, Definition, Direction, Failure, Message, Opened, Position, Setting, Setup, Sink, Target};
+use raftmq_connector_api::{
+    Batch, Definition, Direction, Failure, Message, Opened, Position, Setting, Setup, Sink, Target,
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 use tokio::sync::oneshot;
 
 /// One message in this many is bad, until the operator mends the table.
@@ -64,7 +69,7 @@ impl Database {
             has_faults: false,
             refuses_some: false,
             rows: Vec::new(),
-refused: BTreeSet::new(),
+            refused: BTreeSet::new(),
             epoch: 0,
             position: None,
             down_until_ms: 0,
@@ -77,8 +82,16 @@ refused: BTreeSet::new(),
     /// Executes the requests that have arrived.
     pub fn step(&self) {
         let mut server = self.0.lock();
-        while let Some(due) = server.requests.first_entry().filter(|it| it.key().0 <= now_ms()) {
-            let Request { epoch, transaction, reply } = due.remove();
+        while let Some(due) = server
+            .requests
+            .first_entry()
+            .filter(|it| it.key().0 <= now_ms())
+        {
+            let Request {
+                epoch,
+                transaction,
+                reply,
+            } = due.remove();
             let answer = server.execute(epoch, transaction);
             tracing::debug!("the database answers epoch {epoch} with {answer:?}");
             if let Some(reply) = reply {
@@ -102,24 +115,42 @@ refused: BTreeSet::new(),
 
 impl Server {
     /// The receiver of a request that hangs has no sender.
-    fn send(&mut self, epoch: u64, transaction: Option<Transaction>) -> Result<oneshot::Receiver<Answer>, Failure> {
+    fn send(
+        &mut self,
+        epoch: u64,
+        transaction: Option<Transaction>,
+    ) -> Result<oneshot::Receiver<Answer>, Failure> {
         let (reply, answer) = oneshot::channel();
-        let (soon_ms, late_ms) = (self.dice.random_range(1..20), self.dice.random_range(20..LATE_MS_MAX));
+        let (soon_ms, late_ms) = (
+            self.dice.random_range(1..20),
+            self.dice.random_range(20..LATE_MS_MAX),
+        );
         let roll = self.has_faults.then(|| self.dice.random_range(0..100));
         let (delay_ms, reply, result) = match roll {
-            Some(_) if now_ms() < self.down_until_ms => return Err(unavailable("the connection was refused")),
+            Some(_) if now_ms() < self.down_until_ms => {
+                return Err(unavailable("the connection was refused"));
+            }
             Some(0) => {
                 self.down_until_ms = now_ms() + late_ms;
                 return Ok(answer);
             }
             Some(1) => (soon_ms, None, Ok(answer)),
             Some(2..4) => (late_ms, Some(reply), Ok(answer)),
-            Some(4..10) => (late_ms / 10, None, Err(unavailable("the connection was reset"))),
+            Some(4..10) => (
+                late_ms / 10,
+                None,
+                Err(unavailable("the connection was reset")),
+            ),
             _ => (soon_ms, Some(reply), Ok(answer)),
         };
         self.requests_sent += 1;
-        let request = Request { epoch, transaction, reply };
-        self.requests.insert((now_ms() + delay_ms, self.requests_sent), request);
+        let request = Request {
+            epoch,
+            transaction,
+            reply,
+        };
+        self.requests
+            .insert((now_ms() + delay_ms, self.requests_sent), request);
         result
     }
 
@@ -143,14 +174,24 @@ impl Server {
         let mut rows = Vec::new();
         for (index, message) in batch.messages.iter().enumerate() {
             let publication = message.publication;
-            let item = Item::of(publication.topic.as_bytes(), publication.payload).expect("a message of the fleet");
-            if self.refuses_some && matches!(item, Item::Message(_, number) if number % BAD_EVERY == 5) {
+            let item = Item::of(publication.topic.as_bytes(), publication.payload)
+                .expect("a message of the fleet");
+            if self.refuses_some
+                && matches!(item, Item::Message(_, number) if number % BAD_EVERY == 5)
+            {
                 self.refused.insert(message.sequence);
                 let index = self.dice.random::<bool>().then_some(index);
-                return Err(Failure::BadMessage { index, reason: "a constraint".to_owned() });
+                return Err(Failure::BadMessage {
+                    index,
+                    reason: "a constraint".to_owned(),
+                });
             }
             let (generation, sequence) = (batch.position.generation, message.sequence);
-            rows.push(Row { generation, sequence, item });
+            rows.push(Row {
+                generation,
+                sequence,
+                item,
+            });
         }
         Ok(rows)
     }
@@ -180,7 +221,11 @@ impl Target for Database {
     fn open_sink<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Opened, Failure>> {
         Box::pin(async {
             let position = self.ask(setup.epoch, None).await?;
-            let sink = Box::new(Connection { database: self.clone(), epoch: setup.epoch, position });
+            let sink = Box::new(Connection {
+                database: self.clone(),
+                epoch: setup.epoch,
+                position,
+            });
             Ok(Opened { sink, position })
         })
     }

@@ -28,7 +28,10 @@ const NAMED_STREAM: &str = "feed";
 const RETRY_MS: u64 = 100;
 /// The operator repeats a command that has had no answer for this long.
 const PATIENCE_MS: u64 = 3000;
-const READ: ReadLimits = ReadLimits { messages: 100, bytes: 16 << 10 };
+const READ: ReadLimits = ReadLimits {
+    messages: 100,
+    bytes: 16 << 10,
+};
 
 pub struct ConnectorOperator {
     definition: Definition,
@@ -51,7 +54,14 @@ impl ConnectorOperator {
         let definition = Definition {
             name: NAME.into(),
             url: "model://".into(),
-            topics: vec![if is_filtered { "fleet/value/+" } else { "fleet/#" }.into()],
+            topics: vec![
+                if is_filtered {
+                    "fleet/value/+"
+                } else {
+                    "fleet/#"
+                }
+                .into(),
+            ],
             stream: is_filtered.then(|| NAMED_STREAM.into()),
             max_bytes: (!is_filtered).then_some(max_bytes),
             batch_messages: Some(1 << dice.random_range(2..8)),
@@ -60,8 +70,18 @@ impl ConnectorOperator {
         };
         tracing::info!(max_bytes, "{definition:?}");
         cluster.database.0.lock().refuses_some = dice.random_ratio(3, 4);
-        cluster.history.connector = Some(ConnectorHistory { is_small, is_filtered, ..ConnectorHistory::default() });
-        ConnectorOperator { definition, max_bytes, rewinds: dice.random_ratio(1, 3), answer: Arc::default(), act_at_ms: 0 }
+        cluster.history.connector = Some(ConnectorHistory {
+            is_small,
+            is_filtered,
+            ..ConnectorHistory::default()
+        });
+        ConnectorOperator {
+            definition,
+            max_bytes,
+            rewinds: dice.random_ratio(1, 3),
+            answer: Arc::default(),
+            act_at_ms: 0,
+        }
     }
 
     pub fn step(&mut self, cluster: &mut Cluster, has_faults: bool) {
@@ -111,7 +131,11 @@ impl ConnectorOperator {
     /// After the faults, the operator only ends a pause.
     fn operate(&mut self, cluster: &mut Cluster, has_faults: bool) {
         let (dice, database) = (&mut cluster.dice, cluster.database.clone());
-        let roll = if has_faults { dice.random_range(0..24) } else { u32::MAX };
+        let roll = if has_faults {
+            dice.random_range(0..24)
+        } else {
+            u32::MAX
+        };
         let (length, back) = (1 << dice.random_range(2..8), dice.random_range(1..40));
         self.act_at_ms = now_ms() + dice.random_range(1..1500);
         if roll == 0 {
@@ -127,7 +151,11 @@ impl ConnectorOperator {
                 _ if known.connector.is_paused => connectors.resume(NAME).await,
                 0..5 => connectors.resend(NAME).await.map(drop),
                 5..7 => connectors.pause(NAME).await,
-                7..9 => connectors.change(NAME, "", |it| it.batch_messages = Some(length)).await,
+                7..9 => {
+                    connectors
+                        .change(NAME, "", |it| it.batch_messages = Some(length))
+                        .await
+                }
                 9..13 if rewinds => {
                     let start = Start::Sequence(known.progress.next.saturating_sub(back));
                     connectors.rewind(NAME, start).await.map(drop)
@@ -157,12 +185,19 @@ pub fn await_rest(run: &mut Run) -> Result<(), Stuck> {
             }
         }
     };
-    let result = run.cluster.process(1).map(|it| it.begin(reading)).unwrap_or_default();
-    run.until("the last batch of the connector", RECOVERY_MS / 3, |_| result.get().is_some())?;
+    let result = run
+        .cluster
+        .process(1)
+        .map(|it| it.begin(reading))
+        .unwrap_or_default();
+    run.until("the last batch of the connector", RECOVERY_MS / 3, |_| {
+        result.get().is_some()
+    })?;
     let (known, letters) = result.get().cloned().ok_or(Stuck)?;
     let history = run.cluster.history.connector.as_mut().ok_or(Stuck)?;
     let server = database.0.lock();
-    (history.rows, history.refused, history.letters) = (server.rows.clone(), server.refused.clone(), letters);
+    (history.rows, history.refused, history.letters) =
+        (server.rows.clone(), server.refused.clone(), letters);
     (history.progress, history.start) = (known.progress, known.connector.start);
     Ok(())
 }
@@ -182,7 +217,10 @@ async fn at_rest(connectors: &Connectors) -> Option<(Known, Vec<Letter>)> {
             let letter = DeadLetter::parse(entry).expect("a letter");
             let (topic, payload) = (letter.publication.topic, letter.publication.payload);
             let item = Item::of(topic.as_bytes(), payload).expect("a message of the fleet");
-            letters.push(Letter { sequence: letter.sequence, item });
+            letters.push(Letter {
+                sequence: letter.sequence,
+                item,
+            });
         }
         if batch.at_end {
             return Some((known, letters));

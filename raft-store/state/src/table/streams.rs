@@ -173,6 +173,11 @@ impl Table {
         !self.streams.by_id.is_empty()
     }
 
+    /// Whether there is a stream that belongs to no connector. Until then, `$stream/` begins ordinary filters.
+    pub fn has_streams_for_clients(&self) -> bool {
+        self.streams.ordinary() > 0
+    }
+
     /// The epoch of the last change of the streams; 0: there never was one.
     pub fn streams_version(&self) -> u64 {
         self.streams.version

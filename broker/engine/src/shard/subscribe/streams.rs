@@ -118,7 +118,9 @@ impl Subscriptions<'_> {
         id: Option<SubscriptionIdentifier>,
         request: &mut StreamRequest,
     ) -> Option<CheckedFilter> {
-        if !filter.contains("$stream/") || !self.engine.store.table().read().has_streams() {
+        if !filter.contains("$stream/")
+            || !self.engine.store.table().read().has_streams_for_clients()
+        {
             return None;
         }
         let shared = self.checked(key, filter).ok()?;

@@ -9,14 +9,28 @@ use raftmq_store::streams::Progress;
 use rumqttc::v5::mqttbytes::QoS;
 
 const ROLES: [Role; 2] = [
-    Role { name: "meter", session: Session::Persistent, qos: QoS::ExactlyOnce, work: Work::Publish },
-    Role { name: "late", session: Session::Ordinary, qos: QoS::ExactlyOnce, work: Work::ReadRetained(1) },
+    Role {
+        name: "meter",
+        session: Session::Persistent,
+        qos: QoS::ExactlyOnce,
+        work: Work::Publish,
+    },
+    Role {
+        name: "late",
+        session: Session::Ordinary,
+        qos: QoS::ExactlyOnce,
+        work: Work::ReadRetained(1),
+    },
 ];
 
 /// The meter's message `n` has the sequence number `n + 1`.
 fn row(generation: u64, sequence: u64) -> Row {
     let item = Item::Message(0, sequence as u32 - 1);
-    Row { generation, sequence, item }
+    Row {
+        generation,
+        sequence,
+        item,
+    }
 }
 
 /// Message 2 was sent again, and message 4 waits as a dead letter.
@@ -24,7 +38,11 @@ fn found(change: impl FnOnce(&mut ConnectorHistory)) -> String {
     let mut history = History::default();
     history.settled_at_ms = Some(0);
     for client in 0..ROLES.len() {
-        let connection = Connection { opened_at_ms: 2, is_accepted: true, ..Connection::default() };
+        let connection = Connection {
+            opened_at_ms: 2,
+            is_accepted: true,
+            ..Connection::default()
+        };
         history.of(client).connections.push(connection);
     }
     let sent = Sent {
@@ -40,8 +58,14 @@ fn found(change: impl FnOnce(&mut ConnectorHistory)) -> String {
         added_at_ms: Some(1),
         rows: [1, 3, 2, 5].map(|sequence| row(0, sequence)).into(),
         refused: [2, 4].into(),
-        letters: vec![Letter { sequence: 4, item: row(0, 4).item }],
-        progress: Progress { next: 6, ..Progress::default() },
+        letters: vec![Letter {
+            sequence: 4,
+            item: row(0, 4).item,
+        }],
+        progress: Progress {
+            next: 6,
+            ..Progress::default()
+        },
         start: 1,
         ..ConnectorHistory::default()
     };
@@ -76,7 +100,12 @@ fn each_fault_is_reported() {
             it.rows.pop();
             it.progress.next = 5;
         }),
-        ("G12: message 6, Message(0, 4), is a repeat", |it| it.rows.push(Row { sequence: 6, ..row(0, 5) })),
+        ("G12: message 6, Message(0, 4), is a repeat", |it| {
+            it.rows.push(Row {
+                sequence: 6,
+                ..row(0, 5)
+            })
+        }),
         ("has skipped message 5", |it| {
             rewind_to_3(it);
             it.rows.pop();

@@ -16,7 +16,11 @@ fn own(name: &str) -> v1::Connector {
 }
 
 fn reading(name: &str, stream: &str) -> v1::Connector {
-    v1::Connector { filters: vec![], named_stream: stream.into(), ..own(name) }
+    v1::Connector {
+        filters: vec![],
+        named_stream: stream.into(),
+        ..own(name)
+    }
 }
 
 fn set(connector: v1::Connector, version: u64) -> Kind {
@@ -25,8 +29,16 @@ fn set(connector: v1::Connector, version: u64) -> Kind {
 }
 
 fn add_stream(name: &str) -> Kind {
-    let stream = Some(v1::Stream { name: name.into(), filters: vec!["s".into()], max_bytes: 1 << 20, ..Default::default() });
-    Kind::SetStream(v1::SetStream { stream, is_new: true })
+    let stream = Some(v1::Stream {
+        name: name.into(),
+        filters: vec!["s".into()],
+        max_bytes: 1 << 20,
+        ..Default::default()
+    });
+    Kind::SetStream(v1::SetStream {
+        stream,
+        is_new: true,
+    })
 }
 
 fn delete_stream(name: &str) -> Kind {
@@ -41,7 +53,10 @@ struct Rig {
 
 impl Rig {
     fn new(connector: v1::Connector) -> Rig {
-        let mut rig = Rig { world: World::formed(&[1, 2]), queues: Queues::default() };
+        let mut rig = Rig {
+            world: World::formed(&[1, 2]),
+            queues: Queues::default(),
+        };
         rig.run(add_stream("s"));
         rig.run(set(connector, 0));
         rig.claim(1);
@@ -49,7 +64,11 @@ impl Rig {
     }
 
     fn stored(&self) -> v1::TableConnector {
-        self.world.table.connector("c").expect("a connector").clone()
+        self.world
+            .table
+            .connector("c")
+            .expect("a connector")
+            .clone()
     }
 
     fn run(&mut self, kind: Kind) -> Outcome {
@@ -67,56 +86,104 @@ impl Rig {
 
     fn claim(&mut self, node: u64) {
         let (id, epoch) = (self.stored().id, self.stored().epoch);
-        self.world.run(node, Kind::ClaimConnector(v1::ClaimConnector { id, epoch, releases: false }));
+        self.world.run(
+            node,
+            Kind::ClaimConnector(v1::ClaimConnector {
+                id,
+                epoch,
+                releases: false,
+            }),
+        );
         self.define();
-        self.record(StreamRecord::ConnectorBegun { connector: id, epoch: self.stored().epoch });
+        self.record(StreamRecord::ConnectorBegun {
+            connector: id,
+            epoch: self.stored().epoch,
+        });
     }
 
     fn define(&mut self) {
         let table = &self.world.table;
-        let streams = &streams::encode_limits(table.streams().map(|(id, it)| (id, Limits::from(it))));
-        let (version, connectors) = (table.streams_version(), &streams::encode_connectors(table.connectors()));
+        let streams =
+            &streams::encode_limits(table.streams().map(|(id, it)| (id, Limits::from(it))));
+        let (version, connectors) = (
+            table.streams_version(),
+            &streams::encode_connectors(table.connectors()),
+        );
         self.record(StreamRecord::Defined { version, streams });
-        self.record(StreamRecord::Connectors { version, connectors });
+        self.record(StreamRecord::Connectors {
+            version,
+            connectors,
+        });
     }
 
     fn record(&mut self, record: StreamRecord<'_>) {
         let mut records = Records::default();
         records.push(&Record::Stream(record));
-        self.queues.apply(records.as_bytes(), &mut ()).expect("records");
+        self.queues
+            .apply(records.as_bytes(), &mut ())
+            .expect("records");
     }
 
     /// Appends 100 messages of 1 KiB, which exceed the connector's own stream.
     fn fill(&mut self) {
         let stream = StreamId(self.stored().stream_id);
         let entries = &Vec::from_iter((1..=100).flat_map(|sequence| entry(stream, sequence)));
-        self.record(StreamRecord::Restored { stream, next: 0, entries });
+        self.record(StreamRecord::Restored {
+            stream,
+            next: 0,
+            entries,
+        });
     }
 
     fn state(&self) -> streams::ConnectorState {
-        self.queues.connector(self.stored().id).expect("a state").clone()
+        self.queues
+            .connector(self.stored().id)
+            .expect("a state")
+            .clone()
     }
 
     /// Passes the messages below `next`, with one dead letter.
     fn advance(&mut self, revision: u64, next: u64) {
-        let (stored, progress) = (self.stored(), Progress { next, ..self.state().progress });
+        let (stored, progress) = (
+            self.stored(),
+            Progress {
+                next,
+                ..self.state().progress
+            },
+        );
         let dead_letters = &entry(StreamId(stored.dead_letters_id), 0);
-        self.record(StreamRecord::ConnectorAdvanced { connector: stored.id, revision, progress, dead_letters });
+        self.record(StreamRecord::ConnectorAdvanced {
+            connector: stored.id,
+            revision,
+            progress,
+            dead_letters,
+        });
     }
 
     fn next_and_letters(&self) -> (u64, u64) {
-        let letters = self.queues.stream(StreamId(self.stored().dead_letters_id)).expect("a stream");
+        let letters = self
+            .queues
+            .stream(StreamId(self.stored().dead_letters_id))
+            .expect("a stream");
         (self.state().progress.next, letters.next() - 1)
     }
 
     fn stream(&self) -> &streams::Stream {
-        self.queues.stream(StreamId(self.stored().stream_id)).expect("a stream")
+        self.queues
+            .stream(StreamId(self.stored().stream_id))
+            .expect("a stream")
     }
 }
 
 fn entry(stream: StreamId, sequence: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
-    streams::Entry { sequence, at_ms: 1, user: "", frame: &[0; 1024] }.append_to(stream, &mut bytes);
+    streams::Entry {
+        sequence,
+        at_ms: 1,
+        user: "",
+        frame: &[0; 1024],
+    }
+    .append_to(stream, &mut bytes);
     bytes
 }
 
@@ -125,13 +192,28 @@ fn the_streams_of_a_connector_come_and_go_with_it_and_nothing_else_reaches_them(
     let mut rig = Rig::new(own("c"));
     let (table, id) = (&rig.world.table, StreamId(rig.stored().stream_id));
     assert!(table.streams_matching("a/b").eq([id]) && table.streams().len() == 3);
-    assert!(table.stream("connector/c").is_none() && table.stream_read_by("$stream/connector/c").is_none());
-    assert_eq!(rig.run(delete_stream("connector/c")), Outcome::Refused(Refusal::NoStream));
-    assert_eq!(rig.run(add_stream("connector/c")), Outcome::Refused(Refusal::Malformed));
-    (1..streams::STREAMS_MAX).for_each(|number| _ = rig.world.run(1, add_stream(&number.to_string())));
+    assert!(
+        table.stream("connector/c").is_none()
+            && table.stream_read_by("$stream/connector/c").is_none()
+    );
+    assert_eq!(
+        rig.run(delete_stream("connector/c")),
+        Outcome::Refused(Refusal::NoStream)
+    );
+    assert_eq!(
+        rig.run(add_stream("connector/c")),
+        Outcome::Refused(Refusal::Malformed)
+    );
+    rig.run(delete_stream("s"));
+    assert!(!rig.world.table.has_streams_for_clients());
+    (0..streams::STREAMS_MAX)
+        .for_each(|number| _ = rig.world.run(1, add_stream(&number.to_string())));
     assert_eq!(rig.world.table.streams().len(), streams::STREAMS_MAX + 2);
     let (name, version) = ("c".into(), rig.stored().version);
-    assert_eq!(rig.run(Kind::DeleteConnector(v1::DeleteConnector { name, version })), Outcome::ConnectorDeleted);
+    assert_eq!(
+        rig.run(Kind::DeleteConnector(v1::DeleteConnector { name, version })),
+        Outcome::ConnectorDeleted
+    );
     assert_eq!(rig.queues.streams().len(), streams::STREAMS_MAX);
     assert_eq!(rig.world.table.connectors.bytes, 0);
 }
@@ -141,7 +223,10 @@ fn a_named_stream_stays_while_a_connector_reads_it() {
     let mut rig = Rig::new(reading("c", "s"));
     let id = StreamId(rig.stored().stream_id);
     assert_eq!(rig.stream().lowest_position(), Some(1));
-    assert_eq!(rig.run(delete_stream("s")), Outcome::Refused(Refusal::StreamInUse));
+    assert_eq!(
+        rig.run(delete_stream("s")),
+        Outcome::Refused(Refusal::StreamInUse)
+    );
     let (name, version) = ("c".into(), rig.stored().version);
     rig.run(Kind::DeleteConnector(v1::DeleteConnector { name, version }));
     assert_eq!(rig.queues.stream(id).map(|it| it.reader_count()), Some(0));
@@ -152,7 +237,10 @@ fn a_named_stream_stays_while_a_connector_reads_it() {
 fn stale_invalid_repeated_and_too_many_commands_are_refused() {
     let mut rig = Rig::new(own("c"));
     let (id, version) = (rig.stored().id, rig.stored().version);
-    let large = v1::Connector { definition: "x".repeat(CONNECTOR_BYTES_MAX), ..own("d") };
+    let large = v1::Connector {
+        definition: "x".repeat(CONNECTOR_BYTES_MAX),
+        ..own("d")
+    };
     for (kind, refusal) in [
         (set(own("c"), 0), Refusal::ConnectorExists),
         (set(own("c"), version + 1), Refusal::StaleEpoch),
@@ -161,12 +249,22 @@ fn stale_invalid_repeated_and_too_many_commands_are_refused() {
         (set(large, 0), Refusal::Malformed),
         (set(reading("c", "s"), version), Refusal::Malformed),
         (set(reading("d", "connector/c"), 0), Refusal::NoStream),
-        (Kind::ClaimConnector(v1::ClaimConnector { id, epoch: 0, releases: false }), Refusal::StaleEpoch),
+        (
+            Kind::ClaimConnector(v1::ClaimConnector {
+                id,
+                epoch: 0,
+                releases: false,
+            }),
+            Refusal::StaleEpoch,
+        ),
     ] {
         assert_eq!(rig.run(kind), Outcome::Refused(refusal));
     }
     (1..CONNECTORS_MAX).for_each(|number| _ = rig.run(set(own(&number.to_string()), 0)));
-    assert_eq!(rig.run(set(own("d"), 0)), Outcome::Refused(Refusal::TooMany));
+    assert_eq!(
+        rig.run(set(own("d"), 0)),
+        Outcome::Refused(Refusal::TooMany)
+    );
 }
 
 #[test]
@@ -189,7 +287,10 @@ fn a_record_counts_once_and_not_after_a_takeover_a_rewind_or_a_discard() {
         assert_eq!(rig.next_and_letters(), (10, 1));
     }
     let revision = rig.state().revision;
-    rig.record(StreamRecord::ConnectorBegun { connector, epoch: old_epoch });
+    rig.record(StreamRecord::ConnectorBegun {
+        connector,
+        epoch: old_epoch,
+    });
     rig.change(|it| it.is_paused = true);
     rig.advance(revision, 20);
     assert_eq!(rig.next_and_letters(), (20, 2));
@@ -210,15 +311,25 @@ fn a_full_stream_keeps_the_unsent_messages_and_a_rewind_needs_no_runner() {
 fn snapshots_have_the_connectors_and_a_new_format_only_then() {
     let formats = |rig: &Rig| {
         let (mut table, mut queues) = (vec![], vec![]);
-        rig.world.table.freeze().write_to(&mut table).expect("memory");
+        rig.world
+            .table
+            .freeze()
+            .write_to(&mut table)
+            .expect("memory");
         rig.queues.write_to(&mut queues).expect("memory");
         let read = Queues::read_from(&mut &queues[..]).expect("a snapshot");
         let ids = rig.world.table.connectors().map(|it| it.id);
-        assert!(ids.into_iter().all(|id| read.connector(id) == rig.queues.connector(id)));
+        assert!(
+            ids.into_iter()
+                .all(|id| read.connector(id) == rig.queues.connector(id))
+        );
         assert_eq!(rig.world.restored().table.hash(), rig.world.table.hash());
         (table[8], queues[5])
     };
-    let mut rig = Rig { world: World::formed(&[1]), queues: Queues::default() };
+    let mut rig = Rig {
+        world: World::formed(&[1]),
+        queues: Queues::default(),
+    };
     rig.run(add_stream("s"));
     assert_eq!(formats(&rig), (5, 5));
     let mut rig = Rig::new(own("c"));
@@ -239,5 +350,13 @@ fn a_recovery_ends_the_claims_and_follows_queues_that_are_ahead_or_behind() {
     table.recover_connectors(&rig.queues);
     let stored = table.connector("c").expect("a connector");
     let connector = stored.connector.as_ref().expect("a definition");
-    assert_eq!((stored.node_id, connector.generation, connector.start, connector.resend_before), (0, 3, 40, 1));
+    assert_eq!(
+        (
+            stored.node_id,
+            connector.generation,
+            connector.start,
+            connector.resend_before
+        ),
+        (0, 3, 40, 1)
+    );
 }
