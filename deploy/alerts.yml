@@ -246,6 +246,69 @@ groups:
           summary: "{{ $labels.instance }} cannot repair {{ $value }} files of streams"
           description: Its log names the files. raftmq ctl doctor shows whether it is still fetching them.
 
+      - alert: RaftmqConnectorFails
+        # The state may alternate, and the connector may move to another node.
+        expr: sum by (connector) (raftmq_connector_state{state=~"retrying|misconfigured|held"}) > 0
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "The connector {{ $labels.connector }} has failed for 5 minutes"
+          description: Its messages wait. raftmq ctl connector show names the error.
+
+      - alert: RaftmqConnectorBehind
+        # A node that catches up has an old position, so the lowest lag counts.
+        expr: min by (connector) (raftmq_connector_lag_seconds) >= 300 unless max by (connector) (raftmq_connector_paused) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Messages have waited for the connector {{ $labels.connector }} for more than 5 minutes"
+          description: Its target is down or too slow. raftmq ctl connector list shows whether the lag falls.
+
+      - alert: RaftmqConnectorNearlyFull
+        expr: min by (connector) (raftmq_connector_backlog_ratio) >= 0.8
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The connector {{ $labels.connector }} is about to block publishers, or to lose messages"
+          description: Unsent messages fill its stream. Let it send, or raise the limit with raftmq ctl connector set.
+
+      - alert: RaftmqConnectorDeadLetters
+        expr: min by (connector) (raftmq_connector_waiting_dead_letters) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The connector {{ $labels.connector }} has {{ $value }} dead letters"
+          description: raftmq ctl connector dead-letters shows the reasons. Resend or discard them.
+
+      - alert: RaftmqConnectorMisses
+        # Every node counts the same messages. A start replays them, so only the highest count is compared.
+        expr: max by (connector) (raftmq_connector_missed_total) > max by (connector) (max_over_time(raftmq_connector_missed_total[1m] offset 14m))
+        labels:
+          severity: page
+        annotations:
+          summary: "Messages were dropped before the connector {{ $labels.connector }} had sent them"
+          description: Its stream drops the oldest messages at its limit. Raise the limit, or let it refuse publishers.
+
+      - alert: RaftmqConnectorDrops
+        expr: sum by (connector) (increase(raftmq_connector_dropped_total[15m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The stream of the connector {{ $labels.connector }} has left out QoS 0 messages or wills"
+          description: The stream or the disks were full, or the log was congested.
+
+      - alert: RaftmqConnectorTargetForgets
+        expr: sum by (connector) (increase(raftmq_connector_forgotten_total[15m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The target of the connector {{ $labels.connector }} has lost messages that it had confirmed"
+          description: The database was restored, or has failed over. The connector sends them again, if its stream has them.
+
       - alert: RaftmqDiskNearlyFull
         expr: raftmq_disk_free_bytes < 0.1 * raftmq_disk_bytes
         for: 5m

@@ -659,3 +659,92 @@ tests:
             exp_annotations:
               summary: "m1:6060 cannot repair 2 files of streams"
               description: Its log names the files. raftmq ctl doctor shows whether it is still fetching them.
+
+  - name: a connector that fails, beside one that is paused and one with a short outage
+    interval: 1m
+    input_series:
+      - series: raftmq_connector_state{instance="m1:6060",connector="down",state="retrying"}
+        values: 1x3 stale
+      - series: raftmq_connector_state{instance="m2:6060",connector="down",state="misconfigured"}
+        values: _x4 1x20
+      - series: raftmq_connector_state{instance="m1:6060",connector="brief",state="retrying"}
+        values: 0x17 1 1 1 0
+      - series: raftmq_connector_lag_seconds{instance="m1:6060",connector="down"}
+        values: 0+60x20
+      - series: raftmq_connector_lag_seconds{instance="m1:6060",connector="paused"}
+        values: 0+60x20
+      - series: raftmq_connector_paused{instance="m1:6060",connector="down"}
+        values: 0x20
+      - series: raftmq_connector_paused{instance="m1:6060",connector="paused"}
+        values: 1x20
+      - series: raftmq_connector_backlog_ratio{instance="m1:6060",connector="down"}
+        values: 0+0.05x20
+      - series: raftmq_connector_backlog_ratio{instance="m1:6060",connector="paused"}
+        values: 0.7x20
+      - series: raftmq_connector_waiting_dead_letters{instance="m1:6060",connector="down"}
+        values: 3x20
+      - series: raftmq_connector_waiting_dead_letters{instance="m1:6060",connector="brief"}
+        values: 0x20
+      - series: raftmq_connector_missed_total{instance="m1:6060",connector="down"}
+        values: 0x17 10 20 30
+      - series: raftmq_connector_missed_total{instance="m1:6060",connector="brief"}
+        values: 7x20
+      - series: raftmq_connector_dropped_total{instance="m1:6060",connector="down"}
+        values: 0+1x20
+      - series: raftmq_connector_forgotten_total{instance="m1:6060",connector="down"}
+        values: 0x17 5x3
+      - series: raftmq_connector_forgotten_total{instance="m1:6060",connector="brief"}
+        values: 5x20
+    alert_rule_test:
+      - alertname: RaftmqConnectorFails
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: RaftmqConnectorFails
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: page, connector: down }
+            exp_annotations:
+              summary: "The connector down has failed for 5 minutes"
+              description: Its messages wait. raftmq ctl connector show names the error.
+      - alertname: RaftmqConnectorBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, connector: down }
+            exp_annotations:
+              summary: "Messages have waited for the connector down for more than 5 minutes"
+              description: Its target is down or too slow. raftmq ctl connector list shows whether the lag falls.
+      - alertname: RaftmqConnectorNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: page, connector: down }
+            exp_annotations:
+              summary: "The connector down is about to block publishers, or to lose messages"
+              description: Unsent messages fill its stream. Let it send, or raise the limit with raftmq ctl connector set.
+      - alertname: RaftmqConnectorDeadLetters
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, connector: down }
+            exp_annotations:
+              summary: "The connector down has 3 dead letters"
+              description: raftmq ctl connector dead-letters shows the reasons. Resend or discard them.
+      - alertname: RaftmqConnectorMisses
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: page, connector: down }
+            exp_annotations:
+              summary: "Messages were dropped before the connector down had sent them"
+              description: Its stream drops the oldest messages at its limit. Raise the limit, or let it refuse publishers.
+      - alertname: RaftmqConnectorDrops
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, connector: down }
+            exp_annotations:
+              summary: "The stream of the connector down has left out QoS 0 messages or wills"
+              description: The stream or the disks were full, or the log was congested.
+      - alertname: RaftmqConnectorTargetForgets
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, connector: down }
+            exp_annotations:
+              summary: "The target of the connector down has lost messages that it had confirmed"
+              description: The database was restored, or has failed over. The connector sends them again, if its stream has them.

@@ -13,6 +13,7 @@ import * as audit from "./audit.js";
 import * as bans from "./bans.js";
 import * as clients from "./clients.js";
 import * as cluster from "./cluster.js";
+import * as connectors from "./connectors.js";
 import * as delayed from "./delayed.js";
 import * as doctor from "./doctor.js";
 import * as events from "./events.js";
@@ -48,6 +49,7 @@ const VIEWS = new Map([
   ["retained", { title: "Retained", open: retained.open }],
   ["delayed", { title: "Delayed", open: delayed.open }],
   ["streams", { title: "Streams", open: streams.open }],
+  ["connectors", { title: "Connectors", open: connectors.open }],
   ["users", { title: "Users", open: users.open }],
   ["groups", { title: "Groups", open: groups.open }],
   ["roles", { title: "Roles", open: roles.open }],

@@ -11,6 +11,7 @@ mod api;
 mod cleanup;
 pub mod client;
 mod cluster;
+pub mod connectors;
 mod dashboard;
 mod event_row;
 mod http;

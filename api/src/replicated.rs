@@ -143,6 +143,8 @@ pub trait ReplicatedView: Send + Sync + 'static {
     fn lift_ban(&self, of: BanOf, who: &str) -> BoxFuture<'_, Result<bool, ReplicationError>>;
     /// The streams.
     fn streams(&self) -> &dyn crate::streams::StreamsView;
+    /// The connectors.
+    fn connectors(&self) -> &dyn crate::connectors::ConnectorsView;
     /// This node's copy of the accounts, even if it is behind.
     fn accounts(&self) -> Accounts;
     /// Changes the accounts.

@@ -39,6 +39,9 @@ readonly left_out=(
     --exclude-operation-id change_account_policy --exclude-operation-id import_accounts
     # No generated file has the checksums of a backup.
     --exclude-operation-id import_backup
+    # The node would connect to the servers of generated URLs.
+    --exclude-operation-id create_connector --exclude-operation-id replace_connector
+    --exclude-operation-id change_connector --exclude-operation-id try_connector
 )
 
 say() { printf '\n== %s (%d s)\n' "$*" "$SECONDS"; }
@@ -114,7 +117,7 @@ publish() { # <node> <option>...
 sessions() { [ "$(api GET /api/v1/subscriptions | jq length)" = 5 ]; }
 
 populate() {
-    say 'clients, subscriptions, an offline session, retained messages, a stream'
+    say 'clients, subscriptions, an offline session, retained messages, a stream, a connector'
     subscriber 1 sensor-1 -V 5 -q 1 -t 'sensors/#' -t '$share/workers/jobs/+' \
         --will-topic sensors/1/state --will-payload gone
     subscriber 2 sensor-2 -V 311 -q 2 -t 'sensors/+/temperature' -u ada
@@ -128,6 +131,9 @@ populate() {
     # The document has this name as its example.
     await 'a stream' 60 api POST /api/v1/streams -f -d '{"name": "sensor-1", "topics": ["history/#"]}'
     api PUT /api/v1/streams/sensor-1/readers -f -o /dev/null -d '{"kind": "group", "name": "workers", "from": "earliest"}'
+    # Its target is the node's own API, which refuses it for lack of a token.
+    api POST '/api/v1/connectors?test=false' -f -o /dev/null \
+        -d '{"name": "sensor-1", "topics": ["history/#"], "url": "http://127.0.0.1:'"$http_port"'/api/v1/none"}'
     publish 2 -q 1 -t history/1 -m first -V 5 -D publish user-property unit none
 }
 

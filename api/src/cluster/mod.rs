@@ -3,6 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | [`evidence`] | asking all nodes at the same time |
+//! | [`connectors`] | the connectors with the reports of their nodes |
 //! | [`queues`] | the Raft group of the queues, and each node's replica |
 //! | [`reason`] | parsing a node's reason for not serving |
 //! | [`service`] | whether the cluster serves clients now |
@@ -11,6 +12,7 @@
 //! | [`watch`] | the doctor at intervals, for the log and the metrics |
 
 pub(crate) mod certificates;
+pub(crate) mod connectors;
 pub(crate) mod doctor;
 pub(crate) mod evidence;
 pub(crate) mod memory;

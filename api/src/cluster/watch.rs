@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use super::doctor::{Evidence, Finding, Logins, Streams, diagnose};
-use super::evidence;
 use super::table_hashes::Comparison;
+use super::{connectors, evidence};
 use crate::api::Api;
 
 /// The pause before the first round. It doubles, so that findings follow a start closely.
@@ -20,8 +20,11 @@ pub async fn watch(api: Api) {
     loop {
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
+        let nodes = evidence::gather(&api).await;
+        let connectors = connectors::of_answering(&api, &nodes).await;
         let findings = diagnose(&Evidence {
-            nodes: evidence::gather(&api).await,
+            nodes,
+            connectors,
             tables: Ok(Comparison {
                 index: 0,
                 nodes: Vec::new(),

@@ -83,7 +83,8 @@ pub(crate) fn visible(text: &str) -> String {
     }
 }
 
-fn without_url_paths(mut text: &str) -> String {
+/// Hides the path of each URL in a text.
+pub(crate) fn without_url_paths(mut text: &str) -> String {
     let mut shown = String::new();
     while let Some((before, rest)) = text.split_once("://") {
         // A normalized URL contains none of these characters.

@@ -109,14 +109,29 @@ impl Caller {
 
     /// Without a token, only a caller on this machine may change accounts or see their hashes.
     pub(crate) fn may_manage_accounts(&self, api: &Api) -> Result<(), ApiError> {
-        let is_local = api.config().listens_on_loopback && self.from.to_canonical().is_loopback();
-        if self.has_token || is_local {
+        if self.is_trusted(api) {
             return Ok(());
         }
         let message = "Other machines can reach this API without a token, so it manages no accounts and no tokens, \
-            and backups with accounts are refused. Set http.bearer_token on every node, or listen on this machine \
-            alone (http.addr = \"127.0.0.1:6060\") and create a token there.";
+            and backups with accounts or connectors are refused. Set http.bearer_token on every node, or listen on \
+            this machine alone (http.addr = \"127.0.0.1:6060\") and create a token there.";
         Err(ApiError::new(Code::Forbidden, message))
+    }
+
+    /// The same for connectors, which send messages and the node's files to any server.
+    pub(crate) fn may_manage_connectors(&self, api: &Api) -> Result<(), ApiError> {
+        if self.is_trusted(api) {
+            return Ok(());
+        }
+        let message = "Other machines can reach this API without a token, so it manages no connectors, and backups \
+            with connectors are refused. Set http.bearer_token on every node, or listen on this machine alone \
+            (http.addr = \"127.0.0.1:6060\").";
+        Err(ApiError::new(Code::Forbidden, message))
+    }
+
+    fn is_trusted(&self, api: &Api) -> bool {
+        self.has_token
+            || (api.config().listens_on_loopback && self.from.to_canonical().is_loopback())
     }
 }
 

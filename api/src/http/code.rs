@@ -71,6 +71,8 @@ codes! {
         InvalidAccount = "invalid_account",
         /// The name, a filter or a limit of a stream breaks a rule, or the request fits several readers.
         InvalidStream = "invalid_stream",
+        /// The definition of a connector breaks a rule, or the request does not fit the connector's direction.
+        InvalidConnector = "invalid_connector",
         /// The node refuses the request; the message says why.
         Refused = "refused",
     }
@@ -80,7 +82,8 @@ codes! {
     }
     FORBIDDEN {
         /// The token's scope does not cover the request. Or there is no token, and the request may come from a foreign
-        /// web page, or concerns accounts while other machines can reach the API. Or a user may not read the stream.
+        /// web page, or concerns accounts or connectors while other machines can reach the API. Or a user may not
+        /// read the stream.
         Forbidden = "forbidden",
     }
     NOT_FOUND {
@@ -110,6 +113,8 @@ codes! {
         UnknownStream = "unknown_stream",
         /// The stream has no such durable reader.
         UnknownReader = "unknown_reader",
+        /// There is no connector with this name.
+        UnknownConnector = "unknown_connector",
     }
     METHOD_NOT_ALLOWED {
         /// The path does not answer this method; the header Allow names those that it does.
@@ -140,6 +145,10 @@ codes! {
         AccountExists = "account_exists",
         /// A stream with this name exists already.
         StreamExists = "stream_exists",
+        /// A connector with this name exists already.
+        ConnectorExists = "connector_exists",
+        /// The test of a connector's target has failed; the message names the cause.
+        TargetFailed = "target_failed",
         /// The change is refused; the message says why.
         ChangeRefused = "change_refused",
         /// The limit of 100,000 bans is reached, or the memory for them is used up.

@@ -28,7 +28,7 @@ pub use raftmq_proto::v1::{
     LogChange, LogReply, Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
 };
 pub use raftmq_proto::v1::{
-    CertificateRole, TlsCertificate, TlsUsage, UncheckedClient, UncheckedReply,
+    CertificateRole, ConnectorRun, TlsCertificate, TlsUsage, UncheckedClient, UncheckedReply,
 };
 pub use raftmq_proto::v1::{MessagesReply, WatchedMessage};
 use raftmq_proto::versions::{Speaker, Spoken};
@@ -170,6 +170,9 @@ pub trait Node: Send + Sync + 'static {
     /// The connected clients that the demand for logins would disconnect: their number, and at most `limit` of them in the
     /// order of their identifiers.
     fn unchecked_clients(&self, limit: u32) -> Answer<'_, UncheckedReply>;
+
+    /// The connectors that this node runs or has run.
+    fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>>;
 }
 
 /// The publication to explain.

@@ -412,6 +412,12 @@ impl Node for PeerNode {
         Box::pin(self.ask(ask, |reply| reply))
     }
 
+    fn connectors(&self) -> Answer<'_, Vec<v1::ConnectorRun>> {
+        let ask =
+            |mut client: NodeQueryClient<_>, origin| async move { client.connectors(origin).await };
+        Box::pin(self.ask(ask, |reply| reply.runs))
+    }
+
     fn explain(&self, question: ExplainQuestion) -> Answer<'_, ExplainReply> {
         let ask = move |mut client: NodeQueryClient<_>, origin| async move {
             client

@@ -366,6 +366,15 @@ impl NodeQuery for QueryService {
         reply.map(Response::new).map_err(status)
     }
 
+    async fn connectors(
+        &self,
+        r: Request<QueryOrigin>,
+    ) -> Result<Response<v1::ConnectorsReply>, Status> {
+        self.admit(Some(r.into_inner()))?;
+        let runs = self.node.connectors().await.map_err(status)?;
+        Ok(Response::new(v1::ConnectorsReply { runs }))
+    }
+
     async fn explain(
         &self,
         r: Request<v1::ExplainRequest>,

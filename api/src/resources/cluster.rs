@@ -354,6 +354,7 @@ async fn examine(api: &Api) -> Evidence {
         Err(why) => (Err(why), None),
     };
     Evidence {
+        connectors: crate::cluster::connectors::of_answering(api, &nodes).await,
         nodes,
         tables,
         queues,

@@ -10,6 +10,7 @@ mod certificate_series;
 mod client_json;
 mod clients;
 mod cluster;
+mod connectors;
 mod delayed;
 mod deletion;
 mod doctor_series;
@@ -68,7 +69,7 @@ pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> End
     let endpoints = offlines::endpoints(retains::endpoints(endpoints));
     let endpoints = flapping::endpoints(delayed::endpoints(endpoints));
     let endpoints = deletion::endpoints(queue::endpoints(endpoints));
-    let endpoints = streams::endpoints(endpoints);
+    let endpoints = connectors::endpoints(streams::endpoints(endpoints));
     let endpoints = features::endpoints(health_check::endpoints(endpoints));
     let endpoints = prometheus::endpoints(history::endpoints(endpoints));
     let endpoints = messages::endpoints(endpoints);

@@ -2,8 +2,8 @@
 //!
 //! Scrape each node at `/metrics`, outside `/api/v1`. Names are those of `/stats` and `/metrics` with
 //! `raftmq_` before them and `_` for `.`; where a message comes from is the label `origin`. Labels are
-//! from closed sets: nodes, origins, bridges, streams and parts of the memory budget. Only a bounded number of
-//! readers of streams have labels that a client chooses.
+//! from closed sets: nodes, origins, bridges, streams, connectors and parts of the memory budget. Only a bounded number
+//! of readers of streams have labels that a client chooses.
 //! `rmqtt_series` has RMQTT's names for the same numbers.
 
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use axum::response::Response;
 use super::account_series::tell_accounts;
 use super::bridge_series::tell_bridges;
 use super::certificate_series::tell_certificates;
+use super::connectors::tell_connectors;
 use super::doctor_series::tell_findings;
 use super::exposition::{Exposition, Labels};
 use super::memory_series::{tell_backlog, tell_memory};
@@ -133,13 +134,14 @@ fn answer(exposition: Exposition) -> Response {
 async fn all(State(api): State<Api>) -> Response {
     let mut exposition = Exposition::default();
     let mut qualifiers = Qualifiers::default();
-    let mut together = Series::default();
+    let (mut together, mut answering) = (Series::default(), Vec::new());
     for (member, answer) in api.ask_all(question).await {
         up(&mut exposition, &member, &answer);
         match answer {
             Ok(told) => {
                 together.add(&told.machine, &told.stats, &told.metrics);
                 tell(&mut exposition, member.id, &told);
+                answering.push(member);
             }
             Err(_) => {
                 rmqtt_series::tell_running(&mut exposition, &member.id.to_string(), 0);
@@ -151,6 +153,7 @@ async fn all(State(api): State<Api>) -> Response {
     tell_findings(&mut exposition, &api);
     tell_accounts(&mut exposition, &api);
     tell_streams(&mut exposition, &api).await;
+    tell_connectors(&mut exposition, &api, answering).await;
     qualifiers.attach(answer(exposition))
 }
 
@@ -172,6 +175,7 @@ async fn one(State(api): State<Api>, NodeSegment(id): NodeSegment) -> Result<Res
         tell_accounts(&mut exposition, &api);
         tell_streams(&mut exposition, &api).await;
     }
+    tell_connectors(&mut exposition, &api, vec![member]).await;
     Ok(answer(exposition))
 }
 

@@ -8,6 +8,7 @@ mod bad_input;
 mod banned;
 mod clients;
 mod cluster;
+mod connectors;
 mod contract;
 mod cors;
 mod dashboard;

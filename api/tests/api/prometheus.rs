@@ -60,6 +60,7 @@ async fn world() -> World {
         peers: vec![(2, serve_peer(2, node(2)).await), (3, dead_peer().await)],
         ..Setup::default()
     };
+    setup.view.connectors.add_readings();
     setup.start().await
 }
 
@@ -194,6 +195,34 @@ async fn the_sum_has_no_node_label_and_counts_replicated_state_once() {
         value(&families, "raftmq_messages_publish_total", &labels),
         Some(30.0)
     );
+}
+
+#[tokio::test]
+async fn a_connector_has_its_lag_once_and_its_state_and_error_from_its_node() {
+    let families = read(&world().await.get("/api/v1/metrics/prometheus").await);
+    for (name, node, label, expected) in [
+        ("lag_messages", "1", None, Some(3.0)),
+        ("lag_messages", "2", None, None),
+        ("lag_seconds", "1", None, Some(12.0)),
+        ("state", "2", Some(("state", "retrying")), Some(1.0)),
+        ("state", "2", Some(("state", "running")), Some(0.0)),
+        (
+            "error_info",
+            "2",
+            Some(("error", "db refuses the connection")),
+            Some(1.0),
+        ),
+    ] {
+        let labels: Vec<_> = [("node", node), ("connector", "readings")]
+            .into_iter()
+            .chain(label)
+            .collect();
+        assert_eq!(
+            value(&families, &format!("raftmq_connector_{name}"), &labels),
+            expected,
+            "{name}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -74,7 +74,7 @@ impl Streams {
             .ok_or(StreamReadError::Ended)
     }
 
-    fn entry(&self, sequence: u64) -> StoredEntry {
+    pub fn entry(&self, sequence: u64) -> StoredEntry {
         let mut frame = Vec::new();
         let publication = Publication {
             topic: &format!("t/{sequence}"),

@@ -59,6 +59,7 @@ pub struct View {
     pub ban_refusal: Option<BanRefusal>,
     pub accounts: Ledger,
     pub streams: crate::streams::Streams,
+    pub connectors: crate::connectors::Connectors,
     pub token_knowledge: Mutex<TokenKnowledge>,
     pub members: BTreeMap<u64, String>,
     /// The answer to every change of the membership.
@@ -87,6 +88,7 @@ impl Default for View {
             ban_refusal: None,
             accounts: Ledger::default(),
             streams: crate::streams::Streams::default(),
+            connectors: crate::connectors::Connectors::default(),
             token_knowledge: Mutex::new(TokenKnowledge::Current),
             members: BTreeMap::new(),
             membership: Ok(MembershipChange::default()),
@@ -309,6 +311,9 @@ impl ReplicatedView for View {
     }
     fn streams(&self) -> &dyn raftmq_api::streams::StreamsView {
         &self.streams
+    }
+    fn connectors(&self) -> &dyn raftmq_api::connectors::ConnectorsView {
+        &self.connectors
     }
     fn directory(&self) -> &dyn Directory {
         &self.accounts
@@ -589,6 +594,9 @@ fn now<T: Send + 'static>(value: Result<T, NodeError>) -> Answer<'static, T> {
 impl Node for TestNode {
     fn unchecked_clients(&self, _: u32) -> Answer<'_, raftmq_api::node::UncheckedReply> {
         now(Ok(Default::default()))
+    }
+    fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>> {
+        now(Ok(vec![crate::connectors::run()]))
     }
     fn broker(&self) -> Answer<'_, BrokerReply> {
         now(Ok(BrokerReply {

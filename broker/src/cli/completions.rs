@@ -48,7 +48,14 @@ mod tests {
             let Ok(Job::Print(text)) = parse(words, Vec::new()) else {
                 panic!("{shell}");
             };
-            for word in ["doctor", "min-queue", "print-default", "unrequire", "seek"] {
+            for word in [
+                "doctor",
+                "min-queue",
+                "print-default",
+                "unrequire",
+                "seek",
+                "rewind",
+            ] {
                 assert!(text.contains(word), "{shell}: {word}");
             }
             // For fish, clap_complete leaves out the options of a third level, such as those of `ctl stream add`.

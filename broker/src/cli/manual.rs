@@ -50,6 +50,7 @@ mod tests {
         }
         assert!(page("raftmq-ctl-drain").contains("--dry-run"));
         assert!(page("raftmq-ctl-role-add").contains("--allow-publish"));
+        assert!(page("raftmq-ctl-connector-add").contains("tls_ca_file"));
         assert!(page("raftmq-run").contains("--peers"));
         assert!(!page("raftmq-run").contains("exit-with-parent"));
     }

@@ -2,6 +2,7 @@
 
 use super::{
     api_tokens,
+    connectors::NodeConnectors,
     example_commands::reachable,
     plugins::{HttpControl, HttpSettings, NodeHost},
     replicated::TableView,
@@ -104,6 +105,7 @@ pub(super) fn api(
     identity: Arc<Identity>,
     local: Arc<dyn raftmq_api::Node>,
     phase: watch::Receiver<Phase>,
+    connectors: NodeConnectors,
 ) -> Result<Api, StartError> {
     let timeout = config.http.peer_timeout;
     let others = config.cluster.peers.iter();
@@ -118,7 +120,11 @@ pub(super) fn api(
             spool_dir: config.node.data_dir.clone(),
             ..api_config(config, http)
         },
-        replicated: Arc::new(TableView::new(engine.clone(), &config.node.data_dir)),
+        replicated: Arc::new(TableView::new(
+            engine.clone(),
+            &config.node.data_dir,
+            connectors,
+        )),
         peers: peers.collect::<Result<_, _>>()?,
         identity,
         address: config.own_address(),

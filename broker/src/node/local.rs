@@ -3,16 +3,19 @@
 mod clients;
 
 use super::watching;
-use super::{drain, member_status::Posture, plugins::HttpControl, sampling::Sampler, vitals};
+use super::{
+    connectors::NodeConnectors, connectors_view, drain, member_status::Posture,
+    plugins::HttpControl, sampling::Sampler, vitals,
+};
 use futures::{future::join_all, stream};
 use parking_lot::Mutex;
 use raftmq_api::{
     Node, NodeError, Phase,
     node::{
-        AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, DrainReply,
-        EventFeed, ExplainQuestion, ExplainReply, FeaturesReply, HistoryQuery, InspectReply,
-        LogChange, LogReply, MessageFeed, NodeReply, PluginCommand, PluginRow, UncheckedReply,
-        VitalsReply,
+        AdminPublication, Answer, BrokerReply, ClientPage, ClientQuery, ClientRow, ConnectorRun,
+        DrainReply, EventFeed, ExplainQuestion, ExplainReply, FeaturesReply, HistoryQuery,
+        InspectReply, LogChange, LogReply, MessageFeed, NodeReply, PluginCommand, PluginRow,
+        UncheckedReply, VitalsReply,
     },
 };
 use raftmq_config::Config;
@@ -45,6 +48,7 @@ pub(super) struct LocalNode {
     phase: watch::Receiver<Phase>,
     pub(super) sampler: Arc<Sampler>,
     history: Mutex<History>,
+    pub(super) connectors: NodeConnectors,
     /// One permit for each watcher of the messages.
     watchers: Arc<Semaphore>,
 }
@@ -57,6 +61,7 @@ impl LocalNode {
         sampler: Arc<Sampler>,
         phase: watch::Receiver<Phase>,
         http: Arc<HttpControl>,
+        connectors: NodeConnectors,
     ) -> LocalNode {
         LocalNode {
             engine,
@@ -67,6 +72,7 @@ impl LocalNode {
             started_at_ms: raftmq_telemetry::clock::wall_clock_ms(),
             phase,
             sampler,
+            connectors,
             history: Mutex::default(),
             watchers: Arc::new(Semaphore::new(watching::WATCHERS_MAX)),
         }
@@ -294,6 +300,15 @@ impl Node for LocalNode {
 
     fn explain(&self, question: ExplainQuestion) -> Answer<'_, ExplainReply> {
         Box::pin(self.explanation(question))
+    }
+
+    fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>> {
+        let runs = self
+            .connectors
+            .statuses()
+            .into_iter()
+            .map(connectors_view::run);
+        Box::pin(std::future::ready(Ok(runs.collect())))
     }
 
     fn unchecked_clients(&self, limit: u32) -> Answer<'_, UncheckedReply> {

@@ -10,6 +10,7 @@ mod cleanup;
 mod client_row;
 mod clock_source;
 mod connectors;
+mod connectors_view;
 mod control;
 mod data_dir;
 mod drain;
@@ -49,6 +50,7 @@ use raftmq_store::Readiness;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 use tokio::{sync::watch, task::JoinHandle};
 
+pub(crate) use connectors::targets;
 pub use http::HttpEndpoint;
 pub use preparation::check;
 pub use start_error::StartError;

@@ -1,8 +1,9 @@
 //! The replicated table, as the HTTP API reads it.
 
 use super::{
-    accounts, api_tokens::TokenWatch, bans, cleanup, client_row, drain, listing,
-    offline_subscriptions, queue_view, retained, streams::NodeStreams, vitals,
+    accounts, api_tokens::TokenWatch, bans, cleanup, client_row, connectors::NodeConnectors,
+    connectors_view::NodeConnectorsView, drain, listing, offline_subscriptions, queue_view,
+    retained, streams::NodeStreams, vitals,
 };
 use futures::future::BoxFuture;
 use raftmq_accounts::{Accounts, Directory};
@@ -30,14 +31,16 @@ pub(super) struct TableView {
     directory: Arc<dyn Directory>,
     tokens: TokenWatch,
     streams: NodeStreams,
+    connectors: NodeConnectorsView,
 }
 
 impl TableView {
-    pub fn new(engine: Arc<Engine>, data_dir: &Path) -> TableView {
+    pub fn new(engine: Arc<Engine>, data_dir: &Path, connectors: NodeConnectors) -> TableView {
         TableView {
             directory: accounts::directory(&engine),
             tokens: TokenWatch::start(&engine, data_dir),
             streams: NodeStreams(engine.clone()),
+            connectors: NodeConnectorsView::new(engine.clone(), connectors),
             engine,
         }
     }
@@ -253,6 +256,10 @@ impl ReplicatedView for TableView {
 
     fn streams(&self) -> &dyn raftmq_api::streams::StreamsView {
         &self.streams
+    }
+
+    fn connectors(&self) -> &dyn raftmq_api::connectors::ConnectorsView {
+        &self.connectors
     }
 
     fn directory(&self) -> &dyn Directory {

@@ -92,6 +92,7 @@ impl Node {
             ports.rpc,
             phase_seen,
             questions.handle(),
+            connectors,
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
         servers.push(tokio::spawn(import));
@@ -209,6 +210,7 @@ fn servers(
     rpc: TcpListener,
     phase: watch::Receiver<Phase>,
     questions: Handle,
+    connectors: NodeConnectors,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let engine = runner.engine();
     let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
@@ -220,6 +222,7 @@ fn servers(
         sampler.clone(),
         phase.clone(),
         http.control.clone(),
+        connectors.clone(),
     );
     let node = Arc::new(node);
     let local: Arc<dyn raftmq_api::Node> = node.clone();
@@ -256,6 +259,7 @@ fn servers(
         identity,
         local,
         phase,
+        connectors,
     )?;
     http.control.runs(api.clone());
     let (watching, mut ended) = (raftmq_api::watch(api.clone()), engine.ended.clone());

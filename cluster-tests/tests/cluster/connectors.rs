@@ -1,6 +1,8 @@
 //! Connectors, against real servers. The aids here use the same HTTP routes as `raftmq ctl connector`.
 
+mod api;
 mod backup;
+mod ctl;
 mod http_target;
 mod kafka;
 mod postgres;

@@ -7,6 +7,7 @@ mod actions;
 mod buttons;
 mod cleanup;
 mod clients;
+mod connectors;
 mod non_member;
 mod outage;
 mod streams;

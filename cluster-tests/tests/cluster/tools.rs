@@ -1,7 +1,7 @@
 //! The commands of `raftmq`, and its refusals to start.
 
 mod convert;
-mod ctl;
+pub(crate) mod ctl;
 mod dev;
 mod habits;
 mod init;

@@ -10,6 +10,7 @@ mod certificates;
 mod clocks;
 mod cluster_port;
 mod connections;
+mod connectors;
 mod disks;
 mod exposure;
 mod flushes;
@@ -45,6 +46,7 @@ use serde_json::Value;
 
 pub(crate) use self::logins::Logins;
 pub(crate) use self::streams::Streams;
+use super::connectors::Report;
 use super::evidence::NodeEvidence;
 use super::service::Service;
 use super::table_hashes::Comparison;
@@ -60,6 +62,7 @@ pub(crate) struct Evidence {
     pub(crate) logins: Logins,
     /// `None`: there is no stream.
     pub(crate) streams: Option<Streams>,
+    pub(crate) connectors: Vec<Report>,
 }
 
 impl Evidence {
@@ -144,7 +147,7 @@ const PASSING_MS: u64 = 2_000;
 type Rule = fn(&Evidence) -> Vec<Finding>;
 
 /// Rules about the members and their shared state. The finding that explains the most comes first.
-const OF_MEMBERS: [Rule; 13] = [
+const OF_MEMBERS: [Rule; 14] = [
     quorum::findings,
     nodes::findings,
     peers::findings,
@@ -158,6 +161,7 @@ const OF_MEMBERS: [Rule; 13] = [
     links::findings,
     cluster_port::findings,
     streams::findings,
+    connectors::findings,
 ];
 
 /// Rules about single nodes and their clients.
@@ -193,6 +197,7 @@ pub(crate) fn diagnose(evidence: &Evidence) -> Vec<Finding> {
                 queues: None,
                 logins: evidence.logins,
                 streams: None,
+                connectors: Vec::new(),
             };
             let mut findings = apply(&OF_NODES, &alone);
             findings.insert(0, finding);

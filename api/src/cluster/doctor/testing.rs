@@ -126,6 +126,7 @@ pub(crate) fn healthy() -> Evidence {
         nodes: (1..=3).map(|id| node(id, |_| {})).collect(),
         queues: None,
         streams: None,
+        connectors: Vec::new(),
         tables: Ok(Comparison {
             index: 50,
             nodes: (1..=3).map(|id| (id, Ok(7))).collect(),

@@ -3,16 +3,17 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use raftmq_accounts::{AccountRefusal, Accounts, ChangeError, update};
-use raftmq_proto::v1::{AccountChange, account_change::Kind};
+use raftmq_proto::v1::{AccountChange, AuditEntry, ChangeAccounts, account_change::Kind};
 use raftmq_store::table::accounts::check;
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::api::Api;
 use crate::http::{caller::Caller, code::Code, error::ApiError};
+use crate::time;
 
 /// The audit trail has a fixed size, so one large change must not displace many others.
-pub(in crate::resources) const ACTION_BYTES_MAX: usize = 500;
+pub(super) const ACTION_BYTES_MAX: usize = 500;
 
 /// A caller that may change accounts. Any other is refused before its body is read.
 pub(super) struct Manager {
@@ -45,6 +46,35 @@ impl Manager {
             Ok((changes, shortened(action, ACTION_BYTES_MAX)))
         })
         .await
+    }
+}
+
+/// Notes the change of another `kind` of object, such as a stream, in the log and in the audit trail.
+pub(in crate::resources) async fn note_change(
+    api: &Api,
+    caller: Caller,
+    kind: &str,
+    action: String,
+) {
+    let (by, from, action) = (
+        caller.author.by,
+        caller.author.from,
+        shortened(action, ACTION_BYTES_MAX),
+    );
+    tracing::info!(by, from, action, "an administrator changed a {kind}");
+    let entry = AuditEntry {
+        number: 0,
+        at_ms: time::now_ms(),
+        by,
+        from,
+        action,
+    };
+    let only_entry = ChangeAccounts {
+        changes: Vec::new(),
+        audit: Some(entry),
+    };
+    if let Err(error) = api.replicated().directory().change(only_entry).await {
+        tracing::warn!(%error, "the audit trail may lack the change of a {kind}");
     }
 }
 

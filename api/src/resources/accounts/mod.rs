@@ -15,7 +15,7 @@ mod roles;
 mod tokens;
 mod users;
 
-pub(super) use change::{ACTION_BYTES_MAX, described, shortened};
+pub(super) use change::{described, note_change};
 
 use crate::http::code::Code;
 use crate::openapi::{Header, Operation, query};

@@ -139,6 +139,9 @@ async fn export(
     if !api.replicated().accounts().is_empty() {
         caller.may_manage_accounts(&api)?;
     }
+    if !api.replicated().connectors().all().is_empty() {
+        caller.may_manage_connectors(&api)?;
+    }
     Ok(reply::typed(
         "application/octet-stream",
         Body::from_stream(file),

@@ -1,12 +1,9 @@
 //! Changes a stream in the name of the caller, and notes the change in the log and in the audit trail.
 
-use raftmq_proto::v1::{AuditEntry, ChangeAccounts};
-
 use crate::api::Api;
 use crate::http::{caller::Caller, code::Code, error::ApiError};
-use crate::resources::accounts::{ACTION_BYTES_MAX, shortened};
+use crate::resources::accounts::note_change;
 use crate::streams::{StreamChange, StreamFault, StreamRefusal};
-use crate::time;
 
 /// The errors of every change.
 pub(super) const FAILURES: [Code; 2] = [Code::ChangeRefused, Code::NoLeader];
@@ -24,7 +21,7 @@ pub(super) async fn make(
     let making = tokio::spawn(async move {
         let made = api.replicated().streams().change(&name, change).await;
         match &made {
-            Ok(()) => note(&api, caller, action).await,
+            Ok(()) => note_change(&api, caller, "stream", action).await,
             Err(StreamRefusal {
                 fault: StreamFault::Unconfirmed,
                 ..
@@ -43,29 +40,6 @@ pub(super) async fn make(
         )
     };
     Ok(making.await.map_err(stopping)??)
-}
-
-async fn note(api: &Api, caller: Caller, action: String) {
-    let (by, from, action) = (
-        caller.author.by,
-        caller.author.from,
-        shortened(action, ACTION_BYTES_MAX),
-    );
-    tracing::info!(by, from, action, "an administrator changed a stream");
-    let entry = AuditEntry {
-        number: 0,
-        at_ms: time::now_ms(),
-        by,
-        from,
-        action,
-    };
-    let only_entry = ChangeAccounts {
-        changes: Vec::new(),
-        audit: Some(entry),
-    };
-    if let Err(error) = api.replicated().directory().change(only_entry).await {
-        tracing::warn!(%error, "the audit trail may lack the change of a stream");
-    }
 }
 
 impl From<StreamRefusal> for ApiError {

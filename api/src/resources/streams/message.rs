@@ -15,7 +15,7 @@ use crate::resources::retains::Properties;
 /// Its fields are named as in the body of `POST /mqtt/publish`.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "StreamMessage")]
-pub(super) struct Message<'a> {
+pub(in crate::resources) struct Message<'a> {
     /// Its number in the stream, from 1.
     sequence: u64,
     /// When the broker received it. RFC 3339, with milliseconds.
@@ -37,7 +37,7 @@ pub(super) struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    pub(super) fn new(
+    pub(in crate::resources) fn new(
         entry: &'a StoredEntry,
         publication: Publication<'a>,
         decoded: PublishProperties,

@@ -19,6 +19,7 @@ mod readers;
 mod series;
 mod warnings;
 
+pub(super) use message::{Message, precise_time};
 pub(super) use series::tell_streams;
 
 use raftmq_mqtt::stream_filter::Start;
@@ -28,7 +29,6 @@ use crate::api::Api;
 use crate::http::{code::Code, error::ApiError, page::Consistency};
 use crate::router::Endpoints;
 use crate::streams::KnownStream;
-pub(super) use message::precise_time;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let endpoints = readers::endpoints(definitions::endpoints(endpoints));
@@ -36,7 +36,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 }
 
 /// Like [`Api::freshen`], for the definitions and for the messages.
-async fn freshen(api: &Api, consistency: Consistency) -> Result<(), ApiError> {
+pub(super) async fn freshen(api: &Api, consistency: Consistency) -> Result<(), ApiError> {
     api.freshen(consistency).await?;
     if consistency == Consistency::Local {
         return Ok(());
@@ -61,7 +61,7 @@ fn find(api: &Api, name: &str) -> Result<KnownStream, ApiError> {
     Err(ApiError::new(Code::UnknownStream, message))
 }
 
-fn serving(api: &Api) -> Result<(), ApiError> {
+pub(super) fn serving(api: &Api) -> Result<(), ApiError> {
     api.replicated().readiness().map_err(|why| {
         let why = why.trim_end_matches('.');
         ApiError::new(
@@ -72,7 +72,7 @@ fn serving(api: &Api) -> Result<(), ApiError> {
 }
 
 /// Parses the value of the parameter or field `name`.
-fn place(name: &str, text: &str) -> Result<Start, ApiError> {
+pub(super) fn place(name: &str, text: &str) -> Result<Start, ApiError> {
     let invalid = |why| {
         ApiError::new(
             Code::InvalidParameter,

@@ -399,6 +399,68 @@ pub const CASES: &[Case] = &[
         "GET /api/v1/streams/telemetry/follow?from=1&topic=t/5",
     ),
     ask("watch_messages", "GET /api/v1/messages?topic=sensors/1"),
+    ask("get_connectors", "GET /api/v1/connectors"),
+    ask("get_connectors.silent_node", "GET /api/v1/connectors"),
+    send(
+        "create_connector",
+        "POST /api/v1/connectors",
+        r#"{"name": "orders", "url": "sql://db/shop", "topics": ["shop/#"], "secrets": {"password": {"file": "/pw"}}}"#,
+    ),
+    send(
+        "create_connector.target_failed",
+        "POST /api/v1/connectors",
+        r#"{"name": "orders", "url": "sql://down/shop", "topics": ["shop/#"]}"#,
+    ),
+    ask("get_connector", "GET /api/v1/connectors/readings"),
+    ask(
+        "get_connector.unknown_connector",
+        "GET /api/v1/connectors/none",
+    ),
+    send(
+        "replace_connector",
+        "PUT /api/v1/connectors/readings",
+        r#"{"url": "sql://db/other", "topics": ["a"]}"#,
+    ),
+    send(
+        "change_connector",
+        "PATCH /api/v1/connectors/readings",
+        r#"{"settings": {"table": "other"}}"#,
+    ),
+    send(
+        "change_connector.other_server",
+        "PATCH /api/v1/connectors/readings",
+        r#"{"url": "sql://other/plant"}"#,
+    ),
+    ask("delete_connector", "DELETE /api/v1/connectors/readings"),
+    ask("pause_connector", "POST /api/v1/connectors/readings/pause"),
+    ask(
+        "resume_connector",
+        "POST /api/v1/connectors/readings/resume",
+    ),
+    send(
+        "rewind_connector",
+        "POST /api/v1/connectors/readings/rewind",
+        r#"{"to": "-2h"}"#,
+    ),
+    ask(
+        "get_dead_letters",
+        "GET /api/v1/connectors/readings/dead-letters",
+    ),
+    ask(
+        "discard_dead_letters",
+        "DELETE /api/v1/connectors/readings/dead-letters",
+    ),
+    ask(
+        "resend_dead_letters",
+        "POST /api/v1/connectors/readings/dead-letters/resend",
+    ),
+    ask("test_connector", "POST /api/v1/connectors/readings/test"),
+    send(
+        "try_connector",
+        "POST /api/v1/connector-test",
+        r#"{"name": "readings", "message": {"topic": "other/1", "payload": "21.5"}}"#,
+    ),
+    ask("get_connector_targets", "GET /api/v1/connector-targets"),
     ask("tail", "GET /api/v1/tail?node=1"),
     ask("tail.unknown_event", "GET /api/v1/tail?event=none"),
 ];

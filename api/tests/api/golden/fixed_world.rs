@@ -55,6 +55,9 @@ impl FixedWorld {
             view.accounts.add_token("admin", v1::TokenScope::Full);
             view.accounts.add_token("grafana", v1::TokenScope::ReadOnly);
         }
+        if case.request.contains("/connector") {
+            view.connectors.add_readings();
+        }
         let setup = Setup {
             view: Arc::new(view),
             local: local.clone(),

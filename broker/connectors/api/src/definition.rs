@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 /// The way of the messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "ConnectorDirection")]
 pub enum Direction {
     /// From the broker to the target.
     #[default]
@@ -19,6 +20,7 @@ pub enum Direction {
 /// The reaction to a new message while a connector's own stream is full of unsent messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "ConnectorWhenFull")]
 pub enum WhenFull {
     /// The publisher is refused, and nothing is lost.
     #[default]
@@ -30,6 +32,7 @@ pub enum WhenFull {
 /// A connector. The table stores it as JSON, so a field is never renamed or removed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(rename = "ConnectorDefinition")]
 pub struct Definition {
     /// The name, unique in the cluster.
     pub name: String,

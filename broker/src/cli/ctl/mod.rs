@@ -2,6 +2,7 @@
 
 mod bans;
 mod cleanup;
+mod connector_help;
 mod lists;
 mod log;
 mod messages;
@@ -20,7 +21,8 @@ pub(super) use nodes::without_the_word_node;
 use raftmq_api::SessionExpiry;
 use raftmq_api::client::{Address, Client, ClientError};
 use raftmq_tools::ctl::{
-    AccountOrder, Command, Consent, Detail, Format, Parameters, Plan, StreamCommand,
+    AccountOrder, Command, ConnectorCommand, Consent, Detail, Format, Parameters, Plan,
+    StreamCommand,
 };
 
 const DEFAULT_URL: &str = "http://127.0.0.1:6060";
@@ -116,6 +118,13 @@ enum CtlCommand {
     /// Add, list, change and read streams: the history of topics on disk
     #[command(subcommand, alias = "streams")]
     Stream(StreamCommand),
+    /// Add, watch and change connectors: messages to PostgreSQL, Kafka, NATS and HTTP, and from Kafka and NATS
+    #[command(
+        subcommand,
+        alias = "connectors",
+        mut_subcommand("add", connector_help::with_settings)
+    )]
+    Connector(Box<ConnectorCommand>),
     #[command(flatten)]
     Accounts(AccountOrder),
     /// List the bans
@@ -261,6 +270,7 @@ impl CtlCommand {
             Self::Subscribe { subscription, qos } => subscription.command(Some(qos)),
             Self::Unsubscribe(subscription) => subscription.command(None),
             Self::Stream(command) => Command::Stream(Box::new(command)),
+            Self::Connector(command) => Command::Connector(command),
             Self::Accounts(order) => Command::Accounts(Box::new(order)),
             Self::Bans(list) => list.bans(),
             Self::Ban(args) => args.command(),

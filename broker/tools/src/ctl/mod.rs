@@ -7,6 +7,7 @@
 //! - `output`: the terminal. `service`: whether the cluster serves. `confirmation`: confirmation before changes.
 //! - `accounts/`: users, groups, roles, tokens and their import, with their arguments.
 //! - `streams/`: the commands for streams, with their arguments. `event_source`: server-sent events.
+//! - `connectors/`: the same for connectors. `text_file`: the encodings of the files that commands read.
 //! - Each other file has one command, or two related ones.
 
 mod accounts;
@@ -17,6 +18,7 @@ mod cleanup;
 mod clients;
 mod cluster;
 mod confirmation;
+mod connectors;
 mod doctor;
 mod drain;
 mod encoding;
@@ -38,9 +40,11 @@ mod service;
 mod streams;
 mod sub;
 mod tail;
+mod text_file;
 mod top;
 
 pub use accounts::AccountOrder;
+pub use connectors::ConnectorCommand;
 pub use failure::Failure;
 pub use plan::{
     Ban, Banned, Command, Consent, Detail, DrainWish, Extent, Format, Frames, LogAction,
@@ -82,6 +86,7 @@ async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
     match command {
         Command::Accounts(order) => Box::pin(accounts::perform(server, *order)).await,
         Command::Stream(command) => Box::pin(streams::perform(server, *command)).await,
+        Command::Connector(command) => Box::pin(connectors::perform(server, *command)).await,
         Command::Export(file, extent) => backup::export(server, &file, extent).await,
         Command::Import(file, expiry) => backup::import(server, &file, expiry).await,
         Command::Nodes => nodes::nodes(server).await,

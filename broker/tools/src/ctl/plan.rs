@@ -105,6 +105,8 @@ pub enum Command {
     Accounts(Box<super::AccountOrder>),
     /// Shows, changes or reads streams.
     Stream(Box<super::StreamCommand>),
+    /// Shows, changes or tests connectors.
+    Connector(Box<super::ConnectorCommand>),
     /// Lists the bans.
     Bans(Parameters, Extent),
     /// Bans a client, a user, an address or a network.

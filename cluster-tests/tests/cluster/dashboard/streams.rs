@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{HOSTILE, assert_quiet, base, dashboard, pictures, view};
 
-const CONFIRM: &str = "dialog[open] [data-action=confirm]";
+pub(super) const CONFIRM: &str = "dialog[open] [data-action=confirm]";
 
 async fn shows_messages(page: &Page, first: u64, rows: usize) {
     let shown = format!(
@@ -15,7 +15,7 @@ async fn shows_messages(page: &Page, first: u64, rows: usize) {
     page.wait_for(&shown, SOON).await;
 }
 
-async fn fits_phone_and_desktop(page: &Page, name: &str) {
+pub(super) async fn fits_phone_and_desktop(page: &Page, name: &str) {
     for (width, height) in [(360, 740), (1280, 900)] {
         page.resize(width, height).await;
         let fits = format!("document.documentElement.scrollWidth <= {width}");

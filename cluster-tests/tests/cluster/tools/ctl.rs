@@ -9,7 +9,7 @@ mod recovery;
 mod rolling_upgrade;
 mod streams;
 mod sub;
-mod terminal;
+pub(crate) mod terminal;
 
 use raftmq_cluster_tests::{Client, Cluster, Ran, SOON, Setup, eventually, run_program};
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 mod copying;
 mod definition;
-mod measures;
+pub(super) mod measures;
 mod read;
 mod readers;
 mod status;
@@ -17,7 +17,7 @@ use serde_json::Value;
 
 const STREAMS: &str = "/streams";
 /// Asks for an answer that includes every acknowledged change. It needs a leader.
-const FRESH: &str = "?_consistency=leader";
+pub(super) const FRESH: &str = "?_consistency=leader";
 
 /// The commands for streams.
 #[derive(Debug, PartialEq, Subcommand)]
@@ -91,25 +91,25 @@ pub(super) async fn perform(server: &Server, command: StreamCommand) -> Result<(
 
 /// A list of the API.
 #[derive(Deserialize)]
-struct Items<T> {
-    items: Vec<T>,
+pub(super) struct Items<T> {
+    pub items: Vec<T>,
 }
 
 fn path(name: &str) -> String {
     format!("{STREAMS}/{}", segment(name))
 }
 
-fn typed<'a, T: Deserialize<'a>>(answer: &'a Value) -> Result<T, Failure> {
+pub(super) fn typed<'a, T: Deserialize<'a>>(answer: &'a Value) -> Result<T, Failure> {
     T::deserialize(answer).map_err(|error| Failure::Unreadable(error.to_string()))
 }
 
-fn filter(text: &str) -> Result<String, String> {
+pub(super) fn filter(text: &str) -> Result<String, String> {
     topic::validate_filter(text).map_err(|error| error.to_string())?;
     Ok(text.to_owned())
 }
 
 /// Checks a place in a stream. The node resolves it, by its own clock.
-fn place(text: &str) -> Result<String, String> {
+pub(super) fn place(text: &str) -> Result<String, String> {
     if Start::parse(text).is_ok() {
         return Ok(text.to_owned());
     }

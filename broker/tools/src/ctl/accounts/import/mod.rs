@@ -2,7 +2,6 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `text` | the encodings of a file |
 //! | `catalog` | users, groups and roles with their lines, and the findings about them |
 //! | `sheet`, `columns` | the rows of a CSV file; the user in a row |
 //! | `emqx` | EMQX's hashes and JSON files |
@@ -25,13 +24,12 @@ mod sheet;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod text;
 mod upload;
 
 use super::Yes;
 use crate::{
     convert::mosquitto::{dynamic_security::Version, syntax},
-    ctl::{Failure, request::Server},
+    ctl::{Failure, request::Server, text_file},
 };
 use catalog::{Catalog, Link, Origin, Secret};
 use clap::{Args, ValueEnum};
@@ -127,7 +125,7 @@ pub async fn run(server: &Server, import: &Import) -> Result<(), Failure> {
     let files = import
         .files
         .iter()
-        .map(|path| (path.display().to_string(), text::bytes(path)));
+        .map(|path| (path.display().to_string(), text_file::bytes(path)));
     upload::run(server, import, import.catalog(files)).await
 }
 
@@ -138,7 +136,7 @@ impl Import {
         let mut acl = None;
         for (name, bytes) in files {
             let file = catalog.findings.add_file(name);
-            let text = match bytes.and_then(text::decode) {
+            let text = match bytes.and_then(text_file::decode) {
                 Ok(text) => text,
                 Err(why) => {
                     catalog.findings.error(file, why);

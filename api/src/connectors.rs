@@ -1,0 +1,159 @@
+//! The connectors as the handlers read and change them. Every node has all definitions and positions.
+
+use futures::future::BoxFuture;
+use raftmq_connector_api::{Definition, Failure, Target};
+use raftmq_mqtt::stream_filter::Start;
+use raftmq_store::{ReadLimits, StoredEntry};
+
+/// The handlers' interface to the connectors.
+pub trait ConnectorsView: Send + Sync {
+    /// All connectors, in any order.
+    fn all(&self) -> Vec<KnownConnector>;
+    /// The connector of this name.
+    fn named(&self, name: &str) -> Option<KnownConnector>;
+    /// The age of a connector's oldest unsent message; 0: there is none.
+    fn lag_ms<'a>(&'a self, name: &'a str) -> BoxFuture<'a, u64>;
+    /// The kinds of servers that this program knows.
+    fn targets(&self) -> Vec<&dyn Target>;
+    /// Checks a definition without I/O, and returns it as the table would store it.
+    ///
+    /// # Errors
+    /// The mistake, and its remedy.
+    fn check(&self, definition: Definition) -> Result<Definition, ConnectorRefusal>;
+    /// Tests the target of a checked definition from this node. Returns remarks for the operator.
+    fn probe<'a>(
+        &'a self,
+        definition: &'a Definition,
+    ) -> BoxFuture<'a, Result<Vec<String>, Failure>>;
+    /// Completes when the change is committed, and applied here. Returns the number of dead letters that it concerns,
+    /// or for a rewind the sequence number of the next message.
+    fn change<'a>(
+        &'a self,
+        name: &'a str,
+        change: ConnectorChange,
+    ) -> BoxFuture<'a, Result<u64, ConnectorRefusal>>;
+    /// The waiting dead letters from a number on.
+    fn dead_letters<'a>(
+        &'a self,
+        name: &'a str,
+        from: u64,
+        limits: ReadLimits,
+    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorRefusal>>;
+}
+
+/// A connector: its definition, and its replicated state.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct KnownConnector {
+    /// Differs from that of an earlier connector of the same name.
+    pub id: u64,
+    /// With its secrets.
+    pub definition: Definition,
+    /// The file that defines it; empty: an operator does.
+    pub defined_by: String,
+    /// Unix milliseconds.
+    pub created_at_ms: u64,
+    /// Whether an operator has paused it.
+    pub is_paused: bool,
+    /// The node that has claimed it.
+    pub node: Option<u64>,
+    /// The sequence number of its next message.
+    pub next: u64,
+    /// The number of unsent messages in its stream.
+    pub lag: u64,
+    /// Their size.
+    pub lag_bytes: u64,
+    /// The size limit of its stream; 0: it has no stream.
+    pub stream_max_bytes: u64,
+    /// Whether its stream refuses publishers now.
+    pub is_full: bool,
+    /// The messages that have reached their destination, since the connector was added.
+    pub sent: u64,
+    /// The messages that the stream dropped before they were sent.
+    pub missed: u64,
+    /// The QoS 1 and 2 messages that this node has refused for its stream, since the node's start.
+    pub refused: u64,
+    /// The QoS 0 messages and wills that this node has left out of its stream.
+    pub dropped: u64,
+    /// The messages that ever became dead letters.
+    pub dead_letters_total: u64,
+    /// The dead letters that are neither sent again nor discarded.
+    pub dead_letters: u64,
+    /// Those of them that are to be sent again.
+    pub dead_letters_to_resend: u64,
+}
+
+/// An operator's change of one connector.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ConnectorChange {
+    /// Adds the connector. It begins at this place of a named stream.
+    Add(Box<Definition>, Start),
+    /// Replaces the definition, unless another change came first.
+    Replace {
+        /// The definition that the change is based on.
+        old: Box<Definition>,
+        /// The new definition.
+        new: Box<Definition>,
+    },
+    /// Removes it, with its own stream and its dead letters.
+    Remove,
+    /// Stops sending.
+    Pause,
+    /// Continues.
+    Resume,
+    /// Moves its position.
+    Rewind(Start),
+    /// Sends all dead letters again.
+    Resend,
+    /// Deletes all dead letters.
+    Discard,
+}
+
+/// Consecutive dead letters.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DeadLetters {
+    /// The oldest first.
+    pub letters: Vec<KnownDeadLetter>,
+    /// The number at which the next read continues.
+    pub next: u64,
+    /// Whether this node has no later one.
+    pub at_end: bool,
+}
+
+/// A message that its destination has refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KnownDeadLetter {
+    /// Its number among the connector's dead letters, from 1.
+    pub number: u64,
+    /// When it became a dead letter, in Unix milliseconds.
+    pub failed_at_ms: u64,
+    /// The reason.
+    pub reason: String,
+    /// Inbound: its place in the target.
+    pub source_id: String,
+    /// The message, with its original sequence number and time.
+    pub message: StoredEntry,
+}
+
+/// Why a request failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectorFault {
+    /// The request breaks a rule.
+    Invalid,
+    /// The name is taken.
+    Exists,
+    /// There is no such connector.
+    NoConnector,
+    /// A limit is reached, a member is too old, or another change came first.
+    Refused,
+    /// The cluster did not confirm the request. A change may have taken effect.
+    Unconfirmed,
+}
+
+/// A failed request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConnectorRefusal {
+    /// The kind of failure.
+    pub fault: ConnectorFault,
+    /// The reason, for the operator.
+    pub why: String,
+}

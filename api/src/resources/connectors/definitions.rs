@@ -1,0 +1,263 @@
+//! `/connectors` and `/connectors/{name}`: the definitions with their state.
+
+use axum::response::Response;
+use raftmq_connector_api::{Definition, Direction};
+use raftmq_mqtt::stream_filter::Start;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::edit::{Edit, differences};
+use super::operator::{FAILURES, Operator};
+use super::row::{Row, shown};
+use super::{find, invalid, secrets, trial};
+use crate::api::Api;
+use crate::cluster::connectors::gather;
+use crate::connectors::ConnectorChange;
+use crate::http::page::Consistency;
+use crate::http::reply::{self, Qualifiers};
+use crate::http::{
+    body::JsonBody, code::Code, error::ApiError, parameters::Parameters, segment::Segment,
+};
+use crate::openapi::{Header, Operation, Text, query};
+use crate::resources::streams::{freshen, place};
+use crate::router::Endpoints;
+
+const ADDING: &str =
+    "The node first tests the target. The first connector needs every node up and upgraded.";
+const REPLACING: &str = "A secret that is left out or `(hidden)` stays, if server and TLS settings are the same. \
+    Otherwise the change is refused.";
+const CHANGING: &str = "Fields, settings and secrets that are left out stay, and null removes one. A secret stays only \
+    if server and TLS settings are the same. Otherwise the change is refused.";
+const FROM: &str = "With `stream`, the first message to send: `earliest`, `latest`, a sequence number, an RFC 3339 \
+    time, or a time ago such as `-2h`.";
+
+pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
+    let reading = |operation: Operation| {
+        operation
+            .needs_full_token()
+            .consistent()
+            .header(Header::UnreachableNodes)
+    };
+    let defining = |id, summary, detail| {
+        Operation::json::<Row>(id, summary)
+            .detail(detail)
+            .body::<Definition>()
+            .query([query::boolean("test", "false: the target is not tested first.").default(true)])
+            .header(Header::UnreachableNodes)
+            .fails(FAILURES)
+            .fails([Code::TargetFailed])
+    };
+    let listing = reading(Operation::json::<List>(
+        "get_connectors",
+        "Return the connectors with their state and lag",
+    ));
+    let showing = reading(Operation::json::<Row>(
+        "get_connector",
+        "Return one connector",
+    ));
+    let adding = defining("create_connector", "Add a connector", ADDING)
+        .query([query::text("from", FROM).default("latest")])
+        .fails([Code::ConnectorExists]);
+    let summary = "Remove a connector with its unsent messages and dead letters";
+    let removing = Operation::text("delete_connector", summary, Text::Ok).fails(FAILURES);
+    endpoints
+        .get("/connectors", list, listing)
+        .post("/connectors", add, adding)
+        .get(
+            "/connectors/{name}",
+            show,
+            showing.fails([Code::UnknownConnector]),
+        )
+        .put(
+            "/connectors/{name}",
+            replace,
+            defining(
+                "replace_connector",
+                "Replace the definition of a connector",
+                REPLACING,
+            ),
+        )
+        .patch(
+            "/connectors/{name}",
+            amend,
+            defining("change_connector", "Change parts of a connector", CHANGING),
+        )
+        .delete("/connectors/{name}", remove, removing)
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "ConnectorList")]
+struct List {
+    /// By name.
+    items: Vec<Row>,
+}
+
+async fn list(
+    Operator { api, .. }: Operator,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    freshen(&api, parameters.consistency()?).await?;
+    let (reports, unreachable) =
+        gather(&api, api.replicated().connectors().all(), api.members()).await;
+    let qualifiers = Qualifiers {
+        unreachable,
+        ..Qualifiers::default()
+    };
+    Ok(qualifiers.attach(reply::json(&List {
+        items: reports.iter().map(Row::new).collect(),
+    })))
+}
+
+async fn show(
+    Operator { api, .. }: Operator,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    freshen(&api, parameters.consistency()?).await?;
+    shown(&api, &name, Vec::new()).await
+}
+
+async fn add(
+    operator: Operator,
+    parameters: Parameters,
+    JsonBody(body): JsonBody<Value>,
+) -> Result<Response, ApiError> {
+    let api = &operator.api;
+    let start = parameters
+        .text("from")
+        .map(|text| place("from", &text))
+        .transpose()?;
+    let definition = Edit::parse(body)?.create(api)?;
+    let name = definition.name.clone();
+    if start.is_some() && definition.stream.is_none() {
+        return Err(invalid(
+            "a start needs a named stream, because a connector's own stream begins empty",
+        ));
+    }
+    if api.replicated().connectors().named(&name).is_some() {
+        let message = format!("Nothing was changed: the connector {name:?} exists already.");
+        return Err(ApiError::new(Code::ConnectorExists, message));
+    }
+    let remarks = tested(api, &parameters, &definition).await?;
+    let way = match definition.direction {
+        Direction::Out => "to",
+        Direction::In => "from",
+    };
+    let mut action = format!(
+        "created connector {name:?} {way} {}",
+        secrets::server(&definition.url)
+    );
+    action.extend(
+        definition
+            .stream
+            .iter()
+            .map(|stream| format!(", stream {stream:?}")),
+    );
+    action.extend(
+        definition
+            .topics
+            .iter()
+            .map(|filter| format!(", topic {filter:?}")),
+    );
+    let change = ConnectorChange::Add(Box::new(definition), start.unwrap_or(Start::Latest));
+    operator.make(&name, change, action).await?;
+    shown(api, &name, remarks).await
+}
+
+async fn replace(
+    operator: Operator,
+    Segment(name): Segment,
+    parameters: Parameters,
+    JsonBody(body): JsonBody<Value>,
+) -> Result<Response, ApiError> {
+    let old = current(&operator.api, &name).await?;
+    let new = Edit::parse(body)?.replace(&operator.api, &old)?;
+    change(&operator, &parameters, old, new).await
+}
+
+async fn amend(
+    operator: Operator,
+    Segment(name): Segment,
+    parameters: Parameters,
+    JsonBody(body): JsonBody<Value>,
+) -> Result<Response, ApiError> {
+    let old = current(&operator.api, &name).await?;
+    let new = Edit::parse(body)?.amend(&operator.api, &old)?;
+    change(&operator, &parameters, old, new).await
+}
+
+/// The definition, with every change that was answered before.
+pub(super) async fn current(api: &Api, name: &str) -> Result<Definition, ApiError> {
+    api.freshen(Consistency::Leader).await?;
+    Ok(find(api, name)?.definition)
+}
+
+async fn change(
+    operator: &Operator,
+    parameters: &Parameters,
+    old: Definition,
+    new: Definition,
+) -> Result<Response, ApiError> {
+    let (name, changed) = (old.name.clone(), differences(&old, &new));
+    // The limits must be adjustable while the target is down.
+    let is_of_broker = |field: &String| {
+        [
+            "max_bytes",
+            "when_full",
+            "topics",
+            "batch_messages",
+            "timeout_seconds",
+        ]
+        .contains(&field.as_str())
+    };
+    let remarks = match changed.iter().all(is_of_broker) {
+        true => Vec::new(),
+        false => tested(&operator.api, parameters, &new).await?,
+    };
+    if !changed.is_empty() {
+        let action = format!(
+            "changed connector {name:?} at {}: {}",
+            secrets::server(&new.url),
+            changed.join(", ")
+        );
+        let change = ConnectorChange::Replace {
+            old: Box::new(old),
+            new: Box::new(new),
+        };
+        operator.make(&name, change, action).await?;
+    }
+    shown(&operator.api, &name, remarks).await
+}
+
+async fn tested(
+    api: &Api,
+    parameters: &Parameters,
+    definition: &Definition,
+) -> Result<Vec<String>, ApiError> {
+    if parameters.boolean("test")? == Some(false) {
+        return Ok(Vec::new());
+    }
+    trial::probe(api, definition).await.map_err(|mut error| {
+        error.message +=
+            " Nothing was changed. The test can be left out (--no-test; test=false in the API).";
+        error
+    })
+}
+
+async fn remove(operator: Operator, Segment(name): Segment) -> Result<Response, ApiError> {
+    let known = operator
+        .api
+        .replicated()
+        .connectors()
+        .named(&name)
+        .unwrap_or_default();
+    let action = format!(
+        "removed connector {name:?}: unsent = {}, dead letters = {}",
+        known.lag, known.dead_letters
+    );
+    operator
+        .make(&name, ConnectorChange::Remove, action)
+        .await?;
+    Ok(reply::text("ok"))
+}

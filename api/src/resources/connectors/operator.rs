@@ -1,0 +1,93 @@
+//! Admits the caller, changes a connector in its name, and notes the change in the log and in the audit trail.
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+
+use crate::api::Api;
+use crate::connectors::{ConnectorChange, ConnectorFault, ConnectorRefusal};
+use crate::http::{caller::Caller, code::Code, error::ApiError};
+use crate::resources::accounts::note_change;
+
+/// The errors of every change.
+pub(super) const FAILURES: [Code; 4] = [
+    Code::InvalidConnector,
+    Code::UnknownConnector,
+    Code::ChangeRefused,
+    Code::NoLeader,
+];
+
+/// A caller that may use connectors. Any other is refused before its body is read.
+pub(super) struct Operator {
+    pub(super) api: Api,
+    caller: Caller,
+}
+
+impl FromRequestParts<Api> for Operator {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
+        let caller = parts.extensions.get::<Caller>().cloned();
+        let caller = caller.ok_or_else(|| ApiError::internal("the request has no caller"))?;
+        caller.may_manage_connectors(api)?;
+        Ok(Operator {
+            api: api.clone(),
+            caller,
+        })
+    }
+}
+
+impl Operator {
+    /// Makes the change that `action` describes. It has its own task, so a caller that hangs up cannot avoid the entry.
+    pub(super) async fn make(
+        &self,
+        name: &str,
+        change: ConnectorChange,
+        action: String,
+    ) -> Result<u64, ApiError> {
+        self.caller.confirm(&self.api)?;
+        let (api, caller, name) = (self.api.clone(), self.caller.clone(), name.to_owned());
+        let making = tokio::spawn(async move {
+            let made = api.replicated().connectors().change(&name, change).await;
+            match &made {
+                Ok(_) => note_change(&api, caller, "connector", action).await,
+                Err(refusal) if refusal.fault == ConnectorFault::Unconfirmed => {
+                    let (by, from) = (caller.author.by, caller.author.from);
+                    tracing::info!(
+                        by,
+                        from,
+                        action,
+                        "a change of a connector was not confirmed"
+                    );
+                }
+                Err(_) => {}
+            }
+            made
+        });
+        let stopping = |_| {
+            ApiError::new(
+                Code::Stopping,
+                "The node stops. The change may have taken effect.",
+            )
+        };
+        Ok(making.await.map_err(stopping)??)
+    }
+}
+
+impl From<ConnectorRefusal> for ApiError {
+    fn from(ConnectorRefusal { fault, why }: ConnectorRefusal) -> ApiError {
+        let why = why.trim_end_matches('.');
+        let code = match fault {
+            ConnectorFault::Invalid => Code::InvalidConnector,
+            ConnectorFault::Exists => Code::ConnectorExists,
+            ConnectorFault::NoConnector => Code::UnknownConnector,
+            ConnectorFault::Refused => Code::ChangeRefused,
+            ConnectorFault::Unconfirmed => {
+                let message = format!(
+                    "The request is not confirmed: {why}. Look whether it took effect, and try again."
+                );
+                return ApiError::new(Code::NoLeader, message);
+            }
+        };
+        ApiError::new(code, format!("Nothing was changed: {why}."))
+    }
+}

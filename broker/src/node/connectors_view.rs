@@ -1,0 +1,263 @@
+//! The connectors of this node, as the HTTP API reads and changes them.
+
+use super::connectors::{NodeConnectors, targets};
+use futures::future::BoxFuture;
+use raftmq_api::{
+    connectors::{
+        ConnectorChange, ConnectorFault, ConnectorRefusal, ConnectorsView, DeadLetters,
+        KnownConnector, KnownDeadLetter,
+    },
+    node::ConnectorRun,
+};
+use raftmq_connector_api::{Definition, Failure, Setup, Target};
+use raftmq_connector_runner::{
+    ConnectorError, DeadLetter, Known, State, Status, secrets, timeout_of,
+};
+use raftmq_engine::Engine;
+use raftmq_store::{ReadLimits, StoredEntry};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+/// An operator waits for a test, so it gets less time than a batch.
+const PROBE_TIME_MAX: Duration = Duration::from_secs(15);
+/// The author of a change that no file has made.
+const OPERATOR: &str = "";
+
+/// Reads the store of this node, and tests targets from it.
+pub(super) struct NodeConnectorsView {
+    engine: Arc<Engine>,
+    connectors: NodeConnectors,
+    targets: Vec<Arc<dyn Target>>,
+}
+
+impl NodeConnectorsView {
+    pub fn new(engine: Arc<Engine>, connectors: NodeConnectors) -> NodeConnectorsView {
+        NodeConnectorsView {
+            engine,
+            connectors,
+            targets: targets(),
+        }
+    }
+
+    fn known(&self, known: Known) -> KnownConnector {
+        let (connector, progress) = (known.connector, known.progress);
+        let counts = connector
+            .stream
+            .map(|id| self.engine.streams().counts(id))
+            .unwrap_or_default();
+        KnownConnector {
+            id: connector.id,
+            definition: connector.definition,
+            defined_by: connector.defined_by,
+            created_at_ms: connector.created_at_ms,
+            is_paused: connector.is_paused,
+            node: connector.node,
+            next: progress.next,
+            lag: known.lag,
+            lag_bytes: known.lag_bytes,
+            stream_max_bytes: known.stream_max_bytes,
+            is_full: known.is_full,
+            sent: progress.sent,
+            missed: progress.missed,
+            refused: counts.refused,
+            dropped: counts.dropped,
+            dead_letters_total: progress.dead_letters,
+            dead_letters: known.dead_letters_waiting,
+            dead_letters_to_resend: known.dead_letters_to_resend,
+        }
+    }
+
+    async fn make(&self, name: &str, change: ConnectorChange) -> Result<u64, ConnectorError> {
+        let cluster = &self.connectors.cluster;
+        match change {
+            ConnectorChange::Add(definition, start) => {
+                cluster.add(*definition, start, OPERATOR).await?
+            }
+            ConnectorChange::Replace { old, new } => self.replace(name, &old, &new).await?,
+            ConnectorChange::Remove => cluster.remove(name, OPERATOR).await?,
+            ConnectorChange::Pause => cluster.pause(name).await?,
+            ConnectorChange::Resume => cluster.resume(name).await?,
+            ConnectorChange::Rewind(start) => return cluster.rewind(name, start).await,
+            ConnectorChange::Resend => return cluster.resend(name).await,
+            ConnectorChange::Discard => return cluster.discard(name).await,
+        }
+        Ok(0)
+    }
+
+    async fn replace(
+        &self,
+        name: &str,
+        old: &Definition,
+        new: &Definition,
+    ) -> Result<(), ConnectorError> {
+        let is_overtaken = AtomicBool::new(false);
+        let replace = |definition: &mut Definition| match definition == old || definition == new {
+            true => definition.clone_from(new),
+            false => is_overtaken.store(true, Ordering::Relaxed),
+        };
+        self.connectors
+            .cluster
+            .change(name, OPERATOR, replace)
+            .await?;
+        match is_overtaken.load(Ordering::Relaxed) {
+            true => Err(ConnectorError::Conflict(
+                "the connector was changed meanwhile; try again".to_owned(),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    async fn test(&self, definition: &Definition) -> Result<Vec<String>, Failure> {
+        let cluster = &self.connectors.cluster;
+        let target = cluster
+            .target(definition)
+            .map_err(|error| Failure::Misconfigured(error.to_string()))?;
+        let copy = definition.clone();
+        let reading = tokio::task::spawn_blocking(move || secrets::resolve(&copy)).await;
+        let setup = Setup {
+            secrets: reading.map_err(|_| Failure::Unavailable("this node stops".to_owned()))??,
+            timeout: timeout_of(definition).min(PROBE_TIME_MAX),
+            ..cluster.setup_for_probe(definition)
+        };
+        self.connectors.probe(target, setup).await
+    }
+}
+
+impl ConnectorsView for NodeConnectorsView {
+    fn all(&self) -> Vec<KnownConnector> {
+        self.connectors
+            .cluster
+            .all()
+            .into_iter()
+            .map(|it| self.known(it))
+            .collect()
+    }
+
+    fn named(&self, name: &str) -> Option<KnownConnector> {
+        self.connectors.cluster.named(name).map(|it| self.known(it))
+    }
+
+    fn lag_ms<'a>(&'a self, name: &'a str) -> BoxFuture<'a, u64> {
+        let cluster = &self.connectors.cluster;
+        Box::pin(async move {
+            cluster
+                .lag_ms(&cluster.named(name).unwrap_or_default())
+                .await
+        })
+    }
+
+    fn targets(&self) -> Vec<&dyn Target> {
+        self.targets
+            .iter()
+            .map(|target| &**target as &dyn Target)
+            .collect()
+    }
+
+    fn check(&self, definition: Definition) -> Result<Definition, ConnectorRefusal> {
+        self.connectors.cluster.check(definition).map_err(refusal)
+    }
+
+    fn probe<'a>(
+        &'a self,
+        definition: &'a Definition,
+    ) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
+        Box::pin(self.test(definition))
+    }
+
+    fn change<'a>(
+        &'a self,
+        name: &'a str,
+        change: ConnectorChange,
+    ) -> BoxFuture<'a, Result<u64, ConnectorRefusal>> {
+        Box::pin(async move { self.make(name, change).await.map_err(refusal) })
+    }
+
+    fn dead_letters<'a>(
+        &'a self,
+        name: &'a str,
+        from: u64,
+        limits: ReadLimits,
+    ) -> BoxFuture<'a, Result<DeadLetters, ConnectorRefusal>> {
+        Box::pin(async move {
+            let batch = self
+                .connectors
+                .cluster
+                .dead_letters(name, from, limits)
+                .await
+                .map_err(refusal)?;
+            let letters = batch
+                .entries
+                .iter()
+                .map(dead_letter)
+                .collect::<Result<_, _>>();
+            Ok(DeadLetters {
+                letters: letters.map_err(refusal)?,
+                next: batch.next,
+                at_end: batch.at_end,
+            })
+        })
+    }
+}
+
+fn dead_letter(entry: &StoredEntry) -> Result<KnownDeadLetter, ConnectorError> {
+    let letter = DeadLetter::parse(entry).map_err(ConnectorError::Unavailable)?;
+    Ok(KnownDeadLetter {
+        number: entry.sequence,
+        failed_at_ms: entry.at_ms,
+        reason: letter.reason.into_owned(),
+        source_id: letter.source_id.into_owned(),
+        message: StoredEntry {
+            sequence: letter.sequence,
+            at_ms: letter.at_ms,
+            user: (&*letter.user).into(),
+            frame: entry.frame.clone(),
+        },
+    })
+}
+
+/// This node's status of a connector, for the node that answers the request.
+pub(super) fn run(status: Status) -> ConnectorRun {
+    let state = status.state.map_or("", |state| match state {
+        State::Starting => "starting",
+        State::Running => "running",
+        State::Retrying => "retrying",
+        State::Misconfigured => "misconfigured",
+        State::Held => "held",
+    });
+    let (error, counts) = (status.last_error.unwrap_or_default(), status.counts);
+    ConnectorRun {
+        id: status.id,
+        state: state.to_owned(),
+        since_ms: status.since_ms,
+        last_error: error.text,
+        last_error_ms: error.at_ms,
+        last_sent_ms: status.last_sent_ms,
+        waiting: status.waiting,
+        sent_bytes: counts.sent_bytes,
+        batches: counts.batches,
+        errors: counts.errors,
+        forgotten: counts.forgotten,
+        starts: counts.starts,
+    }
+}
+
+fn refusal(error: ConnectorError) -> ConnectorRefusal {
+    let fault = match error {
+        ConnectorError::Invalid(_) => ConnectorFault::Invalid,
+        ConnectorError::Exists(_) => ConnectorFault::Exists,
+        ConnectorError::NoConnector(_) => ConnectorFault::NoConnector,
+        ConnectorError::Full(_) | ConnectorError::NotUpgraded(_) | ConnectorError::Conflict(_) => {
+            ConnectorFault::Refused
+        }
+        ConnectorError::Unavailable(_) => ConnectorFault::Unconfirmed,
+    };
+    ConnectorRefusal {
+        fault,
+        why: error.to_string(),
+    }
+}

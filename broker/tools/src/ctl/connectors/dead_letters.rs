@@ -1,0 +1,115 @@
+//! `connector dead-letters` and `resend`.
+
+use super::path;
+use crate::ctl::{
+    Failure, Format,
+    output::{count, facts, json_line, note, print, shown_rfc3339},
+    request::{Server, json},
+    streams::typed,
+};
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json as object};
+
+/// The text shows this much of a payload.
+const PAYLOAD_CHARS_MAX: usize = 200;
+
+/// A selection of dead letters.
+#[derive(Debug, PartialEq, Args)]
+#[command(after_help = "With --json, each line is one dead letter with its whole payload.")]
+pub struct Read {
+    /// Name of the connector
+    name: String,
+    /// The number of the first one
+    #[arg(long, value_name = "NUMBER", default_value_t = 1)]
+    from: u64,
+    /// Print at most this many, the oldest first
+    #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    limit: u64,
+    /// Print all of them
+    #[arg(long, conflicts_with = "limit")]
+    all: bool,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    items: Vec<Value>,
+    next: u64,
+    at_end: bool,
+}
+
+impl Read {
+    pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let limit = if self.all { u64::MAX } else { self.limit };
+        let (mut from, mut printed) = (self.from, 0);
+        loop {
+            let path = format!(
+                "{}/dead-letters?from={from}&limit={}",
+                path(&self.name),
+                limit - printed
+            );
+            let page: Page = typed(&server.get(&path).await?)?;
+            for letter in &page.items {
+                print(&match server.format() {
+                    Format::Json => json_line(letter),
+                    Format::Text => text(letter) + "\n",
+                })?;
+            }
+            printed += page.items.len() as u64;
+            if page.at_end || page.next <= from {
+                break;
+            }
+            from = page.next;
+            if printed >= limit {
+                note(&format!(
+                    "there are more: continue with --from {from}, or use --all"
+                ));
+                break;
+            }
+        }
+        if printed == 0 {
+            note("there are no dead letters");
+        }
+        Ok(())
+    }
+}
+
+fn text(letter: &Value) -> String {
+    let field = |name: &str| letter[name].as_str().unwrap_or_default();
+    let mut payload = field("payload").to_owned();
+    if let Some((end, _)) = payload.char_indices().nth(PAYLOAD_CHARS_MAX) {
+        payload.replace_range(end.., "…");
+    }
+    facts(&[
+        ("number", letter["number"].to_string()),
+        ("reason", field("reason").to_owned()),
+        ("received", shown_rfc3339(field("time")).unwrap_or_default()),
+        ("source", field("source_id").to_owned()),
+        ("topic", field("topic").to_owned()),
+        ("client", field("clientid").to_owned()),
+        (
+            if field("encoding") == "base64" {
+                "base64"
+            } else {
+                "payload"
+            },
+            payload,
+        ),
+    ])
+}
+
+pub async fn resend(server: &Server, name: &str) -> Result<(), Failure> {
+    let answer = json(
+        &server
+            .post(&(path(name) + "/dead-letters/resend"), &object!({}))
+            .await?,
+    )?;
+    let letters = count(
+        answer["count"].as_u64().unwrap_or(0),
+        "dead letter",
+        "dead letters",
+    );
+    server.show(&answer, |_| {
+        format!("The connector sends {letters} again.\n")
+    })
+}
