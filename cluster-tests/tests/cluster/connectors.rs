@@ -5,6 +5,7 @@ mod backup;
 mod ctl;
 mod http_target;
 mod kafka;
+mod nats;
 mod postgres;
 mod replication;
 

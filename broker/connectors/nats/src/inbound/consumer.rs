@@ -1,0 +1,271 @@
+//! Reads a durable consumer in the order of its stream.
+//!
+//! JetStream repeats an unacknowledged message only after `ack_wait`, and delivers newer ones meanwhile. So a source passes
+//! messages on only while it holds all outstanding ones. A new source waits until they are due, and pulls them all.
+//! From then on, the numbers of the deliveries show that it has missed none.
+
+use super::durable::{Consumer, State};
+use super::{READ_BYTES, READ_WAIT, Translation};
+use crate::link::{Inbox, Link};
+use async_nats::{Message, Subject};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use raftmq_connector_api::{Failure, Incoming, Source};
+use serde_json::{Value, json};
+use std::{collections::VecDeque, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+
+const PULL_MESSAGES_MAX: usize = 2_000;
+/// Room for subject and reply subject, which count against the bytes of a pull.
+const SUBJECTS_BYTES: usize = 16 << 10;
+/// A server ends a pull with a status, except in some races. This silence ends it, too.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Covers the delay of the server's timer for `ack_wait`.
+const TIMER_MARGIN: Duration = Duration::from_millis(250);
+/// A server can count a message as outstanding that its stream has deleted. So the attempts to get all must end.
+const CATCH_UP_ATTEMPTS: u32 = 3;
+
+struct Delivery {
+    message: Message,
+    /// The subject for its acknowledgement.
+    reply: Subject,
+    /// Its number in the stream.
+    sequence: u64,
+    /// Its number among the consumer's deliveries.
+    number: u64,
+    /// The number of messages behind it.
+    waiting: u64,
+}
+
+enum Phase {
+    /// The outstanding messages are due at this time.
+    CatchingUp { due: Instant, attempts: u32 },
+    /// The next delivery must have this number.
+    InStep { next: u64 },
+}
+
+pub(super) struct ConsumerSource {
+    link: Link,
+    inbox: Inbox,
+    consumer: Consumer,
+    translation: Translation,
+    phase: Phase,
+    pull_max: usize,
+    waiting: u64,
+    /// Pulled, and not yet read.
+    ready: VecDeque<Delivery>,
+    /// Read, and not yet committed.
+    unacknowledged: Vec<Subject>,
+}
+
+impl ConsumerSource {
+    pub(super) async fn new(
+        mut link: Link,
+        consumer: Consumer,
+        translation: Translation,
+    ) -> Result<Self, Failure> {
+        let state = state_of(&consumer, &mut link).await?;
+        Ok(Self {
+            inbox: link.inbox().await?,
+            link,
+            consumer,
+            translation,
+            phase: Phase::CatchingUp {
+                due: due_time(&state),
+                attempts: 0,
+            },
+            pull_max: state.pull_max,
+            waiting: state.waiting,
+            ready: VecDeque::new(),
+            unacknowledged: Vec::new(),
+        })
+    }
+
+    async fn catch_up(&mut self, due: Instant, attempts: u32) -> Result<(), Failure> {
+        let mut state = state_of(&self.consumer, &mut self.link).await?;
+        if state.outstanding > 0 {
+            let left = due.saturating_duration_since(Instant::now());
+            if !left.is_zero() {
+                sleep(left.min(READ_WAIT)).await;
+                return Ok(());
+            }
+            let mut held = Vec::new();
+            while held.len() < state.outstanding {
+                let count = (state.outstanding - held.len()).min(self.pull_max);
+                match self.pull(count, json!({})).await? {
+                    pulled if pulled.is_empty() => break,
+                    pulled => held.extend(pulled),
+                }
+            }
+            held.sort_by_key(|delivery| delivery.sequence);
+            held.dedup_by_key(|delivery| delivery.sequence);
+            state = state_of(&self.consumer, &mut self.link).await?;
+            if held.len() < state.outstanding && attempts + 1 < CATCH_UP_ATTEMPTS {
+                self.phase = Phase::CatchingUp {
+                    due: due_time(&state),
+                    attempts: attempts + 1,
+                };
+                return Ok(());
+            }
+            self.ready = held.into();
+        }
+        self.phase = Phase::InStep {
+            next: state.delivered + 1,
+        };
+        self.waiting = state.waiting;
+        Ok(())
+    }
+
+    async fn pull_in_step(&mut self, next: u64, messages_max: usize) -> Result<(), Failure> {
+        let bytes = READ_BYTES.max(self.link.client.max_payload() + SUBJECTS_BYTES);
+        let count = messages_max.min(self.pull_max).clamp(1, PULL_MESSAGES_MAX);
+        let pulled = self.pull(count, json!({"max_bytes": bytes})).await?;
+        if !pulled
+            .iter()
+            .zip(next..)
+            .all(|(delivery, number)| delivery.number == number)
+        {
+            let name = &self.consumer.name;
+            return Err(Failure::Unavailable(format!(
+                "another client has got messages of the consumer {name}"
+            )));
+        }
+        self.phase = Phase::InStep {
+            next: next + pulled.len() as u64,
+        };
+        self.waiting = pulled.last().map_or(0, |delivery| delivery.waiting);
+        self.ready = pulled.into();
+        Ok(())
+    }
+
+    /// Waits for the first message, but not for further ones. `request` has further fields of the request.
+    async fn pull(&mut self, count: usize, mut request: Value) -> Result<Vec<Delivery>, Failure> {
+        request["batch"] = json!(count);
+        request["no_wait"] = json!(true);
+        request["expires"] = json!(READ_WAIT.as_nanos() as u64);
+        let subject = format!(
+            "$JS.API.CONSUMER.MSG.NEXT.{}.{}",
+            self.consumer.stream, self.consumer.name
+        );
+        let (number, reply) = (self.inbox.next, self.inbox.new_subject());
+        let sent = self
+            .link
+            .client
+            .publish_with_reply(subject, reply, request.to_string().into())
+            .await;
+        sent.map_err(|error| self.link.broken(&error))?;
+        let mut pulled = Vec::new();
+        while pulled.len() < count {
+            let Ok(message) =
+                timeout(SILENCE_MAX, self.link.receive(&mut self.inbox.answers)).await
+            else {
+                // Fails or hangs unless server and consumer are there.
+                state_of(&self.consumer, &mut self.link).await?;
+                break;
+            };
+            let message = message?;
+            if message.reply.is_some() {
+                let unreadable = || {
+                    Failure::Unavailable(format!(
+                        "{} sent a message without numbers",
+                        self.link.name
+                    ))
+                };
+                pulled.push(delivery_of(message).ok_or_else(unreadable)?);
+            } else if self.inbox.number_of(&message) == Some(number) {
+                self.check_end(&message)?;
+                break;
+            }
+        }
+        Ok(pulled)
+    }
+
+    fn check_end(&self, status: &Message) -> Result<(), Failure> {
+        let code = status.status.map_or(0, |code| code.as_u16());
+        let description = status.description.as_deref().unwrap_or("");
+        let (server, name) = (&self.link.name, &self.consumer.name);
+        let text =
+            || format!("{server} refuses to deliver for the consumer {name}: {code} {description}");
+        match (code, description) {
+            (404 | 408, _) | (409, "Message Size Exceeds MaxBytes" | "Batch Completed") => Ok(()),
+            _ if code == 400 || description.starts_with("Exceeded MaxRequest") => {
+                Err(Failure::Misconfigured(text()))
+            }
+            _ => Err(Failure::Unavailable(text())),
+        }
+    }
+
+    fn take_ready(&mut self, messages_max: usize) -> Vec<Incoming> {
+        let (mut messages, mut bytes) = (Vec::new(), 0);
+        while messages.len() < messages_max
+            && bytes < READ_BYTES
+            && let Some(delivery) = self.ready.pop_front()
+        {
+            bytes += delivery.message.length;
+            self.unacknowledged.push(delivery.reply);
+            let place = (self.consumer.stream.as_str(), delivery.sequence);
+            messages.extend(self.translation.of(delivery.message, Some(place)));
+        }
+        messages
+    }
+}
+
+impl Source for ConsumerSource {
+    fn read(&mut self, messages_max: usize) -> BoxFuture<'_, Result<Vec<Incoming>, Failure>> {
+        Box::pin(async move {
+            // The runner does not commit after a read in which all messages were skipped.
+            self.commit().await?;
+            match self.phase {
+                _ if !self.ready.is_empty() => {}
+                Phase::CatchingUp { due, attempts } => self.catch_up(due, attempts).await?,
+                Phase::InStep { next } => self.pull_in_step(next, messages_max).await?,
+            }
+            Ok(self.take_ready(messages_max))
+        })
+    }
+
+    fn commit(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async {
+            let Some(last) = self.unacknowledged.pop() else {
+                return Ok(());
+            };
+            let client = self.link.client.clone();
+            for reply in std::mem::take(&mut self.unacknowledged) {
+                let sent = client.publish(reply, Bytes::new()).await;
+                sent.map_err(|error| self.link.broken(&error))?;
+            }
+            // The server takes acknowledgements in order, so its answer to the last covers all.
+            let answer = self.link.guard(client.request(last, Bytes::new())).await?;
+            answer.map(drop).map_err(|error| self.link.broken(&error))
+        })
+    }
+
+    fn waiting(&self) -> Option<u64> {
+        Some(self.waiting + self.ready.len() as u64)
+    }
+}
+
+async fn state_of(consumer: &Consumer, link: &mut Link) -> Result<State, Failure> {
+    let deleted = || Failure::Unavailable(format!("the consumer {} was deleted", consumer.name));
+    consumer.state(link).await?.ok_or_else(deleted)
+}
+
+fn due_time(state: &State) -> Instant {
+    Instant::now() + state.ack_wait + TIMER_MARGIN
+}
+
+/// The reply subject is `$JS.ACK.[DOMAIN.ACCOUNT.]STREAM.CONSUMER.ATTEMPT.SEQUENCE.NUMBER.TIME.WAITING`.
+fn delivery_of(mut message: Message) -> Option<Delivery> {
+    let reply = message.reply.take()?;
+    let tokens = Vec::from_iter(reply.split('.'));
+    let first = if tokens.len() == 9 { 5 } else { 7 };
+    let at = |offset: usize| tokens.get(first + offset)?.parse::<u64>().ok();
+    let (sequence, number, waiting) = (at(0)?, at(1)?, at(3)?);
+    Some(Delivery {
+        message,
+        reply,
+        sequence,
+        number,
+        waiting,
+    })
+}

@@ -1,0 +1,205 @@
+//! Finds, checks and creates the durable pull consumer of a connector.
+
+use crate::link::Link;
+use crate::settings::{own_name, text};
+use async_nats::jetstream::ErrorCode;
+use raftmq_connector_api::{Definition, Failure};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// After a takeover, the new runner waits this long for the messages of the old one. A slower commit does no harm: the
+/// server repeats a message only in a pull, and the next pull comes behind the commit.
+const ACK_WAIT: Duration = Duration::from_secs(1);
+/// Leaves room for the pulls of several runners that have died.
+const ACK_PENDING_MAX: u64 = 10_000;
+
+/// The settings that name a consumer.
+pub(super) struct Durable {
+    stream: Option<String>,
+    subject: Option<String>,
+    name: String,
+    deliver_policy: &'static str,
+}
+
+/// A consumer that exists.
+pub(super) struct Consumer {
+    pub stream: String,
+    pub name: String,
+}
+
+/// The state of a consumer, as its server shows it.
+pub(super) struct State {
+    /// The number of its latest delivery. Repeats count, too.
+    pub delivered: u64,
+    /// The number of delivered messages without an acknowledgement.
+    pub outstanding: usize,
+    /// The number of messages that were never delivered.
+    pub waiting: u64,
+    pub ack_wait: Duration,
+    /// The most messages of one pull.
+    pub pull_max: usize,
+    config: Value,
+}
+
+impl Durable {
+    pub(super) fn read(definition: &Definition) -> Result<Self, String> {
+        for setting in ["stream", "consumer"] {
+            let is_wrong =
+                |it: char| it.is_whitespace() || it.is_control() || ".*>/\\".contains(it);
+            if text(definition, setting)
+                .is_some_and(|name| name.contains(is_wrong) || name.len() > 255)
+            {
+                return Err(format!(
+                    "{setting}: a name has at most 255 bytes, no spaces, and none of . * > / \\"
+                ));
+            }
+        }
+        let owned = |name| text(definition, name).map(str::to_owned);
+        let durable = Self {
+            stream: owned("stream"),
+            subject: owned("subject"),
+            name: owned("consumer").unwrap_or_else(|| own_name(definition)),
+            deliver_policy: match definition.choice("start", &["latest", "earliest"])? {
+                Some("earliest") => "all",
+                _ => "new",
+            },
+        };
+        match (&durable.stream, &durable.subject) {
+            (None, None) => {
+                Err("an inbound NATS connector needs the setting subject or stream".into())
+            }
+            _ => Ok(durable),
+        }
+    }
+
+    /// Returns a remark for the operator.
+    pub(super) async fn probe(&self, link: &mut Link) -> Result<String, Failure> {
+        let (Consumer { stream, name }, state) = self.find(link).await?;
+        Ok(match state {
+            Some(State { waiting, .. }) => {
+                format!(
+                    "the connector continues the consumer {name} of the stream {stream}; {waiting} messages wait"
+                )
+            }
+            None => format!("the connector will create the consumer {name} of the stream {stream}"),
+        })
+    }
+
+    pub(super) async fn open(&self, link: &mut Link) -> Result<Consumer, Failure> {
+        let (consumer, state) = self.find(link).await?;
+        if state.is_none() {
+            let Consumer { stream, name } = &consumer;
+            let request = json!({"stream_name": stream, "config": {
+                "durable_name": name,
+                "filter_subject": self.subject.as_deref().unwrap_or(""),
+                "deliver_policy": self.deliver_policy,
+                "ack_policy": "explicit",
+                "ack_wait": ACK_WAIT.as_nanos() as u64,
+                "max_ack_pending": ACK_PENDING_MAX,
+            }});
+            let created = link
+                .ask(
+                    &format!("$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{name}"),
+                    &request,
+                )
+                .await?;
+            created
+                .map_err(|error| link.refusal(&format!("to create the consumer {name}"), &error))?;
+            tracing::info!(stream, consumer = name, "created a consumer in NATS");
+        }
+        Ok(consumer)
+    }
+
+    async fn find(&self, link: &mut Link) -> Result<(Consumer, Option<State>), Failure> {
+        let consumer = Consumer {
+            stream: self.find_stream(link).await?,
+            name: self.name.clone(),
+        };
+        let state = consumer.state(link).await?;
+        if let Some(flaw) = state.as_ref().and_then(|state| self.flaw_of(&state.config)) {
+            let Consumer { stream, name } = consumer;
+            return Err(Failure::Misconfigured(format!(
+                "the consumer {name} of the stream {stream} {flaw}; delete it, or name another in the setting consumer"
+            )));
+        }
+        Ok((consumer, state))
+    }
+
+    async fn find_stream(&self, link: &mut Link) -> Result<String, Failure> {
+        if let Some(stream) = &self.stream {
+            return Ok(stream.clone());
+        }
+        let subject = self.subject.as_deref().unwrap_or(">");
+        let why = match link.streams_of(subject).await?.as_deref() {
+            Some([]) => return Err(link.no_stream(subject)),
+            Some([stream]) => return Ok(stream.clone()),
+            Some(several) => format!(
+                "the streams {} have the subject {subject}",
+                several.join(", ")
+            ),
+            None => "the user may not list the streams".into(),
+        };
+        Err(Failure::Misconfigured(format!(
+            "{why}; name one in the setting stream"
+        )))
+    }
+
+    fn flaw_of(&self, config: &Value) -> Option<String> {
+        let filter = config["filter_subject"].as_str().unwrap_or("");
+        Some(if config["deliver_subject"].is_string() {
+            "is no pull consumer".into()
+        } else if config["ack_policy"] == "none" {
+            "takes no acknowledgements".into()
+        } else if config["max_deliver"].as_i64() > Some(0) || config["backoff"].is_array() {
+            "has max_deliver or backoff, so it could drop messages or change their order".into()
+        } else if self
+            .subject
+            .as_deref()
+            .is_some_and(|subject| subject != filter)
+        {
+            format!("has another filter subject, {filter:?}")
+        } else {
+            return None;
+        })
+    }
+}
+
+impl Consumer {
+    /// `None`: the stream has no such consumer.
+    pub(super) async fn state(&self, link: &mut Link) -> Result<Option<State>, Failure> {
+        let Self { stream, name } = self;
+        let info = match link
+            .ask(
+                &format!("$JS.API.CONSUMER.INFO.{stream}.{name}"),
+                &Value::Null,
+            )
+            .await?
+        {
+            Ok(info) => info,
+            Err(error) if error.error_code() == ErrorCode::CONSUMER_NOT_FOUND => return Ok(None),
+            Err(error) => {
+                return Err(link.refusal(
+                    &format!("the consumer {name} of the stream {stream}"),
+                    &error,
+                ));
+            }
+        };
+        // The server leaves out a number that is 0, and writes -1 for no limit.
+        let number = |path: &str| info.pointer(path).and_then(Value::as_u64).unwrap_or(0);
+        let limits = [
+            number("/config/max_ack_pending"),
+            number("/config/max_batch"),
+        ];
+        Ok(Some(State {
+            delivered: number("/delivered/consumer_seq"),
+            outstanding: number("/num_ack_pending") as usize,
+            waiting: number("/num_pending"),
+            ack_wait: Duration::from_nanos(number("/config/ack_wait")),
+            pull_max: limits
+                .into_iter()
+                .filter(|limit| *limit > 0)
+                .fold(ACK_PENDING_MAX, u64::min) as usize,
+            config: info["config"].clone(),
+        }))
+    }
+}

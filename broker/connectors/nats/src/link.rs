@@ -1,0 +1,215 @@
+//! One connection to NATS. A loss of the connection, or a refusal by the server, ends the call that waits.
+
+use crate::servers::Servers;
+use async_nats::jetstream::{self, response::Response};
+use async_nats::{
+    Client, ConnectErrorKind, Event, Message, RequestErrorKind, ServerError, Subscriber,
+};
+use bytes::Bytes;
+use futures::StreamExt;
+use raftmq_connector_api::{Failure, Setup};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tokio::sync::mpsc;
+
+/// Only the first failure matters, unless a caller expects it.
+const FAILURES_MAX: usize = 16;
+const STREAM_NAMES: &str = "$JS.API.STREAM.NAMES";
+
+pub(crate) struct Link {
+    pub client: Client,
+    /// The servers, for errors.
+    pub name: String,
+    /// Counts the messages of subscriptions that were dropped for lack of room.
+    pub dropped: Arc<AtomicU64>,
+    failures: mpsc::Receiver<Failure>,
+}
+
+/// A subscription for answers. Each request gets a subject of its own, with a number.
+pub(crate) struct Inbox {
+    pub answers: Subscriber,
+    prefix: String,
+    /// The number of the next request.
+    pub next: u64,
+}
+
+impl Inbox {
+    pub(crate) fn new_subject(&mut self) -> String {
+        self.next += 1;
+        format!("{}{}", self.prefix, self.next - 1)
+    }
+
+    pub(crate) fn number_of(&self, answer: &Message) -> Option<u64> {
+        answer.subject.strip_prefix(&self.prefix)?.parse().ok()
+    }
+}
+
+impl Link {
+    pub(crate) async fn open(setup: &Setup) -> Result<Self, Failure> {
+        let servers = Servers::read(&setup.definition).map_err(Failure::Misconfigured)?;
+        let (name, dropped) = (servers.name(), Arc::new(AtomicU64::new(0)));
+        let (sender, failures) = mpsc::channel(FAILURES_MAX);
+        let (server, counter) = (name.clone(), dropped.clone());
+        let options = servers.options(setup)?.event_callback(move |event| {
+            if let Event::SlowConsumer(_) = event {
+                counter.fetch_add(1, Relaxed);
+            } else if let Some(failure) = failure_of(&server, event) {
+                let _ = sender.try_send(failure);
+            }
+            async {}
+        });
+        let connected = Box::pin(options.connect(servers.addresses)).await;
+        let client = connected.map_err(|error| match error.kind() {
+            ConnectErrorKind::AuthorizationViolation => {
+                Failure::Misconfigured(format!("{name} refuses the login: {error}"))
+            }
+            ConnectErrorKind::Authentication => {
+                Failure::Misconfigured("the secret nkey is not the seed of an NKey".into())
+            }
+            ConnectErrorKind::Tls => {
+                Failure::Misconfigured(format!("TLS with {name} failed: {error}"))
+            }
+            _ => Failure::of_connection(&name, &error),
+        })?;
+        Ok(Self {
+            client,
+            name,
+            dropped,
+            failures,
+        })
+    }
+
+    /// Awaits `work`, unless the connection fails first.
+    pub(crate) async fn guard<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            failure = self.failures.recv() => Err(failure.unwrap_or_else(|| lost(&self.name))),
+            result = work => Ok(result),
+        }
+    }
+
+    /// The next message of a subscription.
+    pub(crate) async fn receive(&mut self, messages: &mut Subscriber) -> Result<Message, Failure> {
+        let message = self.guard(messages.next()).await?;
+        message.ok_or_else(|| lost(&self.name))
+    }
+
+    /// Sorts an error of the library. It has checked nothing that the connector has not checked before.
+    pub(crate) fn broken(&self, error: &(dyn std::error::Error + 'static)) -> Failure {
+        Failure::of_connection(&self.name, error)
+    }
+
+    pub(crate) async fn inbox(&self) -> Result<Inbox, Failure> {
+        let prefix = format!("{}.", self.client.new_inbox());
+        let answers = self.client.subscribe(format!("{prefix}*")).await;
+        Ok(Inbox {
+            answers: answers.map_err(|error| self.broken(&error))?,
+            prefix,
+            next: 0,
+        })
+    }
+
+    /// Returns when the server has handled all earlier packets, and has refused none.
+    pub(crate) async fn round_trip(&mut self, inbox: &mut Inbox) -> Result<(), Failure> {
+        // The library passes a refusal through another task, so one echo could overtake it.
+        for _ in 0..2 {
+            let sent = self.client.publish(inbox.new_subject(), Bytes::new()).await;
+            sent.map_err(|error| self.broken(&error))?;
+            match self.receive(&mut inbox.answers).await {
+                // A refusal of the echo proves as much as the echo.
+                Err(Failure::Misconfigured(why))
+                    if why.contains(&format!("Publish to \"{}", inbox.prefix)) => {}
+                other => drop(other?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a request to JetStream. Returns its answer, or its refusal.
+    pub(crate) async fn ask(
+        &mut self,
+        subject: &str,
+        body: &Value,
+    ) -> Result<Result<Value, jetstream::Error>, Failure> {
+        let client = self.client.clone();
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        let answer = match self
+            .guard(client.request(subject.to_owned(), body.into()))
+            .await?
+        {
+            Ok(answer) => answer,
+            Err(error) if error.kind() == RequestErrorKind::NoResponders => {
+                return Err(Failure::Misconfigured(format!(
+                    "{} does not run JetStream",
+                    self.name
+                )));
+            }
+            Err(error) => return Err(self.broken(&error)),
+        };
+        match serde_json::from_slice(&answer.payload) {
+            Ok(Response::Ok(value)) => Ok(Ok(value)),
+            Ok(Response::Err { error }) => Ok(Err(error)),
+            Err(error) => Err(Failure::Unavailable(format!(
+                "{} answers {subject} wrongly: {error}",
+                self.name
+            ))),
+        }
+    }
+
+    /// Sorts a refusal of JetStream that concerns no single message.
+    pub(crate) fn refusal(&self, what: &str, error: &jetstream::Error) -> Failure {
+        let text = format!("{} refuses {what}: {error}", self.name);
+        let is_disabled =
+            error.error_code() == jetstream::ErrorCode::JETSTREAM_NOT_ENABLED_FOR_ACCOUNT;
+        match error.code() {
+            409 | 429 | 503 if !is_disabled => Failure::Unavailable(text),
+            _ => Failure::Misconfigured(text),
+        }
+    }
+
+    /// The streams that have some of these subjects. `None`: the user may not ask.
+    pub(crate) async fn streams_of(
+        &mut self,
+        subjects: &str,
+    ) -> Result<Option<Vec<String>>, Failure> {
+        let answer = match self.ask(STREAM_NAMES, &json!({"subject": subjects})).await {
+            Err(Failure::Misconfigured(why)) if why.contains(STREAM_NAMES) => return Ok(None),
+            other => other?.map_err(|error| self.refusal("the list of streams", &error))?,
+        };
+        let names = answer["streams"].as_array().into_iter().flatten();
+        Ok(Some(
+            names.filter_map(Value::as_str).map(str::to_owned).collect(),
+        ))
+    }
+
+    pub(crate) fn no_stream(&self, subjects: &str) -> Failure {
+        Failure::Misconfigured(format!(
+            "{} has no JetStream stream for the subject {subjects}",
+            self.name
+        ))
+    }
+}
+
+fn lost(server: &str) -> Failure {
+    Failure::Unavailable(format!("the connection to {server} was lost"))
+}
+
+fn failure_of(server: &str, event: Event) -> Option<Failure> {
+    match event {
+        Event::Disconnected | Event::Closed => Some(lost(server)),
+        Event::ServerError(ServerError::Other(text))
+            if text.starts_with("Permissions Violation") =>
+        {
+            Some(Failure::Misconfigured(format!("{server} reports: {text}")))
+        }
+        Event::ServerError(error) => {
+            Some(Failure::Unavailable(format!("{server} reports: {error}")))
+        }
+        _ => None,
+    }
+}

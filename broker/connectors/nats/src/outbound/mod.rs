@@ -1,0 +1,118 @@
+//! Messages from the broker to NATS.
+
+mod record;
+mod stream;
+
+use crate::link::{Inbox, Link};
+use futures::future::BoxFuture;
+use raftmq_connector_api::{Batch, Definition, Failure, Sink};
+use record::Form;
+use stream::{Order, StreamSink};
+
+/// Whether a JetStream stream has to acknowledge each message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JetStream {
+    Required,
+    IfThereIsAStream,
+    Unused,
+}
+
+/// The receivers of the subjects, as the server shows them.
+enum Receivers {
+    Streams(Vec<String>),
+    /// The user may not list the streams.
+    Unknown,
+    Subscribers,
+}
+
+/// The checked settings of an outbound connector.
+pub(crate) struct Outbound {
+    pub form: Form,
+    jetstream: JetStream,
+    order: Order,
+}
+
+impl Outbound {
+    pub(crate) fn read(definition: &Definition) -> Result<Self, String> {
+        Ok(Self {
+            form: Form::read(definition)?,
+            jetstream: match definition.choice("jetstream", &["true", "false", "auto"])? {
+                Some("false") => JetStream::Unused,
+                Some("auto") => JetStream::IfThereIsAStream,
+                _ => JetStream::Required,
+            },
+            order: match definition.choice("order", &["stream", "subject"])? {
+                Some("subject") => Order::OfEachSubject,
+                _ => Order::OfAll,
+            },
+        })
+    }
+
+    async fn receivers(&self, link: &mut Link) -> Result<Receivers, Failure> {
+        if self.jetstream == JetStream::Unused {
+            return Ok(Receivers::Subscribers);
+        }
+        let (pattern, is_optional) = (
+            &self.form.subjects.pattern,
+            self.jetstream != JetStream::Required,
+        );
+        match link.streams_of(pattern).await {
+            Ok(None) => Ok(Receivers::Unknown),
+            Ok(Some(names)) if !names.is_empty() => Ok(Receivers::Streams(names)),
+            Ok(Some(_)) if is_optional => Ok(Receivers::Subscribers),
+            Ok(Some(_)) => Err(link.no_stream(pattern)),
+            Err(Failure::Misconfigured(_))
+                if is_optional && !link.client.server_info().jetstream =>
+            {
+                Ok(Receivers::Subscribers)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    pub(crate) async fn probe(&self, mut link: Link) -> Result<Vec<String>, Failure> {
+        Ok(vec![match self.receivers(&mut link).await? {
+            Receivers::Streams(names) => {
+                format!("the messages go to the stream {}", names.join(", "))
+            }
+            Receivers::Unknown => {
+                "the user may not list the streams, so the stream was not checked".into()
+            }
+            Receivers::Subscribers => {
+                "without a stream, only connected subscribers get a message".into()
+            }
+        }])
+    }
+
+    pub(crate) async fn open(self, mut link: Link) -> Result<Box<dyn Sink>, Failure> {
+        let receivers = self.receivers(&mut link).await?;
+        let (inbox, form) = (link.inbox().await?, self.form);
+        Ok(match receivers {
+            Receivers::Subscribers => Box::new(PlainSink { link, inbox, form }),
+            _ => Box::new(StreamSink::new(link, inbox, form, self.order)),
+        })
+    }
+}
+
+/// Publishes without JetStream. A batch is written when the server has read it.
+struct PlainSink {
+    link: Link,
+    inbox: Inbox,
+    form: Form,
+}
+
+impl Sink for PlainSink {
+    fn write<'a>(&'a mut self, batch: Batch<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let client = &self.link.client;
+            for record in self.form.records(batch.messages, client.max_payload())? {
+                let headers = record.header_map();
+                let sent = client
+                    .publish_with_headers(record.subject, headers, record.payload)
+                    .await;
+                sent.map_err(|error| self.link.broken(&error))?;
+            }
+            self.link.round_trip(&mut self.inbox).await
+        })
+    }
+}
