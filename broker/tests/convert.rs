@@ -539,7 +539,7 @@ fn a_node_of_rmqtt_keeps_its_cluster_its_units_and_its_active_plugins() {
 fn a_plugin_of_rmqtt_without_a_counterpart_is_a_stop() {
     for (plugin, part) in [
         ("auth-http", "STOP plugins/rmqtt-auth-http.toml:2"),
-        ("p2p-messaging", "STOP rmqtt.toml:4"),
+        ("bridge-egress-pulsar", "STOP rmqtt.toml:4"),
     ] {
         assert_has(
             &of_rmqtt(&RMQTT.replace("http-api", plugin))

@@ -2,7 +2,7 @@
 
 use super::{
     AccessRequest, AccessRules, Accounts, AuthenticationMethod, Authenticator, AutoSubscription,
-    FlappingDetector, LoginStamp, NoticeListeners, Principal, RewriteRules, TopicGuard,
+    FlappingDetector, LoginStamp, NoticeListeners, P2pMode, Principal, RewriteRules, TopicGuard,
 };
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
@@ -29,6 +29,8 @@ pub struct Extensions {
     pub guards: Vec<Arc<dyn TopicGuard>>,
     /// Topic rewrite rules.
     pub rewrite: Option<RewriteRules>,
+    /// The topic names that address one client; `None` if `rmqtt-p2p-messaging` is not loaded.
+    pub p2p: Option<P2pMode>,
     /// Subscriptions that every client gets when it connects.
     pub auto_subscriptions: Vec<AutoSubscription>,
     /// Which member of a share group gets a message.

@@ -176,6 +176,7 @@ mod inbox;
 mod mistake;
 mod note;
 mod notice;
+mod p2p;
 pub mod placeholder;
 mod plugin;
 mod rewrite;
@@ -211,6 +212,7 @@ pub use notice::{
     Copied, Interest, Introduction, Notice, NoticeKind, NoticeListener, NoticeListeners,
     NoticedMessage, What,
 };
+pub use p2p::P2pMode;
 pub use plugin::{Plugin, Prepared};
 pub use rewrite::{RewriteRule, RewriteRules, Rewritten};
 pub use rmqtt_reasons::worded;

@@ -60,6 +60,7 @@ pub fn all(setup: &Setup) -> Vec<Box<dyn Plugin>> {
         Box::new(limits::message_storage::MessageStoragePlugin::new(
             setup.host.clone(),
         )),
+        Box::new(limits::p2p_messaging::P2pMessaging),
         Box::new(limits::retainer::Retainer),
         Box::new(limits::shared_subscription::SharedSubscription { compatibility }),
         Box::new(limits::topic_rewrite::TopicRewrite),

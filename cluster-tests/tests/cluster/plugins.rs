@@ -4,6 +4,7 @@
 mod bridge;
 mod connect_rules;
 mod http_address;
+mod p2p;
 mod placeholders;
 mod share_strategies;
 mod startup;

@@ -117,6 +117,19 @@ impl Addressee {
     }
 }
 
+impl From<&GroupMember> for Addressee {
+    fn from(member: &GroupMember) -> Addressee {
+        Addressee {
+            client_id: member.client_id.clone(),
+            node: member.node,
+            recipient: member.recipient,
+            options: member.options,
+            packed_ids: Box::default(),
+            only_own: false,
+        }
+    }
+}
+
 impl GroupMember {
     /// See [`Recipient::is_queued`].
     pub fn is_queued(&self) -> bool {

@@ -7,11 +7,13 @@
 //! | `auto_subscription` | `rmqtt-auto-subscription` |
 //! | `topic_rewrite` | `rmqtt-topic-rewrite` |
 //! | `message_storage` | `rmqtt-message-storage` |
+//! | `p2p_messaging` | `rmqtt-p2p-messaging` |
 //! | `flapping_detect` | `rmqtt-flapping-detect` |
 
 pub(super) mod auto_subscription;
 pub(super) mod flapping_detect;
 pub(super) mod message_storage;
+pub(super) mod p2p_messaging;
 pub(super) mod retainer;
 pub(super) mod shared_subscription;
 pub(super) mod topic_rewrite;

@@ -94,7 +94,7 @@ pub(super) fn named(name: &str) -> Box<dyn Plugin> {
 }
 
 /// Invalid settings by plugin. The test puts each on line 3.
-const MISTAKES: [(&str, &str); 60] = [
+const MISTAKES: [(&str, &str); 61] = [
     ("raftmq-auth-scram", "users = 1"),
     ("raftmq-auth-scram", "users.ann = 'x'"),
     ("raftmq-auth-scram", "superusers = ['ann']"),
@@ -162,6 +162,7 @@ const MISTAKES: [(&str, &str); 60] = [
     ("rmqtt-message-storage", "storage.ram.cache_max_count = 0"),
     ("rmqtt-message-storage", "message_expiry_interval = '0s'"),
     ("rmqtt-message-storage", "cleanup = 1"),
+    ("rmqtt-p2p-messaging", "mode = 'infix'"),
     ("rmqtt-retainer", "max_payload_size = 'much'"),
     ("rmqtt-retainer", "retained_message_ttl = 'long'"),
     ("rmqtt-retainer", "max_retained_messages = -1"),

@@ -5,7 +5,7 @@ use super::examples::{named, plugins};
 use raftmq_plugin_api::ignored_settings;
 use std::collections::BTreeSet;
 
-const FILES: [(&str, &str); 14] = [
+const FILES: [(&str, &str); 15] = [
     (
         "rmqtt-acl",
         r##"
@@ -225,6 +225,7 @@ circuit_failure_threshold = 3
 circuit_reset_timeout = "1m"
 circuit_half_open_success_threshold = 1"#,
     ),
+    ("rmqtt-p2p-messaging", "mode = 'both'"),
     (
         "rmqtt-retainer",
         r#"

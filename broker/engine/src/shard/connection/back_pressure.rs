@@ -95,20 +95,23 @@ impl Reader<'_> {
         {
             return None;
         }
-        let topic = match self
-            .publishing
-            .undelayed_name(self.publishing.known_name(key, publish)?)
-        {
-            Ok((name, 0)) => self
-                .publishing
-                .policy(key)
-                .rewritten_name(name)
-                .into_owned(),
-            // A delayed message goes into the table and needs no link.
-            _ => return None,
+        let written = self.publishing.known_name(key, publish)?;
+        // A delayed message goes into the table and needs no link.
+        let Ok((name, 0)) = self.publishing.undelayed_name(written) else {
+            return None;
         };
+        let address = self.publishing.p2p_address(name);
+        let name = address.map_or(name, |(_, topic)| topic);
+        let topic = self
+            .publishing
+            .policy(key)
+            .rewritten_name(name)
+            .into_owned();
         topic::validate_name(&topic).ok()?;
-        let route = self.publishing.route(&topic);
+        let route = match address {
+            Some((receiver, _)) => self.publishing.p2p_route(receiver, &topic),
+            None => self.publishing.route(&topic),
+        };
         let reply_to = ReplyTo::Client {
             key,
             qos: publish.qos,

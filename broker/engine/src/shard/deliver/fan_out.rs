@@ -249,7 +249,7 @@ impl Deliverer<'_> {
         }
     }
 
-    /// Delivers a publication to its single target: the chosen member of a share group.
+    /// Delivers a publication to its single target: the chosen member of a share group, or the receiver of a p2p message.
     /// [MQTT-4.8.2-4], [MQTT-4.8.2-5], [MQTT-4.8.2-6]
     pub(in crate::shard) fn deliver_directed(&mut self, publication: &Publication<'_>) {
         let Some(target) = publication.target else {
@@ -263,9 +263,18 @@ impl Deliverer<'_> {
             self.lose(target.client_id, publication);
             return;
         };
-        if !self.hand_on_if_busy(own.key(), publication) {
+        let is_withheld = match target.group {
+            "" => self.is_denied_p2p(own.key(), publication),
+            _ => self.hand_on_if_busy(own.key(), publication),
+        };
+        if !is_withheld {
             self.deliver_local(publication, std::slice::from_ref(&own), None);
         }
+    }
+
+    pub(super) fn is_denied_p2p(&self, key: SessionKey, publication: &Publication<'_>) -> bool {
+        let entry = self.sessions.get(key);
+        entry.is_some_and(|entry| entry.is_denied_p2p(self.extensions, publication))
     }
 
     /// The key of a session of this shard. Creates the session entry if the session exists only in the table.

@@ -20,7 +20,7 @@ use raftmq_mqtt::{
     publication::{Publication, Stored},
     session::{Delivery, DropReason, InflightState, Pumped, Session, Waiting},
 };
-use raftmq_plugin_api::NoticeKind;
+use raftmq_plugin_api::{Extensions, NoticeKind};
 use raftmq_store::queues::{self, Queue, Queues, Record, Stage};
 
 /// The parts of the shard that one connection needs while it reads its queue.
@@ -31,6 +31,7 @@ struct Reading<'s> {
     connection: &'s mut Connection,
     replay: &'s mut Option<Box<Replay>>,
     read_filter: Option<&'s Readable>,
+    extensions: &'s Extensions,
     records: &'s mut RecordBuffer,
     hold: &'s mut OutputHold,
     scratch: &'s mut Scratch,
@@ -108,6 +109,7 @@ impl Deliverer<'_> {
                 session: &mut entry.session,
                 connection,
                 replay: &mut entry.replay,
+                extensions: self.extensions,
                 read_filter: entry.read_filter.as_deref(),
                 records,
                 hold,
@@ -308,8 +310,13 @@ impl Reading<'_> {
     }
 
     fn may_read(&self, waiting: &Waiting) -> bool {
+        let (identity, publication) = (&self.connection.identity, || {
+            waiting.message().publication()
+        });
         self.read_filter
-            .is_none_or(|filter| filter.allows(waiting.message().publication().topic))
+            .is_none_or(|filter| filter.allows(publication().topic))
+            && !(self.extensions.p2p.is_some()
+                && identity.is_denied_p2p(self.extensions, &publication()))
     }
 
     /// A copy of the message that the session can keep. Skips a damaged one.

@@ -25,7 +25,11 @@ impl Deliverer<'_> {
                     .receiver(client_id, target)
                     .and_then(|key| passed_to(key, target.options));
                 if target.options.group.is_empty() {
-                    own.extend(subscriber);
+                    let is_p2p = publication.target.is_some();
+                    own.extend(
+                        subscriber
+                            .filter(|it| !(is_p2p && self.is_denied_p2p(it.key(), &publication))),
+                    );
                     continue;
                 }
                 // The message keeps the name of its group, in case the member leaves.

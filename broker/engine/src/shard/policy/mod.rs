@@ -5,6 +5,7 @@
 //! | `access` | access rules and topic rewriting of the plugins |
 //! | `disk_full` | refusals while the disk is nearly full |
 //! | `login` | the client's login and roles from the table's accounts |
+//! | `p2p` | the messages that address one client |
 //! | `reading` | the topics that a client may receive |
 //! | `retain_limits` | the limits for retained messages |
 //! | `rights` | judges the subscriptions, the will and the messages that a session already has |
@@ -13,6 +14,7 @@
 pub(super) mod access;
 pub(super) mod disk_full;
 pub(super) mod login;
+mod p2p;
 pub(super) mod reading;
 pub(super) mod retain_limits;
 pub(super) mod rights;

@@ -37,6 +37,7 @@ pub(crate) struct Audience {
 }
 
 /// The other shards, and the indexes of the links, that have subscribers.
+#[derive(Default)]
 pub(crate) struct Lanes {
     pub shards: Vec<ShardId>,
     pub links: Vec<usize>,
@@ -119,6 +120,45 @@ impl Lanes {
 }
 
 impl Audience {
+    /// An audience whose later lists are all there, and empty. No cache counts it.
+    pub(super) fn nobody() -> Audience {
+        let charge = Arc::new(Meter::default()).charge(0);
+        let queued = Queued {
+            subscribers: Vec::new(),
+            is_awaited: false,
+            has_queues: false,
+            lanes: Lanes::default(),
+            _charge: charge.another(0),
+        };
+        let everybody = Addressees {
+            all: Vec::new(),
+            _charge: charge.another(0),
+        };
+        Audience {
+            own: Vec::new(),
+            lanes: Lanes::default(),
+            nodes: Vec::new(),
+            has_only_stranded: false,
+            filters: None,
+            queued: Arc::new(queued).into(),
+            everybody: Arc::new(everybody).into(),
+            charge,
+        }
+    }
+
+    /// One share group without a name, which has only this member.
+    pub(super) fn group_of(&self, member: GroupMember) -> Groups {
+        Groups {
+            has_queued: member.is_queued(),
+            all: vec![ShareGroup {
+                members: vec![member],
+                ..ShareGroup::default()
+            }],
+            depend_on_topic: false,
+            _charge: self.charge.another(0),
+        }
+    }
+
     /// Creates the links and the session entries that the subscribers need.
     pub(super) fn new(
         lookup: Lookup<'_>,
@@ -251,7 +291,7 @@ fn has_restricted_roles(table: &Table, subscribers: &[Addressee]) -> bool {
 
 /// Leaves out the persistent sessions that certainly may not read the topic, so that it takes no room in their queues.
 /// A new claim or a change of the plugins or accounts evicts the cached result.
-fn readers(
+pub(super) fn readers(
     engine: &Engine,
     extensions: &Extensions,
     topic: &str,

@@ -18,6 +18,7 @@
 //! | `retain` | stores retained messages in the table |
 //! | `delay` | `$delayed` messages |
 //! | `control` | requests on mosquitto's control topic, which are never routed |
+//! | `p2p` | messages whose topic name addresses one client |
 //! | `forwarded` | messages that other shards, other nodes and the table have routed here |
 
 mod acknowledge;
@@ -26,6 +27,7 @@ mod capture;
 mod control;
 mod delay;
 mod forwarded;
+mod p2p;
 pub(super) mod packet;
 mod packet_id;
 pub(super) mod parked;

@@ -40,6 +40,9 @@ impl Publishing<'_> {
         let Ok((name, delay_seconds)) = self.undelayed_name(written) else {
             return Ok(self.refuse_name(key, publish)?);
         };
+        if let Some(address) = self.p2p_address(name) {
+            return self.p2p_packet(key, publish, address, delay_seconds);
+        }
         let topic = self.policy(key).rewritten_name(name);
         let publish = &Publish {
             topic: &topic,
@@ -136,7 +139,7 @@ impl Publishing<'_> {
         aliases.resolve(alias, publish.topic, maximum).map(Some)
     }
 
-    fn expiry(&self, seconds: Option<u32>) -> Option<Expiry> {
+    pub(super) fn expiry(&self, seconds: Option<u32>) -> Option<Expiry> {
         Some(Expiry {
             seconds: seconds?,
             received_at_ms: self.clock.unix_ms(),

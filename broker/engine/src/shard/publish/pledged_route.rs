@@ -23,6 +23,14 @@ pub(in crate::shard) struct PledgedRoute {
 }
 
 impl PledgedRoute {
+    /// For a message without RETAIN.
+    pub(super) fn unretained(route: Arc<Route>) -> PledgedRoute {
+        PledgedRoute {
+            route: route.into(),
+            pledge: None,
+        }
+    }
+
     pub fn get(&self) -> &Route {
         &self.route.route
     }

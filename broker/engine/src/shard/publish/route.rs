@@ -48,6 +48,21 @@ impl Deref for Route {
 }
 
 impl Route {
+    /// A route that no cache holds: to the only member of a share group without a name, or to nobody.
+    pub(super) fn to_member(topic: &str, member: Option<GroupMember>) -> Route {
+        let audience = Audience::nobody();
+        let groups = member.map(|member| Arc::new(audience.group_of(member)));
+        Route {
+            topic: topic.into(),
+            audience: Arc::new(audience),
+            groups,
+            captors: None,
+            queued: OnceLock::new(),
+            everybody: OnceLock::new(),
+            turn: AtomicUsize::new(0),
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.own.is_empty()
             && self.lanes.shards.is_empty()

@@ -187,6 +187,13 @@ impl Publishing<'_> {
         let Ok((mut publication, _)) = Publication::parse(frame) else {
             return;
         };
+        if let Some((receiver, topic)) = self.p2p_address(publication.topic)
+            && delay_seconds == 0
+        {
+            (publication.topic, publication.retain) = (topic, false);
+            self.deliverer.reporter().notify_publish_of(&publication);
+            return self.publish_p2p(&publication, receiver, ReplyTo::Admin(answer));
+        }
         let limits = self.extensions.retain.as_ref();
         if publication.retain
             && let Err(why) = may_retain(self.engine, limits, &Candidate::from(&publication))

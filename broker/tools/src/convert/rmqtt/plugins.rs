@@ -22,7 +22,7 @@ const ACL: &str = "rmqtt-acl";
 const HTTP_API: &str = "rmqtt-http-api";
 
 /// The plugins whose files work here.
-const COPIED: [&str; 15] = [
+const COPIED: [&str; 16] = [
     ACL,
     HTTP_API,
     "rmqtt-auth-file",
@@ -33,6 +33,7 @@ const COPIED: [&str; 15] = [
     "rmqtt-bridge-ingress-mqtt",
     "rmqtt-flapping-detect",
     "rmqtt-message-storage",
+    "rmqtt-p2p-messaging",
     "rmqtt-retainer",
     "rmqtt-shared-subscription",
     "rmqtt-sys-topic",
