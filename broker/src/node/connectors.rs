@@ -19,6 +19,7 @@ pub(crate) fn targets() -> Vec<Arc<dyn Target>> {
     vec![
         Arc::new(raftmq_connector_postgres::Postgres),
         Arc::new(raftmq_connector_kafka::Kafka),
+        Arc::new(raftmq_connector_nats::Nats),
         Arc::new(raftmq_connector_http::Http),
     ]
 }
