@@ -164,6 +164,15 @@ impl HookServer {
         self.shared.log.lock().expect("no panic").clone()
     }
 
+    /// Like [`HookServer::log`], and forgets the requests.
+    ///
+    /// # Panics
+    /// When the server has panicked.
+    #[must_use]
+    pub fn take_log(&self) -> Vec<HookRequest> {
+        std::mem::take(&mut *self.shared.log.lock().expect("no panic"))
+    }
+
     /// The accepted events, with batches flattened.
     ///
     /// # Panics

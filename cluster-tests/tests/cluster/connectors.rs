@@ -8,6 +8,10 @@ mod kafka;
 mod nats;
 mod postgres;
 mod replication;
+mod runner;
+mod runner_inbound;
+mod runner_memory;
+mod runner_nodes;
 
 use raftmq_cluster_tests::{Cluster, HookServer, NumberedStream, START, eventually};
 use serde_json::Value;
