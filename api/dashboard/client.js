@@ -106,7 +106,8 @@ class ClientPage {
       adminButton(row.connected ? "Disconnect…" : "End session…", end, { class: "danger", "data-action": "kick" }));
     const list = facts(factsOf(row));
     list.classList.add("paired");
-    update(this.state, h("div", {}, missing(unreachable, "The state of this client is unknown."), lossOf(row, this.findings)), h("div", { class: "panel" }, list));
+    const whole = shortened(this.id) === this.id ? null : facts([["Identifier", this.id]]);
+    update(this.state, h("div", {}, missing(unreachable, "The state of this client is unknown."), lossOf(row, this.findings)), h("div", { class: "panel" }, list, whole));
     this.state.removeAttribute("aria-busy");
     this.lists.hidden = false;
     if (!before) this.subscriptions.search({ clientid: this.id });
@@ -162,9 +163,9 @@ class ClientPage {
  */
 function lossOf({ clientid, dropped_recently: lost }, findings) {
   if (!lost) return null;
-  const causes = (findings ?? []).map(({ evidence, fix }) => `Cause: ${causeOf(evidence?.reason)}. ${fix ?? ""} `);
-  return notice("bad", h("strong", {}, `This client lost ${plural(lost, "message")} in the last minutes. `), causes,
-    h("a", { href: `#/events${query({ event: "dropped", clientid })}` }, "Follow its losses"));
+  const causes = (findings ?? []).map(({ evidence, fix }) => h("span", { class: "cause" }, `Cause: ${causeOf(evidence?.reason)}. ${fix ?? ""}`));
+  return notice("bad", h("strong", {}, `This client lost ${plural(lost, "message")} in the last minutes. `),
+    h("a", { href: `#/events${query({ event: "dropped", clientid })}` }, "Follow its losses"), causes);
 }
 
 /**
@@ -175,7 +176,6 @@ function factsOf(row) {
   const will = row.last_will;
   const known = (/** @type {string} */ text) => (row.mqueue_known ? text : unknownAt(row));
   return [
-    shortened(row.clientid) === row.clientid ? null : ["Identifier", row.clientid],
     ["State", stateOf(row)],
     ["Node", String(row.node_id)],
     ["User", userOf(row)],

@@ -74,7 +74,7 @@ function drawChart(chart, live) {
  */
 function lossTile(live, now) {
   const at = lastLossAt(live);
-  const title = h("dt", {}, h("a", { href: LOSSES_PAGE }, now.unwanted ? "Losing messages" : "Messages lost"));
+  const title = h("dt", {}, h("a", { href: LOSSES_PAGE }, "Messages lost"));
   if (at === undefined || now.unwanted) return h("div", { class: now.unwanted ? "losing" : null }, title, h("dd", {}, short(now.dropped), h("small", {}, "/s")));
   return h("div", { class: "lost" }, title, h("dd", {}, span(Date.now() - at), h("small", {}, " ago")));
 }

@@ -85,12 +85,13 @@ export function listed(names) {
 const NAME_MAX = 80;
 
 /**
- * A long name without its middle. The names of a fleet often differ only at their ends.
+ * A name in one line, and without its middle if it is long. The names of a fleet often differ only at their ends.
  * @param {string} name
  */
 export function shortened(name) {
-  const characters = [...name];
-  return characters.length <= NAME_MAX ? name : `${characters.slice(0, NAME_MAX - 24).join("")}…${characters.slice(-16).join("")}`;
+  const line = name.replace(/[\t\n\r]/g, (character) => JSON.stringify(character).slice(1, -1));
+  const characters = [...line];
+  return characters.length <= NAME_MAX ? line : `${characters.slice(0, NAME_MAX - 24).join("")}…${characters.slice(-16).join("")}`;
 }
 
 /** Control characters other than white space, and the invisible ones that reorder or hide text. */

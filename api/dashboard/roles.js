@@ -38,7 +38,7 @@ const COLUMNS = [
 const RULE_COLUMNS = [
   { title: "Effect", kind: "fixed", phone: "side", cell: (rule) => (rule.allow ? badge("ok", "Allow") : badge("bad", "Deny")) },
   { title: "Action", kind: "fixed", phone: "bare", cell: (rule) => ACTIONS.find(([id]) => id === rule.action)?.[1] ?? rule.action },
-  { title: "Topic filter", phone: "lead", cell: (rule) => h("code", {}, named(rule.topic)) },
+  { title: "Topic filter", phone: "lead", isProse: true, cell: (rule) => h("code", {}, named(rule.topic)) },
   { title: "Priority", kind: "number", cell: (rule) => String(rule.priority) },
 ];
 

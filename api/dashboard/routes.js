@@ -116,7 +116,7 @@ function outcomeTable(label, rows, isShared) {
   const columns = [
     { title: "Client", phone: "lead", cell: (row) => clientLink(row.clientid) },
     { title: "Outcome", kind: "fixed", phone: "side", cell: outcome },
-    { title: "Why", isProse: true, cell: (row) => row.why },
+    { title: "Why", phone: "bare", isProse: true, cell: (row) => row.why },
     { title: "Filters", phone: "hidden", cell: (row) => h("code", {}, row.filters.join(", ")) },
     { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
     { title: "QoS", kind: "number", phone: "hidden", only: "wide", cell: (row) => String(row.qos) },

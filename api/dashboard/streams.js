@@ -63,7 +63,7 @@ function openList(view) {
   /** @type {import("./table.js").Column<Stream>[]} */
   const columns = [
     { title: "Stream", phone: "lead", cell: (row) => h("a", { href: `#/streams${query({ name: row.name })}` }, row.name) },
-    { title: "Topics", phone: "hidden", cell: (row) => topicsOf(row, 3) },
+    { title: "Topics", phone: "hidden", only: "wide", cell: (row) => topicsOf(row, 3) },
     { title: "Messages", kind: "number", phone: "side", cell: (row) => count(row.messages) },
     { title: "Size", kind: "fixed", phone: "bare", cell: sizeOf },
     { title: "Age", kind: "fixed", phone: "bare", cell: ageOf },

@@ -11,7 +11,7 @@ import { button, h } from "./dom.js";
  * @property {string} title
  * @property {(row: Row, index: number) => Child} cell
  * @property {"number" | "fixed"} [kind] `number`: to the right. `fixed`: one line. Otherwise text that can be long.
- * @property {boolean} [isProse] Sentences, which are shown in full.
+ * @property {boolean} [isProse] Sentences and rules, which are shown in full.
  * @property {string} [sort] The value of `_sort` that a click on the title asks for.
  * @property {"lead" | "side" | "bare" | "hidden"} [phone] On a phone `lead` and `side` are the first line. `bare` has no title there.
  * @property {"wide" | "widest"} [only] Left out when the window is narrower than that.

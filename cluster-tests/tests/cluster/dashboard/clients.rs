@@ -32,7 +32,7 @@ async fn a_loss_stands_out_on_the_first_page_and_on_the_page_of_its_client() {
             pace.tick().await;
         }
     });
-    page.wait_for_text(".tiles .losing", "Losing messages", START)
+    page.wait_for_text(".tiles .losing", "Messages lost", START)
         .await;
     page.wait_for_text("#pulse .bad", "Losing messages", SOON)
         .await;
