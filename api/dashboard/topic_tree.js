@@ -7,8 +7,8 @@ import { preview } from "./payload.js";
 
 /** The most rows below one branch, and in all. */
 const [CHILDREN_MAX, ROWS_MAX] = [100, 400];
-/** A branch with more children begins closed, unless it is at the top. */
-const OPEN_CHILDREN_MAX = 8;
+/** A branch with more children begins closed, unless it is the only one. */
+const OPEN_CHILDREN_MAX = 12;
 /** Characters of a name in a row. */
 const NAME_MAX = 200;
 const ORDER = new Intl.Collator("en", { numeric: true });
@@ -110,7 +110,7 @@ export class Tree {
     const path = above === null ? name : `${above}/${name}`;
     const { children, topic, topics, rate } = branch;
     const leadsToChosen = this.chosen?.startsWith(`${path}/`);
-    const isOpen = children.size > 0 && (this.toggled.get(path) ?? (above === null || leadsToChosen || children.size <= OPEN_CHILDREN_MAX));
+    const isOpen = children.size > 0 && (this.toggled.get(path) ?? ((above === null && this.root.children.size === 1) || leadsToChosen || children.size <= OPEN_CHILDREN_MAX));
     const shown = name.length > NAME_MAX ? `${name.slice(0, NAME_MAX)}…` : name || "(empty)";
     const twist = children.size ? h("button", { type: "button", class: "twist", "aria-expanded": String(isOpen), "aria-label": `Topics below ${shown}` }) : h("span", { class: "twist" });
     return h("li", { "data-path": path },

@@ -154,7 +154,7 @@ class TopicsPage {
       chosen !== null && button("All topics", () => this.choose(null))));
     this.last.hidden = !topic;
     if (topic) {
-      const state = `${plural(topic.count, "message")} while watching. ${topic.isRetained ? "A message is retained." : "No message is retained."}`;
+      const state = `${topic.count ? `${plural(topic.count, "message")} while watching` : "From before the watch"}. ${topic.isRetained ? "A message is retained." : "No message is retained."}`;
       update(this.facts, about(topic.last), h("p", { class: "caption" }, state));
       this.payload.set(topic.last.octets, topic.last.size);
     }

@@ -26,8 +26,8 @@ readonly scratch
 children=()
 killed=0
 
-# Endpoints that never finish or would disrupt the test. /tail has its own check below; cluster tests cover draining and
-# removing nodes.
+# Endpoints that never finish or would disrupt the test. /tail and /messages have their own checks below; cluster tests
+# cover draining and removing nodes.
 readonly left_out=(
     --exclude-path /api/v1/tail --exclude-operation-id drain_node
     --exclude-operation-id put_cluster_node --exclude-operation-id delete_cluster_node
@@ -158,7 +158,22 @@ tail_tells() {
     kill "$reader"
     grep -qi '^content-type: text/event-stream' "$scratch/tail.headers" || fail '/tail: content type'
     grep '^data: ' "$scratch/tail" | cut -c 7- >"$scratch/tail.json"
-    "$environment/bin/python" "$here/events.py" "$scratch/openapi.json" "$scratch/tail.json"
+    "$environment/bin/python" "$here/events.py" "$scratch/openapi.json" "$scratch/tail.json" /tail connected
+}
+
+# Checks that /messages reports a message of another node with the documented fields.
+messages_tell() {
+    say '/messages'
+    curl -sSN -m 60 -H "Authorization: Bearer $token" \
+        "http://127.0.0.1:$http_port/api/v1/messages?topic=watched" >"$scratch/messages" 2>/dev/null &
+    local reader=$!
+    children+=("$reader")
+    await 'all nodes watched' 30 awk '/^event: listening/ {n++} END {exit n < 3}' "$scratch/messages"
+    publish 2 -V 5 -t watched -m hello -D publish content-type text/plain
+    await 'the message told' 30 grep -q '"payload":"hello"' "$scratch/messages"
+    kill "$reader"
+    grep '^data: ' "$scratch/messages" | cut -c 7- >"$scratch/messages.json"
+    "$environment/bin/python" "$here/events.py" "$scratch/openapi.json" "$scratch/messages.json" /messages message
 }
 
 ask_everything() { # <node> <examples> <phases>
@@ -216,6 +231,7 @@ main() {
     populate
     document_is_valid
     tail_tells
+    messages_tell
     ask_everything 1 "$examples" examples,coverage,fuzzing
     nodes_are_well 1 2 3
     kill_node 3

@@ -9,7 +9,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
@@ -28,12 +27,12 @@ use super::tail::lines::{COMMENT, NodeState, Skipped, line, node_state};
 use super::tail::sources::{self, Heard, Open};
 use super::tail::{event_stream, listener_place};
 use crate::api::{Api, Phase};
-use crate::http::{caller::Caller, code::Code, error::ApiError, parameters::Parameters};
+use crate::http::{code::Code, error::ApiError, parameters::Parameters};
 use crate::node::{MessagesReply, WatchedMessage};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::router::Endpoints;
 
-/// How soon an idle watcher learns that its token is revoked, that its node drains, or that the members have changed.
+/// How soon an idle watcher learns that its node drains, or that the members have changed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 const DETAIL: &str = "This is no subscription: publishers never wait for it, and under load it gets a sample. The \
@@ -100,11 +99,7 @@ struct Ended<'a> {
     message: &'a str,
 }
 
-async fn watch(
-    State(api): State<Api>,
-    Extension(caller): Extension<Caller>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+async fn watch(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
     let filter = filter(&parameters)?;
     let open: Open<MessagesReply> = Arc::new(move |node| {
         let filter = filter.clone();
@@ -114,7 +109,6 @@ async fn watch(
         _place: listener_place(&api)?,
         heartbeat_at: Instant::now() + api.config().tail_heartbeat,
         api,
-        caller,
         open,
         heard: SelectAll::new(),
         nodes: BTreeMap::new(),
@@ -148,7 +142,6 @@ type Events = BoxStream<'static, String>;
 
 struct Watcher {
     api: Api,
-    caller: Caller,
     open: Open<MessagesReply>,
     heard: SelectAll<Abortable<BoxStream<'static, Heard<MessagesReply>>>>,
     /// The nodes in `heard`, by their names.
@@ -161,7 +154,6 @@ struct Watcher {
 impl Watcher {
     /// Fails if the watch must end. Otherwise follows the changes of the members.
     fn check(&mut self) -> Result<(), ApiError> {
-        self.caller.confirm(&self.api)?;
         if self.api.phase() == Phase::Draining {
             let message = "This node is draining. Ask another node.";
             return Err(ApiError::new(Code::Draining, message));

@@ -171,7 +171,8 @@ impl Tap {
 /// The watcher's end. Dropping it ends the watch.
 pub struct Watch {
     shared: Arc<Shared>,
-    taps: Vec<Arc<Tap>>,
+    /// One for each shard.
+    pub(crate) taps: Vec<Arc<Tap>>,
 }
 
 impl Watch {
@@ -185,7 +186,7 @@ impl Watch {
         watch
     }
 
-    fn new(filter: String, shards: usize) -> Watch {
+    pub(crate) fn new(filter: String, shards: usize) -> Watch {
         let shared = Arc::new(Shared {
             filter,
             bytes: AtomicUsize::new(0),

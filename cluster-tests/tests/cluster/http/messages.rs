@@ -70,6 +70,8 @@ async fn messages_of_every_node_are_seen_without_a_subscription() {
     assert_eq!(next(&mut watch, "unreachable").await["node_id"], 3);
     cluster.node_mut(3).start();
     assert_eq!(next(&mut watch, "listening").await["node_id"], 3);
+    cluster.node(1).sigterm();
+    assert_eq!(next(&mut watch, "ended").await["code"], "draining");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -161,6 +163,5 @@ async fn only_a_full_token_watches_and_its_removal_ends_the_watch() {
             .status,
         200
     );
-    assert_eq!(next(&mut watch, "ended").await["code"], "unauthorized");
     assert_eq!(watch.next(SOON).await, None);
 }

@@ -32,11 +32,10 @@ impl Reporter<'_> {
     #[inline]
     fn offer_wanted_publish(&mut self, publication: &Publication<'_>) -> bool {
         let kind = NoticeKind::MessagePublish;
-        if self.reports.taps.is_empty() {
-            self.reports.may_want_publishes = self.wants(kind);
-        } else {
+        if !self.reports.taps.is_empty() {
             offer_to_taps(&mut self.reports.taps, self.clock.unix_ms(), publication);
         }
+        self.reports.may_want_publishes = !self.reports.taps.is_empty() || self.wants(kind);
         self.wants_about(kind, publication.topic)
     }
 }
@@ -47,5 +46,42 @@ fn offer_to_taps(taps: &mut Vec<Arc<Tap>>, at_ms: u64, publication: &Publication
     taps.retain(|tap| !tap.is_closed());
     for tap in taps {
         tap.offer(at_ms, publication);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::{output::Output, sessions::Sessions};
+    use crate::{clock::CoarseClock, events::Watch, ids::ShardId};
+    use raftmq_mqtt::{codec::QoS, publication::Origin};
+    use raftmq_plugin_api::Extensions;
+
+    #[test]
+    fn after_the_last_watch_a_publish_costs_one_comparison_again() {
+        let (mut reports, sessions) = (Reports::new(1, Arc::default()), Sessions::default());
+        let mut output = Output::new(ShardId(0), &[]);
+        let (extensions, clock) = (Extensions::default(), CoarseClock::new());
+        let mut reporter = reports.reporter(&mut output, &sessions, &extensions, &clock);
+        let publication = Publication {
+            topic: "a",
+            payload: b"x",
+            properties: &[],
+            qos: QoS::AtMostOnce,
+            retain: false,
+            expiry: None,
+            origin: Origin::Client,
+            publisher: "c",
+            target: None,
+        };
+        reporter.offer_publish(&publication);
+        assert!(!reporter.reports.may_want_publishes);
+        let watch = Watch::new("#".into(), 1);
+        reporter.add_tap(watch.taps[0].clone());
+        assert!(!reporter.offer_publish(&publication), "no plugin wants it");
+        assert_eq!(watch.take().0.len(), 1);
+        drop(watch);
+        reporter.offer_publish(&publication);
+        assert!(!reporter.reports.may_want_publishes && reporter.reports.taps.is_empty());
     }
 }
