@@ -12,6 +12,7 @@ use raftmq_config::{
     ClientCertificates, Config, ListenerConfig, Loaded, MQTT_LISTENER, Origin, Peer as Member,
     SocketKind,
 };
+use raftmq_connector_rmqtt::RmqttBridges;
 use raftmq_engine::store_config;
 use raftmq_engine::{ClusterPort, upgrade};
 use raftmq_net::listener::{self, Listener};
@@ -30,6 +31,7 @@ pub(super) struct Preparation {
     pub later_listeners: mpsc::Receiver<TcpListener>,
     pub host: Arc<NodeHost>,
     pub plugins: PluginRegistry,
+    pub bridges: RmqttBridges,
     pub listeners: Vec<Arc<Listener>>,
     pub notes: Vec<Note>,
 }
@@ -64,7 +66,7 @@ impl Preparation {
             problems.push(error);
             Vec::new()
         });
-        let (Ok((plugins, mut notes)), Ok(listeners), Ok(cluster_port), true) =
+        let (Ok((plugins, bridges, mut notes)), Ok(listeners), Ok(cluster_port), true) =
             (plugins, listeners, cluster_port, problems.is_empty())
         else {
             return Err(StartError::all(problems));
@@ -80,6 +82,7 @@ impl Preparation {
             later_listeners,
             host,
             plugins,
+            bridges,
             listeners,
             notes,
         })
@@ -100,7 +103,7 @@ fn plugins(
     loaded: &Loaded,
     http: &Arc<HttpControl>,
     host: &Arc<NodeHost>,
-) -> Result<(PluginRegistry, Vec<Note>), StartError> {
+) -> Result<(PluginRegistry, RmqttBridges, Vec<Note>), StartError> {
     let config = &loaded.config;
     let beside = loaded.file.as_deref().and_then(std::path::Path::parent);
     let deployment = Deployment {
@@ -123,13 +126,13 @@ fn plugins(
         anonymous,
         members: members.iter().map(|member| member.to_string()).collect(),
     };
-    let all = super::plugins::all(&setup, http.clone());
+    let (all, bridges) = super::plugins::all(&setup, http.clone());
     let prepared = PluginRegistry::prepare(deployment, all);
     let (plugins, mut notes) =
         prepared.map_err(|problems| StartError::Plugins(problems.join("\n  ")))?;
     let extensions = plugins.extensions().current();
     notes.extend(note_on_anonymous(&extensions, anonymous));
-    Ok((plugins, notes))
+    Ok((plugins, bridges, notes))
 }
 
 /// The listeners that refuse anonymous clients, and rely on plugins to check the others.

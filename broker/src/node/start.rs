@@ -36,6 +36,7 @@ impl Node {
             later_listeners,
             host,
             mut plugins,
+            bridges,
             listeners,
             notes,
         } = Preparation::new(loaded)?;
@@ -75,6 +76,7 @@ impl Node {
         let started = runner.start(config, ports.listen_sockets, ports.quic);
         started.map_err(StartError::Thread)?;
         let (connectors, supervisor) = NodeConnectors::start(&engine);
+        let of_files = bridges.keep(connectors.cluster.clone());
         let http = Http {
             listener: ports.http,
             later: later_listeners,
@@ -96,6 +98,11 @@ impl Node {
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
         servers.push(tokio::spawn(import));
+        servers.push(tokio::spawn(permanent(
+            "the connectors of files",
+            &engine.stopping,
+            of_files,
+        )));
         let members = super::members::ManagedMembers::new(config, &engine);
         servers.extend(members.map(|members| tokio::spawn(members.run())));
         phase.send_replace(Phase::Serving);

@@ -8,6 +8,7 @@ mod kafka;
 mod nats;
 mod postgres;
 mod replication;
+mod rmqtt_files;
 mod runner;
 mod runner_inbound;
 mod runner_memory;

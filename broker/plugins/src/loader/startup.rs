@@ -31,6 +31,13 @@ const WORK_OF_EVERY_NODE: [(&str, &str); 2] = [
     ),
 ];
 
+/// RMQTT's plugins for servers that no connector reaches, each with the server's name.
+const WITHOUT_CONNECTOR: [(&str, &str); 3] = [
+    ("rmqtt-bridge-egress-pulsar", "Pulsar"),
+    ("rmqtt-bridge-ingress-pulsar", "Pulsar"),
+    ("rmqtt-bridge-egress-reductstore", "ReductStore"),
+];
+
 /// The node's plugin configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Deployment {
@@ -110,6 +117,13 @@ impl Deployment {
         let is_unknown = |name: &&String| !plugins.contains(&name.as_str());
         for name in self.startups.iter().filter(is_unknown) {
             let built_in = WORK_OF_EVERY_NODE.iter().find(|(known, _)| known == name);
+            if let Some((_, server)) = WITHOUT_CONNECTOR.iter().find(|(known, _)| known == name) {
+                problems.push(format!(
+                    "plugins.default_startups names {name}, but RaftMQ has no bridge to {server}: remove the name from \
+                     the list. Connectors reach PostgreSQL, Kafka, NATS and HTTP servers"
+                ));
+                continue;
+            }
             match built_in {
                 Some((_, instead)) => notes.push(Note::info(format!(
                     "plugins.default_startups names {name}, whose work every node does: {instead}"

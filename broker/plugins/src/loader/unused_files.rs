@@ -95,8 +95,8 @@ mod tests {
         for name in [
             "rmqtt-acl.toml",
             "rmqtt_acl.toml",
-            "rmqtt-bridge-egress-kafka.toml",
-            "rmqtt-bridge-egress-nats.toml",
+            "rmqtt-bridge-egress-pulsar.toml",
+            "rmqtt-bridge-egress-reductstore.toml",
             "rmqtt-acl.toml.old",
             "raftmq.toml",
         ] {
@@ -110,7 +110,7 @@ mod tests {
         assert!(misnamed.contains("rmqtt_acl.toml: this file"), "{misnamed}");
         assert!(misnamed.ends_with("to rmqtt-acl.toml"), "{misnamed}");
         let unknown = unknown.to_string();
-        let named = ": rmqtt-bridge-egress-kafka.toml, rmqtt-bridge-egress-nats.toml";
+        let named = ": rmqtt-bridge-egress-pulsar.toml, rmqtt-bridge-egress-reductstore.toml";
         assert!(unknown.ends_with(named), "{unknown}");
     }
 }

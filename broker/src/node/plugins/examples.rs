@@ -18,7 +18,7 @@ pub(super) fn plugins() -> Vec<Box<dyn Plugin>> {
         anonymous: AnonymousClients::Allowed,
         members: Vec::new(),
     };
-    all(&setup, control)
+    all(&setup, control).0
 }
 
 fn example(plugin: &dyn Plugin) -> String {
@@ -94,7 +94,7 @@ pub(super) fn named(name: &str) -> Box<dyn Plugin> {
 }
 
 /// Invalid settings by plugin. The test puts each on line 3.
-const MISTAKES: [(&str, &str); 61] = [
+const MISTAKES: [(&str, &str); 65] = [
     ("raftmq-auth-scram", "users = 1"),
     ("raftmq-auth-scram", "users.ann = 'x'"),
     ("raftmq-auth-scram", "superusers = ['ann']"),
@@ -150,6 +150,19 @@ const MISTAKES: [(&str, &str); 61] = [
         "bridges = [{ name = '', server = 'b' }]",
     ),
     ("rmqtt-bridge-ingress-mqtt", "bridge = []"),
+    (
+        "rmqtt-bridge-egress-kafka",
+        "bridges = [{ enable = true, server = 'a' }]",
+    ),
+    ("rmqtt-bridge-ingress-kafka", "bridges.enable = true"),
+    (
+        "rmqtt-bridge-egress-nats",
+        "bridges = [{ enable = true, servers = 'a', auth.pasword = 'b' }]",
+    ),
+    (
+        "rmqtt-bridge-ingress-nats",
+        "bridges = [{ enable = true, servers = 'a', expiry_interval = 'b' }]",
+    ),
     ("rmqtt-cluster-raft", "node = 1"),
     ("rmqtt-counter", "count = 1"),
     ("rmqtt-flapping-detect", "max_count = 0"),

@@ -11,17 +11,20 @@ mod rmqtt_files;
 pub(super) use host::NodeHost;
 pub(super) use http_api::{HttpControl, HttpSettings};
 
+use raftmq_connector_rmqtt::RmqttBridges;
 use raftmq_plugin_api::Plugin;
 use raftmq_plugins::Setup;
 use std::sync::Arc;
 
-/// All plugins of a node. Each connector is a crate of its own, and has a line here.
-pub(super) fn all(setup: &Setup, http: Arc<HttpControl>) -> Vec<Box<dyn Plugin>> {
+/// All plugins of a node, and the task of those that define connectors. Each bridge is a crate of its own.
+pub(super) fn all(setup: &Setup, http: Arc<HttpControl>) -> (Vec<Box<dyn Plugin>>, RmqttBridges) {
     let mut plugins = raftmq_plugins::all(setup);
     plugins.extend(raftmq_connector_mqtt::plugins(
         &setup.host,
         setup.compatibility,
     ));
+    let bridges = RmqttBridges::new(setup.host.clone(), &super::connectors::targets());
+    plugins.extend(bridges.plugins());
     plugins.push(Box::new(http_api::HttpApi(http)));
-    plugins
+    (plugins, bridges)
 }

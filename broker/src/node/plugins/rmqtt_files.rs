@@ -5,7 +5,7 @@ use super::examples::{named, plugins};
 use raftmq_plugin_api::ignored_settings;
 use std::collections::BTreeSet;
 
-const FILES: [(&str, &str); 15] = [
+const FILES: [(&str, &str); 19] = [
     (
         "rmqtt-acl",
         r##"
@@ -157,6 +157,98 @@ local.retain = true
 retain_available = false
 storage_available = false
 expiry_interval = "5m""#,
+    ),
+    (
+        "rmqtt-bridge-egress-kafka",
+        r#"
+task_queue_capacity = 300_000
+task_concurrency_limit = 128
+[[bridges]]
+enable = true
+name = "k"
+servers = "127.0.0.1:1,127.0.0.1:2"
+client_id_prefix = "p"
+concurrent_client_limit = 3
+[bridges.properties]
+"message.timeout.ms" = "5000"
+[[bridges.entries]]
+local.topic_filter = "out/#"
+remote.topic = "to/${local.topic}"
+remote.queue_timeout = "0m"
+remote.partition = 0
+remote.skip_levels = 1
+[[bridges]]
+enable = false
+servers = "nowhere at all""#,
+    ),
+    (
+        "rmqtt-bridge-ingress-kafka",
+        r#"
+[[bridges]]
+enable = true
+name = "k"
+servers = "127.0.0.1:1"
+client_id_prefix = "p"
+expiry_interval = "5m"
+properties = { "enable.auto.commit" = "false", "auto.offset.reset" = "smallest" }
+[[bridges.entries]]
+remote.topic = "in"
+remote.group_id = "g"
+remote.start_partition = -1
+remote.stop_partition = -1
+remote.offset = "Beginning"
+local.qos = 2
+local.topic = "in/${kafka.key}"
+local.retain = false"#,
+    ),
+    (
+        "rmqtt-bridge-egress-nats",
+        r#"
+[[bridges]]
+enable = true
+name = "n"
+servers = "nats://127.0.0.1:1, tls://127.0.0.1:2"
+no_echo = true
+max_reconnects = 5
+ping_interval = "60s"
+connection_timeout = "10s"
+request_timeout = "10s"
+retry_on_initial_connect = true
+ignore_discovered_servers = false
+retain_servers_order = true
+read_buffer_capacity = 65535
+sender_capacity = 256
+tls_required = true
+tls_first = true
+root_certificates = "./ca.pem"
+client_cert = ""
+client_key = ""
+producer_name_prefix = "p"
+auth = { jwt = "j", jwt_seed = "s", username = "u", password = "p", token = "t" }
+[[bridges.entries]]
+local.topic_filter = "out/#"
+remote.topic = "out"
+remote.forward_all_from = true
+remote.forward_all_publish = true
+remote.skip_levels = 1"#,
+    ),
+    (
+        "rmqtt-bridge-ingress-nats",
+        r#"
+[[bridges]]
+enable = true
+name = "n"
+servers = "127.0.0.1:1"
+consumer_name_prefix = "p"
+expiry_interval = "0s"
+auth.nkey = "s"
+[[bridges.entries]]
+remote.topic = "in.>"
+remote.group = "g"
+local.qos = 0
+local.topic = "in/${remote.topic}"
+local.retain = true
+local.allow_empty_forward = false"#,
     ),
     (
         "rmqtt-cluster-raft",

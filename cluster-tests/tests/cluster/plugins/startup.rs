@@ -27,8 +27,8 @@ async fn access_rules_are_in_force_from_the_start_when_their_file_is_there() {
     let files = [
         ("rmqtt-acl", RULES),
         ("rmqtt-web-hook", ""),
-        ("rmqtt-bridge-egress-kafka", "nonsense"),
-        ("rmqtt-bridge-egress-nats", ""),
+        ("rmqtt-bridge-egress-pulsar", "nonsense"),
+        ("rmqtt-bridge-egress-reductstore", ""),
     ];
     let plugged = Plugged::start(1, OF_RMQTT, &files).await;
     let stranger = plugged.cluster.connect(1, "stranger");
@@ -39,7 +39,7 @@ async fn access_rules_are_in_force_from_the_start_when_their_file_is_there() {
     for line in [
         "rmqtt-acl is active because it has settings in",
         "rmqtt-web-hook is inactive, so its file",
-        "no such plugins: rmqtt-bridge-egress-kafka.toml, rmqtt-bridge-egress-nats.toml",
+        "no such plugins: rmqtt-bridge-egress-pulsar.toml, rmqtt-bridge-egress-reductstore.toml",
     ] {
         assert_eq!(log.matches(line).count(), 1, "{line}: {log}");
     }

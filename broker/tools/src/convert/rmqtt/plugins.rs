@@ -22,15 +22,19 @@ const ACL: &str = "rmqtt-acl";
 const HTTP_API: &str = "rmqtt-http-api";
 
 /// The plugins whose files work here.
-const COPIED: [&str; 16] = [
+const COPIED: [&str; 20] = [
     ACL,
     HTTP_API,
     "rmqtt-auth-file",
     "rmqtt-auth-http",
     "rmqtt-auth-jwt",
     "rmqtt-auto-subscription",
+    "rmqtt-bridge-egress-kafka",
     "rmqtt-bridge-egress-mqtt",
+    "rmqtt-bridge-egress-nats",
+    "rmqtt-bridge-ingress-kafka",
     "rmqtt-bridge-ingress-mqtt",
+    "rmqtt-bridge-ingress-nats",
     "rmqtt-flapping-detect",
     "rmqtt-message-storage",
     "rmqtt-p2p-messaging",
@@ -42,9 +46,13 @@ const COPIED: [&str; 16] = [
 ];
 
 /// Settings of plugins that name a file.
-const PATHS: [&str; 5] = [
+const PATHS: [&str; 9] = [
     "public_key",
     "root_cert",
+    "root_certificates",
+    "ssl.ca.location",
+    "ssl.certificate.location",
+    "ssl.key.location",
     "client_cert",
     "client_key",
     "password_file",
