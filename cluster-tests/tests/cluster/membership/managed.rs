@@ -104,7 +104,8 @@ async fn a_cluster_grows_and_shrinks_when_all_files_agree() {
     it.list(&[1, 3, 4, 5], 3);
     it.logged(&[5], "drains itself").await;
     tokio::time::sleep(Duration::from_secs(3)).await;
-    members_become(&it.cluster, &[1], &all).await;
+    let overview = it.cluster.node(1).http().json("/api/v1/cluster").await;
+    assert_eq!(overview["nodes"].as_array().map(Vec::len), Some(5));
     it.cluster.node(4).sigterm();
     it.logged(&[4], "about to remove it").await;
     it.list(&[2], 3);
