@@ -4,7 +4,7 @@
 use crate::tree::{ALL_TABLES, dependencies, manifest, members, report};
 
 /// Packages that a crate must not use, not even through others.
-const KEPT_APART: [(&str, &[&str]); 9] = [
+const KEPT_APART: [(&str, &[&str]); 14] = [
     (
         "broker/plugins",
         &["raftmq-state", "raftmq-engine", "raftmq-api"],
@@ -16,6 +16,23 @@ const KEPT_APART: [(&str, &[&str]); 9] = [
     (
         "broker/engine",
         &["raftmq-api", "raftmq-plugins", "raftmq-connector-mqtt"],
+    ),
+    (
+        "broker/connectors/postgres",
+        &["raftmq-state", "raftmq-api"],
+    ),
+    ("broker/connectors/kafka", &["raftmq-state", "raftmq-api"]),
+    ("broker/connectors/nats", &["raftmq-state", "raftmq-api"]),
+    ("broker/connectors/http", &["raftmq-state", "raftmq-api"]),
+    (
+        "broker/connectors/runner",
+        &[
+            "raftmq-api",
+            "raftmq-connector-postgres",
+            "raftmq-connector-kafka",
+            "raftmq-connector-nats",
+            "raftmq-connector-http",
+        ],
     ),
     ("broker/accounts", &["raftmq-store"]),
     ("api", &["raftmq-engine"]),
