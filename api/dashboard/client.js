@@ -115,7 +115,7 @@ class ClientPage {
     // A queue that only grows or shrinks is not read again, so that its rows stay under the reader's eyes.
     const shape = (/** @type {any} */ one) => `${one?.mqueue_bytes === null} ${one?.mqueue_len > 0}`;
     if (!before || shape(before) !== shape(row)) this.drawQueue(row);
-    if (row.dropped_recently && !this.findings) this.askDoctor();
+    if ((row.dropped_recently || !row.node_answers) && !this.findings) this.askDoctor();
   }
 
   /** @param {any} row */
@@ -127,7 +127,7 @@ class ClientPage {
     if (why === null) this.queue.search({});
   }
 
-  /** Only the doctor knows the reason of a past loss. Without its answer, the page shows the number alone. */
+  /** Only the doctor knows the reason of a past loss, and the losses that other nodes count for a dead one. */
   async askDoctor() {
     this.findings = [];
     const { findings } = await examine().catch(() => ({ findings: [] }));
@@ -161,7 +161,8 @@ class ClientPage {
  * @param {any} row
  * @param {import("./findings.js").Finding[] | null} findings
  */
-function lossOf({ clientid, dropped_recently: lost }, findings) {
+function lossOf({ clientid, dropped_recently: counted, node_answers: isCounted }, findings) {
+  const lost = isCounted ? counted : (findings ?? []).reduce((sum, { evidence }) => sum + evidence?.messages, 0);
   if (!lost) return null;
   const causes = (findings ?? []).map(({ evidence, fix }) => h("span", { class: "cause" }, `Cause: ${causeOf(evidence?.reason)}. ${fix ?? ""}`));
   return notice("bad", h("strong", {}, `This client lost ${plural(lost, "message")} in the last minutes. `),

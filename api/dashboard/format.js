@@ -81,6 +81,9 @@ export function listed(names) {
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
 
+/** @param {number[]} ids */
+export const nodeNames = (ids) => `${ids.length === 1 ? "node" : "nodes"} ${listed(ids)}`;
+
 /** Characters of a name that are shown outside of its own page. */
 const NAME_MAX = 80;
 

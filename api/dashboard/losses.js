@@ -57,7 +57,7 @@ export function lossNotice(nodes) {
   if (!reasons.length) return null;
   const all = reasons.reduce((sum, reason) => sum + total(reason), 0);
   return notice(reasons.some((reason) => GRAVE.includes(reason)) ? "bad" : "warn",
-    h("strong", {}, `Lost since the nodes started: ${plural(all, "message")}`),
+    h("strong", {}, `Lost since the nodes started: ${nodes.some((node) => node.error) ? "at least " : ""}${plural(all, "message")}`),
     reasons.length > 1 ? [". ", reasons.map((reason) => `${count(total(reason))} because ${causeOf(reason)}. `)] : `, because ${causeOf(reasons[0])}. `,
     h("a", { href: LOSSES_PAGE }, "Show the clients"));
 }

@@ -2,7 +2,7 @@
 // The status bar at the top of every view: whether the cluster serves, and the remedy if it does not.
 
 import { badge, h, show } from "./dom.js";
-import { listed } from "./format.js";
+import { nodeNames } from "./format.js";
 import { lastLossAt, LOSSES_PAGE } from "./losses.js";
 import { nodesToStart, pages, silentNodes, stateOf } from "./nodes.js";
 import { span, timeOfDay } from "./time.js";
@@ -21,7 +21,8 @@ export function alarm(live) {
   const { service, nodes } = live;
   const silent = silentNodes(live);
   const stopped = nodesToStart(live);
-  const start = stopped.length ? `Start ${nodeNames(stopped)}: systemctl start raftmq on ${stopped.length === 1 ? "its machine" : "their machines"}.` : "";
+  // The command depends on where the node runs, which the doctor knows.
+  const start = stopped.length ? `Start ${nodeNames(stopped)}.` : "";
   if (service && !service.available) return { kind: "bad", title: service.text, advice: [start, toDoctor()] };
   if (silent.length) {
     const title = `${capital(nodeNames(silent))} ${silent.length === 1 ? "does" : "do"} not answer.${hasSpare(live) ? "" : " The next failure stops the service."}`;
@@ -48,9 +49,6 @@ function lost({ answeredAt }) {
   const advice = others.length ? ["Open the page of another node:", links] : ["Check whether that node runs, and the network to it."];
   return { kind: /** @type {const} */ ("bad"), title: `${location.host} has not answered${since}`, advice };
 }
-
-/** @param {number[]} ids */
-const nodeNames = (ids) => `${ids.length === 1 ? "node" : "nodes"} ${listed(ids)}`;
 
 /** @param {string} text */
 const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);

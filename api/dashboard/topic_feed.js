@@ -3,7 +3,7 @@
 
 import { failure, notice } from "./dom.js";
 import { ask, query } from "./api.js";
-import { count, listed, plural, short } from "./format.js";
+import { count, nodeNames, plural, short } from "./format.js";
 import { live } from "./live.js";
 import { listen } from "./stream.js";
 import { pathOf } from "./stream_forms.js";
@@ -149,7 +149,7 @@ export class Feed {
     if (!heard.length) return this.trouble || this.nodes.size ? "Not live." : "Connecting…";
     const rate = this.rate.perSecond(now);
     const left = this.skipped ? ` ${plural(this.skipped, "message")} left out.` : "";
-    return `Live from ${heard.length === 1 ? "node" : "nodes"} ${listed(heard)}: ${plural(this.topics.all.size, "topic")}, ${short(rate < 0.01 ? 0 : rate)} messages/s.${left}`;
+    return `Live from ${nodeNames(heard)}: ${plural(this.topics.all.size, "topic")}, ${short(rate < 0.01 ? 0 : rate)} messages/s.${left}`;
   }
 
   /**
@@ -157,12 +157,14 @@ export class Feed {
    * @param {number} now
    */
   notices(now) {
-    const silent = [...this.nodes].filter(([id, error]) => error !== null && live.nodes.some((node) => node.id === id));
+    const missing = live.nodes.filter(({ id }) => this.nodes.get(id));
+    const causeOf = (/** @type {import("./live.js").LiveNode} */ node) => (node.error ? "no answer" : this.nodes.get(node.id));
+    const idsOf = (/** @type {unknown} */ cause) => missing.filter((node) => causeOf(node) === cause).map(({ id }) => id);
     return [
       this.trouble && failure(this.trouble),
-      silent.map(([id, error]) => notice("warn", `The messages of node ${id} are missing: ${live.nodes.find((node) => node.id === id)?.error ? "it does not answer" : error}.`)),
-      now - this.skippedAt < SAMPLING_SHOWN_MS && notice("warn", "This is a sample: there are more messages than a page can show. Subscribers still get all. A narrower filter shows more."),
-      this.topics.hasForgotten && notice("idle", "There are more topics than the page keeps. It has forgotten those that were silent for longest."),
+      [...new Set(missing.map(causeOf))].map((cause) => notice("warn", `The messages of ${nodeNames(idsOf(cause))} are missing: ${cause}.`)),
+      now - this.skippedAt < SAMPLING_SHOWN_MS && notice("warn", "This is a sample: there are more messages than a page can show, so topics can be missing and rates too low. Subscribers are not affected. A narrower filter shows more."),
+      this.topics.hasForgotten && notice("idle", "There are more topics than the page keeps. It has forgotten some of the largest branch."),
       this.retainedRemark && notice("idle", this.retainedRemark),
     ];
   }

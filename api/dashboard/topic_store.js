@@ -126,7 +126,24 @@ export class Log {
 /** @param {Topic} topic */
 const bytesOf = ({ last, levels }) => last.bytes + LEVEL_BYTES * levels.length;
 
-/** The topics. At the limit, the one that has been silent for longest is forgotten. */
+/**
+ * The topics of the smallest branch that has more than half of all.
+ * @param {Topic[]} all
+ */
+function crowded(all) {
+  for (let [topics, depth] = [all, 0]; ; depth += 1) {
+    /** @type {Map<string, Topic[]>} */
+    const branches = new Map();
+    for (const topic of topics.filter(({ levels }) => levels.length > depth)) {
+      if (!branches.get(topic.levels[depth])?.push(topic)) branches.set(topic.levels[depth], [topic]);
+    }
+    const largest = [...branches.values()].find((branch) => branch.length > all.length / 2);
+    if (!largest) return topics;
+    topics = largest;
+  }
+}
+
+/** The topics. At the limit, those that have been silent for longest are forgotten. */
 export class Topics {
   constructor() {
     /** @type {Map<string, Topic>} In the order of their last use. */
@@ -183,12 +200,12 @@ export class Topics {
     return topic;
   }
 
-  /** Frees a tenth at once, because finding the first entry of a map is slow after many removals. */
+  /** Frees a tenth at once, first in the branch that has most topics. So a large fleet displaces no other topics. */
   forgetSome() {
     this.hasForgotten = true;
-    for (const topic of this.all.values()) {
+    for (const topic of [...crowded([...this.all.values()]), ...this.all.values()]) {
       if (this.all.size <= TOPICS_MAX * 0.9 && this.bytes <= TOPICS_BYTES_MAX * 0.9) return;
-      this.remove(topic);
+      if (this.all.has(topic.last.topic)) this.remove(topic);
     }
   }
 

@@ -2,7 +2,7 @@
 // Topics as a tree, with the last value, rate and retained state of each.
 
 import { h, update } from "./dom.js";
-import { count, plural, short } from "./format.js";
+import { count, plural } from "./format.js";
 import { preview } from "./payload.js";
 
 /** The most rows below one branch, and in all. */
@@ -11,6 +11,7 @@ const [CHILDREN_MAX, ROWS_MAX] = [100, 400];
 const OPEN_CHILDREN_MAX = 12;
 /** Characters of a name in a row. */
 const NAME_MAX = 200;
+const RATE = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
 const ORDER = new Intl.Collator("en", { numeric: true });
 
 /** @typedef {import("./topic_store.js").Topic} Topic */
@@ -119,7 +120,7 @@ export class Tree {
           h("span", { class: "name", title: shown }, shown),
           h("span", { class: "value" }, topic ? preview(topic.last.octets) : h("span", { class: "muted" }, plural(topics, "topic"))),
           h("span", { class: "kept" }, topic?.isRetained && h("span", { class: "chip" }, "retained")),
-          h("span", { class: "rate" }, rate < 0.01 ? "" : `${short(Number(rate.toPrecision(2)))}/s`))),
+          h("span", { class: "rate" }, rate < 0.01 ? "" : `${RATE.format(rate)}/s`))),
       isOpen && this.list(branch, path));
   }
 }
