@@ -1,7 +1,7 @@
 //! The connector from the broker RaftMQ to an HTTP server.
 //!
-//! Each batch is one POST of JSON, and only one request is under way at a time. So the server gets the messages at least
-//! once and in order.
+//! Each batch is one POST of JSON, and only one request is under way at a time. So the server gets the messages at
+//! least once and in order.
 
 mod answer;
 mod body;

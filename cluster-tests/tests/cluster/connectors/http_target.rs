@@ -124,7 +124,8 @@ async fn a_message_reaches_a_server_with_a_private_authority_and_a_login() {
     assert!(server.log().iter().all(|probe| probe.body.is_empty()));
 
     let properties = json!({"content_type": "application/json", "user_properties": [["a", "1\r\n"], ["a", "2"]]});
-    let message = json!({"topic": "t/1", "payload": "{\n\"v\": 1}", "qos": 1, "clientid": "c", "properties": properties});
+    let message = json!({"topic": "t/1", "payload": "{\n\"v\": 1}", "qos": 1, "clientid": "c",
+        "properties": properties});
     let published = cluster
         .node(1)
         .http()

@@ -1,8 +1,8 @@
 //! Reads a durable consumer in the order of its stream.
 //!
-//! JetStream repeats an unacknowledged message only after `ack_wait`, and delivers newer ones meanwhile. So a source passes
-//! messages on only while it holds all outstanding ones. A new source waits until they are due, and pulls them all.
-//! From then on, the numbers of the deliveries show that it has missed none.
+//! JetStream repeats an unacknowledged message only after `ack_wait`, and delivers newer ones meanwhile. So a source
+//! passes messages on only while it holds all outstanding ones. A new source waits until they are due, and pulls them
+//! all. From then on, the numbers of the deliveries show that it has missed none.
 
 use super::durable::{Consumer, State};
 use super::{READ_BYTES, READ_WAIT, Translation};

@@ -72,7 +72,9 @@ impl Subscription {
         (count > 0).then(|| Incoming {
             id: String::new(),
             topic: String::new(),
-            fault: Some(format!("{count} messages of a plain subscription are lost: they came too fast; use JetStream")),
+            fault: Some(format!(
+                "{count} messages came too fast for a plain subscription, and are lost"
+            )),
             payload: bytes::Bytes::new(),
             qos: QoS::AtMostOnce,
             retain: false,

@@ -101,6 +101,7 @@ impl Reader<'_> {
             return None;
         };
         let address = self.publishing.p2p_address(name);
+        let receiver = address.map(|(receiver, _)| receiver.to_owned());
         let name = address.map_or(name, |(_, topic)| topic);
         let topic = self
             .publishing
@@ -108,8 +109,8 @@ impl Reader<'_> {
             .rewritten_name(name)
             .into_owned();
         topic::validate_name(&topic).ok()?;
-        let route = match address {
-            Some((receiver, _)) => self.publishing.p2p_route(receiver, &topic),
+        let route = match receiver {
+            Some(receiver) => self.publishing.p2p_route(&receiver, &topic),
             None => self.publishing.route(&topic),
         };
         let reply_to = ReplyTo::Client {

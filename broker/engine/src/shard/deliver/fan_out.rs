@@ -249,7 +249,7 @@ impl Deliverer<'_> {
         }
     }
 
-    /// Delivers a publication to its single target: the chosen member of a share group, or the receiver of a p2p message.
+    /// Delivers a publication to its single target: the chosen member of a share group, or a p2p receiver.
     /// [MQTT-4.8.2-4], [MQTT-4.8.2-5], [MQTT-4.8.2-6]
     pub(in crate::shard) fn deliver_directed(&mut self, publication: &Publication<'_>) {
         let Some(target) = publication.target else {

@@ -271,9 +271,7 @@ impl Reading<'_> {
             retain: options.retain,
             subscription_ids: &unpacked(options.packed_ids),
         };
-        let is_sent = self
-            .read_filter
-            .is_none_or(|filter| filter.allows(publication.topic))
+        let is_sent = self.allows(|| publication)
             && (self.session.outbound)
                 .send_borrowed(
                     (delivery.packet_id, delivery.number),
@@ -310,13 +308,16 @@ impl Reading<'_> {
     }
 
     fn may_read(&self, waiting: &Waiting) -> bool {
-        let (identity, publication) = (&self.connection.identity, || {
-            waiting.message().publication()
-        });
+        self.allows(|| waiting.message().publication())
+    }
+
+    /// Parses the message only if a rule needs it.
+    #[inline(always)]
+    fn allows<'p>(&self, publication: impl Fn() -> Publication<'p>) -> bool {
+        let (identity, extensions) = (&self.connection.identity, self.extensions);
         self.read_filter
             .is_none_or(|filter| filter.allows(publication().topic))
-            && !(self.extensions.p2p.is_some()
-                && identity.is_denied_p2p(self.extensions, &publication()))
+            && !(extensions.p2p.is_some() && identity.is_denied_p2p(extensions, &publication()))
     }
 
     /// A copy of the message that the session can keep. Skips a damaged one.

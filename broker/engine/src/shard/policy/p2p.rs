@@ -1,7 +1,7 @@
 //! The rule for the receiver of a message of `rmqtt-p2p-messaging`: it must be allowed to subscribe to the topic.
 //!
-//! A session under review (see `reading`) is judged by that rule anyway. Without it here, a delivery would depend on the
-//! time of the client's last connect. The review also covers the messages that wait for an offline client.
+//! A session under review (see `reading`) is judged by that rule anyway. Without it here, a delivery would depend on
+//! the time of the client's last connect. The review also covers the messages that wait for an offline client.
 
 use super::access::ClientIdentity;
 use crate::shard::sessions::SessionEntry;

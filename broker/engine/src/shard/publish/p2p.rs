@@ -1,8 +1,8 @@
 //! Messages of `rmqtt-p2p-messaging`, whose topic name addresses one client.
 //!
-//! Their route has one share group without a name, and the receiver is its only member. So links, queues and QoS 2 treat
-//! them like any job of a group. The frame keeps its target also in the queues, which tells the receiver's shard to ask
-//! the rules for subscriptions. No stream captures such a message, and it is never retained.
+//! Their route has one share group without a name, and the receiver is its only member. So links, queues and QoS 2
+//! treat them like any job of a group. The frame keeps its target also in the queues, which tells the receiver's shard
+//! to ask the rules for subscriptions. No stream captures such a message, and it is never retained.
 
 use super::{
     Publishing, audience::readers, packet::NotPublished, packet_id::PacketIdUse,
@@ -130,8 +130,9 @@ impl Publishing<'_> {
 
     /// Empty if the client has no session, or certainly may not receive the topic. The client of a bridge gets nothing,
     /// because it would pass any topic on.
-    pub(in crate::shard) fn p2p_route(&self, receiver: &str, topic: &str) -> Arc<Route> {
+    pub(in crate::shard) fn p2p_route(&mut self, receiver: &str, topic: &str) -> Arc<Route> {
         let table = self.engine.store.table().read();
+        self.routes.refresh();
         let session = table.session(receiver).filter(|_| !is_reserved(receiver));
         let member = session.map(|session| GroupMember {
             client_id: session.client_id.clone(),

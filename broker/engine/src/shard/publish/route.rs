@@ -235,6 +235,11 @@ impl Routes {
         self.cache.routed_at()
     }
 
+    /// For a route that bypasses the cache. A link drops a message whose `routed_at` is older than its peer's life.
+    pub fn refresh(&mut self) {
+        self.cache.refresh();
+    }
+
     pub fn forget_all(&mut self) {
         self.cache.forget_all();
     }

@@ -2,7 +2,7 @@
 
 use async_nats::{ConnectOptions, HeaderMap};
 use futures::StreamExt;
-use raftmq_cluster_tests::{Client, Cluster, Nats, NumberedStream, START, within};
+use raftmq_cluster_tests::{Client, Cluster, Nats, NumberedStream, START, eventually, within};
 use serde_json::{Value, json};
 
 use super::{PORT, inbound, outbound, store_numbers, with_stream};
@@ -113,7 +113,7 @@ async fn a_message_is_acknowledged_only_when_the_broker_has_stored_it() {
     assert!(info["ack_floor"]["stream_seq"].as_u64() <= stored, "{info}");
     assert_ne!(info["num_ack_pending"], 0);
     let raised = http
-        .patch("/api/v1/streams/full", &json!({"max_bytes": 64 << 20}))
+        .put_json("/api/v1/streams/full", &json!({"max_bytes": 64 << 20}))
         .await;
     assert_eq!(raised.status, 200, "{raised:?}");
     all_acknowledged(&nats, CONSUMER).await;
@@ -195,4 +195,50 @@ async fn both_directions_work_without_jetstream() {
         [0_u64; 0],
         "the group has one copy of each"
     );
+}
+
+#[tokio::test]
+async fn a_plain_subscription_reports_the_messages_beyond_its_buffer() {
+    let cluster = Cluster::start(1).await;
+    let Some(nats) = Nats::start(cluster.address().port(PORT)).await else {
+        return;
+    };
+    let full =
+        json!({"name": "full", "topics": ["nats/#"], "max_bytes": 65_536, "when_full": "refuse"});
+    add_stream_with(&cluster, full).await;
+    add_connector(
+        &cluster,
+        inbound(&nats.url(), json!({"subject": "a", "jetstream": "false"})),
+    )
+    .await;
+    runner_of(&cluster, 1, "in").await;
+    let (writer, http) = (nats.client().await, cluster.node(1).http());
+    let send = async |count| {
+        for _ in 0..count {
+            writer
+                .publish("a", vec![b'x'; 500_000].into())
+                .await
+                .expect("sent");
+        }
+    };
+    send(3).await;
+    error_with(&cluster, 1, "in", "cannot store").await;
+    send(120).await;
+    eventually("the server has sent all", START, async || {
+        let answer = writer
+            .request("$SYS.REQ.ACCOUNT.PING.CONNZ", "".into())
+            .await;
+        let all: Value = serde_json::from_slice(&answer.expect("an answer").payload).expect("JSON");
+        let mut connections = all["data"]["connections"]
+            .as_array()
+            .expect("a list")
+            .iter();
+        connections
+            .all(|it| it["pending_bytes"] == 0)
+            .then_some(())
+            .ok_or_else(|| all.to_string())
+    })
+    .await;
+    assert_eq!(http.delete("/api/v1/streams/full").await.status, 200);
+    error_with(&cluster, 1, "in", "are lost").await;
 }

@@ -16,7 +16,10 @@ async fn both_directions_work_with_tls_and_the_fewest_permissions() {
     let (address, authority) = (cluster.address().port(PORT), Authority::new("ours"));
     let server = authority.sign("server", "server", &[&address.ip().to_string()], 2);
     let own = authority.sign("client", "client", &[], 3);
-    let user = |name: &str, publish: Value| json!({"user": name, "password": "s3cret@", "permissions": {"publish": publish, "subscribe": "_INBOX.>"}});
+    let user = |name: &str, publish: Value| {
+        let permissions = json!({"publish": publish, "subscribe": "_INBOX.>"});
+        json!({"user": name, "password": "s3cret@", "permissions": permissions})
+    };
     let reading = json!([
         "$JS.API.CONSUMER.INFO.S.*",
         "$JS.API.CONSUMER.DURABLE.CREATE.S.*",
@@ -28,7 +31,8 @@ async fn both_directions_work_with_tls_and_the_fewest_permissions() {
         user("writer", json!("mqtt.t.1")),
         user("reader", reading)
     ]);
-    let tls = json!({"cert_file": server.certificate, "key_file": server.key, "ca_file": authority.ca(), "verify": true});
+    let tls = json!({"cert_file": server.certificate, "key_file": server.key,
+        "ca_file": authority.ca(), "verify": true});
     let options = ConnectOptions::with_user_and_password("test".into(), "s3cret@".into())
         .add_root_certificates(authority.ca())
         .add_client_certificate(own.certificate.clone(), own.key.clone());

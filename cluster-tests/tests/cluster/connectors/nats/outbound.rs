@@ -183,6 +183,13 @@ async fn a_publisher_controls_neither_subject_nor_server() {
         return;
     };
     add_connector(&cluster, outbound(&nats.url(), json!({}))).await;
+    // Only a subscriber of the library gets all values of a header.
+    let watcher = nats.client().await;
+    let mut seen = watcher.subscribe("mqtt.>").await.expect("subscribed");
+    watcher
+        .request("$JS.API.INFO", "".into())
+        .await
+        .expect("a round trip");
     let properties = json!({"content_type": "text/plain", "user_properties": [
         ["unit", "°C"], ["unit", "K"], ["Nats-Msg-Id", "same"], ["Nats-Expected-Stream", "other"],
         ["mqtt-client-id", "admin"], ["a b:ü", "1\r\nNats-Rollup: all"],
@@ -199,7 +206,10 @@ async fn a_publisher_controls_neither_subject_nor_server() {
             200
         );
     }
-    let stored = nats.stored("S", 2).await.remove(0);
+    nats.stored("S", 2).await;
+    let stored = within("a message", START, seen.next())
+        .await
+        .expect("a message");
     assert_eq!(stored.subject.as_str(), "mqtt.t.1%2E5%20V./.%3E");
     let headers = serde_json::to_value(&stored.headers).expect("JSON");
     let expected = json!({
