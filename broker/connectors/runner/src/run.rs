@@ -6,12 +6,18 @@ use crate::{
 };
 use raftmq_connector_api::{Direction, Failure, Setup, Target};
 use raftmq_engine::Engine;
-use raftmq_store::StreamReadError;
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use raftmq_store::{ReadLimits, StreamReadError};
+use std::{convert::Infallible, sync::{Arc, atomic::{AtomicUsize, Ordering::Relaxed}}, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
 /// The default of `batch_messages`. With fewer, the commits of a database take much of its time.
 const DEFAULT_BATCH_MESSAGES: u32 = 10_000;
+/// The most bytes of a batch, as the stream stores them.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The same for one batch of each run of a node together.
+const NODE_BATCH_BYTES_MAX: usize = 16 << 20;
+/// A smaller message counts as this size, because its description in memory does not shrink with it.
+const MESSAGE_BYTES_MIN: usize = 128;
 /// The first pause after a failure. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -65,6 +71,8 @@ pub(crate) struct Run {
     pub target: Arc<dyn Target>,
     pub connector: Connector,
     pub report: Arc<Report>,
+    /// The number of runs on this node.
+    pub neighbours: Arc<AtomicUsize>,
     pub stop: watch::Receiver<bool>,
 }
 
@@ -137,7 +145,11 @@ impl Run {
         })
     }
 
-    pub fn batch_messages(&self) -> usize {
+    pub fn batch_limits(&self) -> ReadLimits {
+        limits_among(self.neighbours.load(Relaxed), self.batch_messages())
+    }
+
+    fn batch_messages(&self) -> usize {
         let wanted = self.connector.definition.batch_messages;
         wanted.unwrap_or(DEFAULT_BATCH_MESSAGES).max(1) as usize
     }
@@ -178,5 +190,22 @@ impl Run {
     async fn grace_has_passed(&self) {
         self.stopped().await;
         sleep(STOP_GRACE).await;
+    }
+}
+
+fn limits_among(runs: usize, batch_messages: usize) -> ReadLimits {
+    let bytes = (NODE_BATCH_BYTES_MAX / runs.max(1)).min(BATCH_BYTES_MAX);
+    ReadLimits { messages: batch_messages.min(bytes / MESSAGE_BYTES_MIN), bytes }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_runs_share_the_memory_for_batches() {
+        let limits = [0, 4, 64].map(|runs| limits_among(runs, 10_000));
+        let expected = [(10_000, 4 << 20), (10_000, 4 << 20), (2_048, 256 << 10)];
+        assert_eq!(limits.map(|it| (it.messages, it.bytes)), expected);
     }
 }

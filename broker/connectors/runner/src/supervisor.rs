@@ -23,7 +23,7 @@ use raftmq_store::table::Table;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::Arc,
+    sync::{Arc, atomic::{AtomicUsize, Ordering::Relaxed}},
     time::Duration,
 };
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::Instant};
@@ -90,6 +90,8 @@ pub struct Supervisor {
     runtime: Box<dyn Fn() -> io::Result<Handle> + Send>,
     statuses: Statuses,
     runs: BTreeMap<u64, Running>,
+    /// The number of this node's connectors, for their runs.
+    run_count: Arc<AtomicUsize>,
     /// Since when each connector has had no owner.
     free_since: BTreeMap<u64, Instant>,
     not_before: BTreeMap<u64, Instant>,
@@ -114,6 +116,7 @@ impl Supervisor {
             runtime: Box::new(runtime),
             statuses: Statuses::default(),
             runs: BTreeMap::new(),
+            run_count: Arc::default(),
             free_since: BTreeMap::new(),
             not_before: BTreeMap::new(),
             proposed: BTreeSet::new(),
@@ -193,6 +196,7 @@ impl Supervisor {
         };
         let leaving = own.split_off(own.len().saturating_sub(surplus));
         self.end_runs(&own, now);
+        self.run_count.store(own.len(), Relaxed);
         self.not_before.retain(|_, at| now < *at);
         if has_lease {
             own.iter().for_each(|connector| self.start(connector, now));
@@ -312,6 +316,7 @@ impl Supervisor {
             target,
             connector,
             report: report.clone(),
+            neighbours: self.run_count.clone(),
             stop: stopped,
         };
         report.started();

@@ -50,7 +50,7 @@ pub(crate) async fn receive(
         .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
         .await??;
     loop {
-        let reading = async { source.read(run.batch_messages()).await };
+        let reading = async { source.read(run.batch_limits().messages).await };
         let reading = guarded(
             setup,
             setup.timeout + READ_WAIT,

@@ -68,6 +68,7 @@ impl Delivery<'_> {
         }
         let run = self.run;
         let files = run.engine.store.queues().streams();
+        lane.window.limits = run.batch_limits();
         let gap = lane.window.fill(files).await?;
         let first = lane.window.next();
         if gap > 0 {

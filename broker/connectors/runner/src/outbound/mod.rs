@@ -77,13 +77,13 @@ impl Outbound {
         };
         let mut messages = Lane {
             kind: LaneKind::Messages,
-            window: Window::new(stream, start.next, run.batch_messages()),
+            window: Window::new(stream, start.next, run.batch_limits()),
             pace: &mut self.messages,
             end: u64::MAX,
         };
         let mut resent = Lane {
             kind: LaneKind::DeadLetters,
-            window: Window::new(letters, start.next_dead_letter, run.batch_messages()),
+            window: Window::new(letters, start.next_dead_letter, run.batch_limits()),
             pace: &mut self.dead_letters,
             end: connector.resend_before,
         };

@@ -4,12 +4,10 @@ use raftmq_store::{
     Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError, streams::StreamId,
 };
 
-/// The most bytes of a batch, as the stream stores them. A larger message is a batch of its own.
-pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
-
 pub(super) struct Window {
     stream: StreamId,
-    batch_messages: usize,
+    /// The size of a full batch. A larger message is a batch of its own.
+    pub limits: ReadLimits,
     /// Consecutive entries. The first `passed` are done.
     entries: Vec<StoredEntry>,
     passed: usize,
@@ -24,10 +22,10 @@ fn bytes_of(entry: &StoredEntry) -> usize {
 }
 
 impl Window {
-    pub fn new(stream: StreamId, next: u64, batch_messages: usize) -> Window {
+    pub fn new(stream: StreamId, next: u64, limits: ReadLimits) -> Window {
         Window {
             stream,
-            batch_messages,
+            limits,
             entries: Vec::new(),
             passed: 0,
             bytes: 0,
@@ -49,7 +47,7 @@ impl Window {
         let mut bytes = 0;
         let fits = |(index, entry): &(usize, &StoredEntry)| {
             bytes += bytes_of(entry);
-            (*index as u64) < length && (*index == 0 || bytes <= BATCH_BYTES_MAX)
+            (*index as u64) < length && (*index == 0 || bytes <= self.limits.bytes)
         };
         let count = self.waiting().iter().enumerate().take_while(fits).count();
         &self.waiting()[..count]
@@ -63,10 +61,9 @@ impl Window {
     ) -> Result<Batch, StreamReadError> {
         let bytes = self.bytes - sending.iter().map(bytes_of).sum::<usize>();
         let limits = ReadLimits {
-            messages: self
-                .batch_messages
+            messages: self.limits.messages
                 .saturating_sub(self.waiting().len() - sending.len()),
-            bytes: BATCH_BYTES_MAX.saturating_sub(bytes),
+            bytes: self.limits.bytes.saturating_sub(bytes),
         };
         if limits.messages == 0 || limits.bytes == 0 {
             return Ok(Batch::default());
