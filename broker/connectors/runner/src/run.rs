@@ -7,7 +7,14 @@ use crate::{
 use raftmq_connector_api::{Direction, Failure, Setup, Target};
 use raftmq_engine::Engine;
 use raftmq_store::{ReadLimits, StreamReadError};
-use std::{convert::Infallible, sync::{Arc, atomic::{AtomicUsize, Ordering::Relaxed}}, time::Duration};
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 use tokio::{sync::watch, time::sleep};
 
 /// The default of `batch_messages`. With fewer, the commits of a database take much of its time.
@@ -195,7 +202,10 @@ impl Run {
 
 fn limits_among(runs: usize, batch_messages: usize) -> ReadLimits {
     let bytes = (NODE_BATCH_BYTES_MAX / runs.max(1)).min(BATCH_BYTES_MAX);
-    ReadLimits { messages: batch_messages.min(bytes / MESSAGE_BYTES_MIN), bytes }
+    ReadLimits {
+        messages: batch_messages.min(bytes / MESSAGE_BYTES_MIN),
+        bytes,
+    }
 }
 
 #[cfg(test)]

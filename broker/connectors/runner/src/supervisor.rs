@@ -23,7 +23,10 @@ use raftmq_store::table::Table;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::{Arc, atomic::{AtomicUsize, Ordering::Relaxed}},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::Instant};

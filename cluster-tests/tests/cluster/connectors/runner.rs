@@ -43,6 +43,12 @@ pub(super) async fn shows(cluster: &Cluster, field: &str, value: Value) -> Value
     connector_when(cluster, 1, "out", &what, |row| row[field] == value).await
 }
 
+/// Waits for the number `last`, and checks that the numbers from 1 came once and in order.
+pub(super) async fn gets_once(server: &HookServer, last: u64) {
+    let taken = numbers_taken(server, last).await;
+    assert_eq!(taken.numbers(), Vec::from_iter(1..=last));
+}
+
 async fn publish_all(publisher: &Client, payloads: impl IntoIterator<Item = String>) {
     let mut waiting = Vec::new();
     for payload in payloads {
@@ -81,9 +87,7 @@ async fn an_outage_of_any_kind_loses_nothing() {
             "{row}"
         );
         server.answer(200);
-        numbers_taken(&server, first + 199)
-            .await
-            .assert_exactly(first + 199);
+        gets_once(&server, first + 199).await;
         shows(&cluster, "lag", json!(0)).await;
     }
     assert!(
@@ -119,10 +123,8 @@ async fn a_target_that_hangs_counts_as_down_and_gets_the_same_batch_again() {
         "{row}"
     );
     server.answer(200);
-    numbers_taken(&server, 100)
-        .await
-        .first_copies()
-        .assert_exactly(100);
+    let taken = numbers_taken(&server, 100).await;
+    assert_eq!(taken.first_copies().numbers(), Vec::from_iter(1..=100));
     let log = server.log();
     assert_eq!(log[1].body, log[2].body);
 }
@@ -175,7 +177,7 @@ async fn a_run_of_bad_messages_from_one_device_does_not_block() {
     server.reject(&["bad-"]);
     publish_all(&publisher, (1..=220).map(|number| format!("bad-{number}"))).await;
     publish_numbers(&publisher, "t/1", 1..=1).await;
-    numbers_taken(&server, 1).await.assert_exactly(1);
+    gets_once(&server, 1).await;
     shows(&cluster, "dead_letters", json!(220)).await;
     assert!(!cluster.node(1).log_text().contains("nearly all"));
 }
@@ -243,7 +245,7 @@ async fn a_pause_stops_at_once_and_a_rewind_repeats_with_the_same_ids() {
     assert_eq!(server.taken().len(), 10);
     assert_eq!(shows(&cluster, "state", json!("paused")).await["lag"], 10);
     order(&cluster, "resume", json!({})).await;
-    numbers_taken(&server, 20).await.assert_exactly(20);
+    gets_once(&server, 20).await;
 
     order(&cluster, "rewind", json!({"to": "16"})).await;
     let taken = server
@@ -267,9 +269,7 @@ async fn a_full_stream_refuses_publishers_until_the_target_is_back() {
     shows(&cluster, "lag", json!(0)).await;
     let publisher = cluster.connect(1, "again").open().await;
     publish_all(&publisher, [format!("{:01000}", acknowledged + 1)]).await;
-    numbers_taken(&server, acknowledged + 1)
-        .await
-        .assert_exactly(acknowledged + 1);
+    gets_once(&server, acknowledged + 1).await;
 }
 
 #[tokio::test]
@@ -311,7 +311,7 @@ async fn a_named_stream_is_filtered_and_an_expired_message_is_sent() {
     publish_numbers(&publisher, "other", 100..=200).await;
     tokio::time::sleep(Duration::from_millis(1_100)).await;
     order(&cluster, "resume", json!({})).await;
-    numbers_taken(&server, 3).await.assert_exactly(3);
+    gets_once(&server, 3).await;
     assert_eq!(server.taken()[0]["properties"], properties);
     assert_eq!(shows(&cluster, "lag", json!(0)).await["sent"], 3);
 }

@@ -95,8 +95,8 @@ async fn a_message_that_comes_back_is_not_sent_again() {
     .await;
     let mut client = cluster.connect(1, "device").open().await;
     client.subscribed("t/back", 1).await;
-    publish_numbers(&client, "t/1", 1..=10).await;
-    NumberedStream::receive(&mut client, 10, START)
+    publish_numbers(&client, "t/1", 0..=9).await;
+    NumberedStream::receive(&mut client, 9, START)
         .await
         .assert_exactly(10);
     // A message of another writer has no id of the connector, and makes one round.

@@ -6,7 +6,8 @@ use raftmq_cluster_tests::{Cluster, HookServer, START, eventually};
 use serde_json::json;
 
 use super::{
-    CONNECTORS, add_connector, connector_when, http_target, numbers_taken, runner::connected,
+    CONNECTORS, add_connector, connector_when, http_target,
+    runner::{connected, gets_once},
     runner_of,
 };
 use crate::streams::publish_numbers;
@@ -35,7 +36,7 @@ async fn with_backlog() -> (Cluster, HookServer, u64) {
 /// The time until another node has sent the backlog.
 async fn takeover(server: &HookServer) -> Duration {
     let began = Instant::now();
-    numbers_taken(server, 200).await.assert_exactly(200);
+    gets_once(server, 200).await;
     began.elapsed()
 }
 
@@ -125,7 +126,7 @@ mod timed {
         assert_ne!(runner_of(&cluster, owner, "out").await, owner);
         let publisher = cluster.connect(owner, "later").open().await;
         publish_numbers(&publisher, "t/1", 201..=300).await;
-        numbers_taken(&server, 300).await.assert_exactly(300);
+        gets_once(&server, 300).await;
         assert!(time < TAKEOVER_MAX, "{time:?}");
     }
 
@@ -163,6 +164,6 @@ mod timed {
             2_001..=2_010,
         )
         .await;
-        numbers_taken(&server, 2_010).await.assert_exactly(2_010);
+        gets_once(&server, 2_010).await;
     }
 }

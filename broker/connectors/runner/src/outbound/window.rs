@@ -61,7 +61,9 @@ impl Window {
     ) -> Result<Batch, StreamReadError> {
         let bytes = self.bytes - sending.iter().map(bytes_of).sum::<usize>();
         let limits = ReadLimits {
-            messages: self.limits.messages
+            messages: self
+                .limits
+                .messages
                 .saturating_sub(self.waiting().len() - sending.len()),
             bytes: self.limits.bytes.saturating_sub(bytes),
         };
