@@ -11,8 +11,12 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
 use crate::START;
+use crate::address::Loopback;
 use crate::prerequisites::needed_program;
 use crate::wait::{eventually, within};
+
+/// The port of the first broker behind the plain proxy.
+const PLAIN_PORT: u16 = 25_100;
 
 /// A process with its output in a file. Killed when dropped.
 struct Logged {
@@ -63,7 +67,10 @@ impl Drop for Logged {
 pub struct MockKafka {
     process: Logged,
     kcat: PathBuf,
-    servers: String,
+    /// The mock's own addresses, for kcat and the proxies.
+    brokers: String,
+    /// A proxy without options, and its address.
+    plain: Option<(KafkaFront, Loopback)>,
 }
 
 /// A record as kcat shows it.
@@ -89,7 +96,7 @@ impl KafkaRecord {
     }
 }
 
-/// A proxy that adds TLS, SASL and refusals to a mock cluster of one broker. `kafka_front.py` has its options.
+/// A proxy that adds TLS, SASL and refusals to a mock cluster. `kafka_front.py` has its options.
 pub struct KafkaFront(Logged);
 
 impl KafkaFront {
@@ -101,7 +108,7 @@ impl KafkaFront {
 }
 
 impl MockKafka {
-    /// Starts the brokers. Returns `None` and skips the test if kcat is not installed.
+    /// Starts the brokers. Returns `None` and skips the test if kcat or Python is not installed.
     ///
     /// # Panics
     /// When they do not start, and as [`leave_out`](crate::leave_out).
@@ -118,18 +125,25 @@ impl MockKafka {
             "-t",
             "host",
         ]));
-        let servers = process.behind("replaced with ").await;
-        Some(Self {
+        let addresses = process.behind("replaced with ").await;
+        let mut kafka = Self {
             process,
             kcat,
-            servers,
-        })
+            brokers: addresses,
+            plain: None,
+        };
+        let address = Loopback::reserve();
+        kafka.plain = Some((kafka.front(address.port(PLAIN_PORT), &[]).await?, address));
+        Some(kafka)
     }
 
-    /// The addresses of the brokers, with commas.
+    /// The address for RaftMQ, whose client library needs a proxy before the mock.
     #[must_use]
-    pub fn servers(&self) -> &str {
-        &self.servers
+    pub fn server(&self) -> String {
+        self.plain
+            .iter()
+            .map(|(_, address)| address.port(PLAIN_PORT).to_string())
+            .collect()
     }
 
     /// Makes the brokers hang, until [`MockKafka::thaw`].
@@ -146,14 +160,14 @@ impl MockKafka {
         kill_process(Pid::from_child(&self.process.child), signal).expect("a signal");
     }
 
-    /// Starts a proxy. Returns `None` and skips the test if Python is not installed.
+    /// Starts a proxy, with a port for each broker. Returns `None` and skips the test if Python is not installed.
     pub async fn front(&self, address: SocketAddr, options: &[&str]) -> Option<KafkaFront> {
         let mut command = Command::new(needed_program("python3")?);
         command.args([
             "-c",
             include_str!("kafka_front.py"),
             "--mock",
-            &self.servers,
+            &self.brokers,
         ]);
         let process = Logged::start(
             command
@@ -171,7 +185,7 @@ impl MockKafka {
     pub async fn kcat(&self, arguments: &[&str], input: &str) -> String {
         let mut command = tokio::process::Command::new(&self.kcat);
         command
-            .args(["-q", "-b", &self.servers])
+            .args(["-q", "-b", &self.brokers])
             .args(arguments)
             .kill_on_drop(true);
         command

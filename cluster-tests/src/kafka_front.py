@@ -1,5 +1,7 @@
-"""A proxy before librdkafka's mock cluster of one broker. It adds the parts of Kafka that the mock lacks.
+"""A proxy before librdkafka's mock cluster, with one port for each broker. It adds the parts of Kafka that the mock lacks.
 
+- The refusal of a newer version of ApiVersions, in the format of version 0. The mock's own has another format.
+- ListOffsets only up to version 3. From version 4 on, the mock's answers have a field of the wrong size.
 - TLS and client certificates, by OpenSSL.
 - SASL PLAIN and SCRAM. kcat logs in, too, which checks this side of the exchange.
 - A record batch above a size, or with the text POISON, is refused as a whole.
@@ -22,8 +24,10 @@ import sys
 import threading
 from collections.abc import Generator
 
-PRODUCE, METADATA, FIND_COORDINATOR, SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 0, 3, 10, 17, 18, 36
-MESSAGE_TOO_LARGE, SASL_AUTHENTICATION_FAILED, INVALID_RECORD = 10, 58, 87
+PRODUCE, LIST_OFFSETS, METADATA, FIND_COORDINATOR = 0, 2, 3, 10
+SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 17, 18, 36
+MESSAGE_TOO_LARGE, UNSUPPORTED_VERSION, SASL_AUTHENTICATION_FAILED, INVALID_RECORD = 10, 35, 58, 87
+API_VERSIONS_MAX = 2
 SCRAM_ITERATIONS = 4096
 
 # Receives the client's messages, yields the server's, and returns the last one, or None for a wrong password.
@@ -90,13 +94,13 @@ def scram(digest: str, user: bytes, password: bytes) -> Login:
     return b"v=" + base64.b64encode(hmac.digest(hmac.digest(salted, b"Server Key", digest), transcript, digest))
 
 
-def address(text: str) -> tuple[str, int]:
+def address(text: str, offset: int = 0) -> tuple[str, int]:
     host, port = text.rsplit(":", 1)
-    return host, int(port)
+    return host, int(port) + offset
 
 
-def advertised(text: str) -> bytes:
-    host, port = address(text)
+def advertised(text: str, offset: int = 0) -> bytes:
+    host, port = address(text, offset)
     return string(host.encode()) + struct.pack(">i", port)
 
 
@@ -115,8 +119,10 @@ class Session:
     def answer(self, request: bytes) -> bytes:
         body = Reader(request)
         key, version, _, _ = body.number(2), body.number(2), body.number(4), body.field(2)
+        if key == API_VERSIONS and version > API_VERSIONS_MAX:
+            return struct.pack(">hi3h", UNSUPPORTED_VERSION, 1, API_VERSIONS, 0, API_VERSIONS_MAX)
         if key == API_VERSIONS:
-            return self.with_sasl(self.forward(request))
+            return self.offered(self.forward(request))
         if key == SASL_HANDSHAKE and self.options.login:
             return self.handshake(body.field(2))
         if key == SASL_AUTHENTICATE:
@@ -127,14 +133,14 @@ class Session:
             return self.produce(request, body)
         answer = self.forward(request)
         if key in (METADATA, FIND_COORDINATOR):
-            answer = answer.replace(advertised(self.options.mock), advertised(self.options.advertise))
+            for index, broker in enumerate(self.options.mock.split(",")):
+                answer = answer.replace(advertised(broker), advertised(self.options.advertise, index))
             answer = re.sub(rb"\0\0(\0.missing)", b"\0\3\\1", answer, flags=re.DOTALL)
         return answer
 
-    def with_sasl(self, versions: bytes) -> bytes:
-        error, count = struct.unpack(">hi", versions[:6])
-        if error:
-            return versions
+    def offered(self, versions: bytes) -> bytes:
+        count = int.from_bytes(versions[2:6], "big")
+        versions = versions.replace(struct.pack(">3h", LIST_OFFSETS, 0, 5), struct.pack(">3h", LIST_OFFSETS, 0, 3))
         return struct.pack(">hi6h", 0, count + 2, SASL_HANDSHAKE, 0, 1, SASL_AUTHENTICATE, 0, 1) + versions[6:]
 
     def handshake(self, mechanism: bytes) -> bytes:
@@ -179,17 +185,22 @@ class Session:
         return answer + bytes(4)
 
 
-def serve(options: argparse.Namespace, tls: ssl.SSLContext | None, client: socket.socket) -> None:
+def serve(options: argparse.Namespace, tls: ssl.SSLContext | None, broker: str, client: socket.socket) -> None:
     try:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         client = tls.wrap_socket(client, server_side=True) if tls else client
-        with socket.create_connection(address(options.mock)) as mock:
+        with socket.create_connection(address(broker)) as mock:
             session = Session(options, mock)
             while True:
                 request = frame(client)
                 client.sendall(sized(request[4:8] + session.answer(request)))
     except OSError:
         client.close()
+
+
+def accept(options: argparse.Namespace, tls: ssl.SSLContext | None, broker: str, server: socket.socket) -> None:
+    while True:
+        threading.Thread(target=serve, args=(options, tls, broker, server.accept()[0]), daemon=True).start()
 
 
 def main() -> None:
@@ -206,10 +217,11 @@ def main() -> None:
         if options.client_ca:
             tls.load_verify_locations(options.client_ca)
             tls.verify_mode = ssl.CERT_REQUIRED
-    server = socket.create_server(address(options.listen))
+    for index, broker in enumerate(options.mock.split(",")):
+        server = socket.create_server(address(options.listen, index))
+        threading.Thread(target=accept, args=(options, tls, broker, server)).start()
     say("listening")
-    while True:
-        threading.Thread(target=serve, args=(options, tls, server.accept()[0]), daemon=True).start()
+    threading.Event().wait()
 
 
 main()

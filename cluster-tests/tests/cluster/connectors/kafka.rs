@@ -103,7 +103,7 @@ async fn each_acknowledged_message_reaches_kafka_in_the_order_of_its_key_through
         &cluster,
         to_kafka(
             "out",
-            &format!("kafka://{}/readings", kafka.servers()),
+            &format!("kafka://{}/readings", kafka.server()),
             json!({}),
         ),
     )
@@ -160,7 +160,7 @@ async fn each_record_is_published_in_the_order_of_its_key_through_kills() {
     };
     let mut cluster = Cluster::start(3).await;
     kafka.produce("orders", &[], "old:before the start\n").await;
-    let url = format!("kafka://{}/orders", kafka.servers());
+    let url = format!("kafka://{}/orders", kafka.server());
     cluster
         .connect(1, "device")
         .persistent()
@@ -265,7 +265,7 @@ async fn a_server_that_hangs_is_reported_and_loses_nothing() {
         return;
     };
     let cluster = Cluster::start(1).await;
-    let url = format!("kafka://{}/t", kafka.servers());
+    let url = format!("kafka://{}/t", kafka.server());
     let mut device = cluster.connect(1, "device").open().await;
     device.subscribed("in/#", 1).await;
     let inbound = from_kafka(
@@ -514,4 +514,36 @@ async fn the_test_of_a_new_connector_names_the_cause() {
         (&json!(3), &json!(0)),
         "{row}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_with_other_members_is_named_as_the_cause() {
+    let Some(kafka) = MockKafka::start(1).await else {
+        return;
+    };
+    let cluster = Cluster::start(1).await;
+    let definition = from_kafka(
+        "in",
+        &format!("kafka://{}/t", kafka.server()),
+        json!({"group": "busy"}),
+    );
+    kafka.produce("t", &[], "first\n").await;
+    let reported = async {
+        add_connector(&cluster, definition).await;
+        // The member may join after the connector's first commit. Each record causes another one.
+        let produce = async {
+            loop {
+                kafka.produce("t", &[], "next\n").await;
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        };
+        tokio::select! {
+            _ = error_with(&cluster, 1, "in", "other consumers are members") => {}
+            () = produce => {}
+        }
+    };
+    tokio::select! {
+        output = kafka.kcat(&["-G", "busy", "t"], "") => panic!("the member has ended: {output}"),
+        () = reported => {}
+    }
 }

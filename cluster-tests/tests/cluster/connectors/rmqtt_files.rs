@@ -129,10 +129,10 @@ async fn the_files_for_kafka_work_once_on_three_nodes_through_reloads_and_restar
     let mut nodes = Nodes::new(3, &[EGRESS, INGRESS]);
     let out =
         "local.topic_filter = 'site/#'\nremote.topic = 'to-${local.topic}'\nremote.skip_levels = 1";
-    let egress = bridge(kafka.servers(), &[out]);
+    let egress = bridge(&kafka.server(), &[out]);
     let back = "remote.topic = 'orders'\nremote.group_id = 'g'\nlocal.topic = 'in/${kafka.key}'";
     nodes.write(&[1, 2, 3], EGRESS, &egress);
-    nodes.write(&[1, 2, 3], INGRESS, &bridge(kafka.servers(), &[back]));
+    nodes.write(&[1, 2, 3], INGRESS, &bridge(&kafka.server(), &[back]));
     kafka.records("orders", &[]).await;
     for round in 1..=2 {
         let names = nodes.start(2).await;
@@ -208,7 +208,7 @@ async fn differing_files_settle_and_a_removed_entry_still_sends_its_backlog() {
     let entry = |filter: &str, topic: &str| {
         format!("local.topic_filter = '{filter}/#'\nremote.topic = '{topic}'")
     };
-    let both = bridge(kafka.servers(), &[&entry("a", "a"), &entry("b", "b")]);
+    let both = bridge(&kafka.server(), &[&entry("a", "a"), &entry("b", "b")]);
     nodes.write(&[1, 2, 3], EGRESS, &both);
     nodes.start(2).await;
     let connectors = nodes.connectors(2).await;
@@ -222,7 +222,7 @@ async fn differing_files_settle_and_a_removed_entry_still_sends_its_backlog() {
     let meter = nodes.cluster.connect(1, "meter").open().await;
 
     // One node changes the second entry, and loses the first.
-    let changed = bridge(kafka.servers(), &[&entry("b", "b2")]);
+    let changed = bridge(&kafka.server(), &[&entry("b", "b2")]);
     nodes.reload(1, EGRESS, &changed).await;
     connector_when(&nodes.cluster, 1, &b, "changed", |row| {
         row["definition"]["settings"]["topic"] == "b2"
