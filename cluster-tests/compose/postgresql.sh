@@ -17,6 +17,8 @@ export COMPOSE_PROJECT_NAME=raftmq-postgresql-$$ RAFTMQ_IMAGE=raftmq:postgresql-
 compose() {
     case "$1" in
         up) "${tool[@]}" up -d --no-build && soon all_are_healthy ;;
+        # The cluster may have lost its leader, and a person would need some seconds for the next command.
+        kill) "${tool[@]}" "$@" && sleep 5 && soon compose exec raftmq2 raftmq health ;;
         exec) "${tool[@]}" exec -T "${@:2}" </dev/null ;;
         *) "${tool[@]}" "$@" ;;
     esac

@@ -36,8 +36,13 @@ impl Address {
             .parse()
             .map_err(|error| format!("the URL: {}", describe(&error)))?;
         if config.get_hosts().is_empty() {
-            for address in config.get_hostaddrs().to_vec() {
-                config.host(address.to_string());
+            let names: Vec<String> = config
+                .get_hostaddrs()
+                .iter()
+                .map(ToString::to_string)
+                .collect();
+            for name in names {
+                config.host(name);
             }
         }
         let hosts = config.get_hosts();

@@ -1,6 +1,7 @@
 //! The connector's row in the table of positions. Its epoch fences earlier runners.
 
 use raftmq_connector_api::{Failure, Position, Setup};
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error, Row};
 
@@ -40,13 +41,13 @@ impl Positions {
         options: &Options,
         rows: Option<&Table>,
     ) -> Result<Self, Failure> {
-        let name = options.position_table.clone().unwrap_or_else(|| TableName {
-            schema: rows
-                .map_or(&options.table, |rows| &rows.name)
-                .schema
-                .clone(),
-            name: DEFAULT_TABLE.into(),
-        });
+        let name = match &options.position_table {
+            Some(name) => name.clone(),
+            None => TableName {
+                schema: schema_of(client, rows.map_or(&options.table, |rows| &rows.name)).await?,
+                name: DEFAULT_TABLE.into(),
+            },
+        };
         Ok(match Table::find(client, &name).await? {
             Some(table) => Self {
                 name: table.name,
@@ -75,7 +76,17 @@ impl Positions {
              ON CONFLICT (id) DO UPDATE SET epoch = $3 WHERE stored.epoch <= $3 \
              RETURNING generation, next, next_dead_letter, reached"
         );
-        let failed = |error: Error| cannot(&format!("write the position to {table}"), &error);
+        let failed = |error: Error| match cannot(&format!("write the position to {table}"), &error)
+        {
+            Failure::Misconfigured(text)
+                if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) =>
+            {
+                Failure::Misconfigured(format!(
+                    "{text}; grant SELECT, INSERT and UPDATE, or set position_table"
+                ))
+            }
+            failure => failure,
+        };
         let name = &setup.definition.name;
         let row = connection
             .client
@@ -156,6 +167,17 @@ pub(crate) async fn check_epoch(
         Ok(Some(_)) => Err(Failure::Fenced),
         Err(error) => Err(cannot(&format!("read the position from {table}"), &error)),
     }
+}
+
+/// The schema in which a table is, or will be created. A search of the whole path could find other positions before
+/// that creation than after it.
+async fn schema_of(client: &Client, table: &TableName) -> Result<Option<String>, Failure> {
+    let sql = "SELECT coalesce($1, current_schema()::text)";
+    let row = client
+        .query_typed_one(sql, &[(&table.schema, Type::TEXT)])
+        .await;
+    row.and_then(|row| row.try_get(0))
+        .map_err(|error| cannot("read the search path", &error))
 }
 
 fn read(row: &Row) -> Result<(Option<Position>, u64), Error> {

@@ -159,7 +159,7 @@ async fn each_acknowledged_message_is_one_row_in_order_through_random_faults() {
     ];
     let count = fault_count();
     for number in 0..count {
-        if number % faults.len() == 0 {
+        if number.is_multiple_of(faults.len()) {
             seed.shuffle(&mut faults);
         }
         let fault = faults[number % faults.len()];
@@ -186,7 +186,7 @@ async fn each_acknowledged_message_is_one_row_in_order_through_random_faults() {
 fn fault_count() -> usize {
     match std::env::var("RAFTMQ_KILLS") {
         Ok(count) => count.parse().expect("RAFTMQ_KILLS is a number"),
-        Err(_) => 8,
+        Err(_) => 12,
     }
 }
 

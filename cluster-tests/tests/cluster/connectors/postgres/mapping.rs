@@ -24,7 +24,9 @@ async fn a_mapping_fills_columns_of_many_types_with_a_row_for_each_element() {
                 tags text[], raw jsonb, ok boolean, place smallint);
             CREATE TABLE guarded (LIKE open INCLUDING ALL);
             ALTER TABLE guarded ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
-            CREATE POLICY everything ON guarded USING (true)"#,
+            CREATE POLICY few ON guarded USING (device < 8);
+            CREATE FUNCTION few() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'few'; END$$;
+            CREATE TRIGGER few BEFORE INSERT ON open FOR EACH ROW WHEN (new.device = 8) EXECUTE FUNCTION few()"#,
         )
         .await;
     let mapping = json!({
@@ -47,7 +49,7 @@ async fn a_mapping_fills_columns_of_many_types_with_a_row_for_each_element() {
         {"v": -1},
         {"v": "2", "t": 1798135201500, "ok": 0},
         {"v": 3e2, "t": "2026-12-24T19:00:02+01:00", "note": {"a": 1}}]}"#;
-    for table in ["open", "guarded"] {
+    for (table, refusal) in [("open", "P0001"), ("guarded", "row-level security")] {
         add_connector(&cluster, mapped(table, &server.url(), &mapping)).await;
         publish(&cluster, &format!("{table}/7/status"), &["no JSON"]).await;
         let too_long = r#"{"readings": [{"v": 1}, {"v": 1, "note": "twenty-one characters"}]}"#;
@@ -62,7 +64,12 @@ async fn a_mapping_fills_columns_of_many_types_with_a_row_for_each_element() {
             r#"7|north|2026-12-24 18:00:02|300|{"a": 1}|{"a,b","\"",NULL}|{"a": 1}|NULL|3"#,
         ];
         server.shows(&sql, &rows).await;
-        let letters = dead_letters(&cluster, 1, table, 1).await;
+        publish(&cluster, &format!("{table}/8/data"), &[payload]).await;
+        let letters = dead_letters(&cluster, 1, table, 2).await;
+        assert!(
+            letters[1]["reason"].to_string().contains(refusal),
+            "{letters:?}"
+        );
         assert!(
             letters[0]["reason"].to_string().contains("too long"),
             "{letters:?}"

@@ -161,4 +161,11 @@ async fn a_rewind_restores_deleted_rows_and_keeps_the_others() {
     server.execute("DROP TABLE t").await;
     publish(&cluster, "t/1", &["5"]).await;
     server.shows(sql, &["5|t/1"]).await;
+
+    // The position is beside its table from the start, although the search path leads to other positions.
+    server.execute("CREATE SCHEMA raftmq").await;
+    add_connector(&cluster, definition("u", &server.url())).await;
+    server
+        .shows("SELECT name FROM raftmq.raftmq_positions", &["u"])
+        .await;
 }
