@@ -117,7 +117,7 @@ const COLUMNS = [
   { title: "Refused", kind: "fixed", phone: "bare", cell: (row) => time(row.failed_at) },
   { title: "Topic", phone: "lead", cell: (row) => button(row.topic || "(no topic)", () => showPayload(row.topic, octetsOf(row)), { class: "link" }) },
   { title: "Payload", phone: "bare", cell: (row) => preview(octetsOf(row)) },
-  { title: "Reason", phone: "bare", prose: true, cell: (row) => row.reason },
+  { title: "Reason", phone: "bare", isProse: true, cell: (row) => row.reason },
 ];
 
 /**

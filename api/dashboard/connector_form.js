@@ -18,7 +18,7 @@ const MIB = 2 ** 20;
 /** The API's word for a stored secret. It keeps that secret. */
 const HIDDEN = "(hidden)";
 /** Further settings are folded, unless they have a value. */
-const SHOWN_SETTINGS = 2;
+const SHOWN_SETTINGS = 1;
 /** @type {Definition} */
 const BLANK = {
   direction: "out", url: "", topics: [], stream: null, max_bytes: null, when_full: "refuse", batch_messages: null, timeout_seconds: null, settings: {}, secrets: {}, mapping: null,
@@ -41,7 +41,7 @@ const explained = (control, help) => h("div", {}, control, h("p", { class: "capt
 function secretFields({ name, help }, source) {
   const isStored = source?.value === HIDDEN;
   /** @type {[string, string][]} */
-  const places = [["value", "Stored in the cluster"], ["file", "A file on each node"], ["variable", "A variable of each node"], ["", "None"]];
+  const places = [["value", "The cluster"], ["file", "A file"], ["variable", "A variable"], ["", "Nowhere"]];
   const place = select(`place_${name}`, Object.keys(source ?? { value: "" })[0], places);
   const value = text(`secret_${name}`, source?.file ?? source?.variable ?? "", { autocomplete: "new-password" });
   const adapt = () => {
@@ -55,7 +55,7 @@ function secretFields({ name, help }, source) {
     if (place.value && value.value) return { [place.value]: place.value === "value" ? value.value : value.value.trim() };
     return place.value === "value" && isStored ? source : null;
   };
-  return { element: explained(h("div", { class: "columns pairs" }, field(name, value), field("Place", place)), help), read };
+  return { element: explained(h("div", { class: "columns pairs" }, field(name, value), field("Kept in", place)), help), read };
 }
 
 /**
@@ -129,7 +129,7 @@ function edits(before, after) {
 const outboundFields = (before) => ({
   source: h("fieldset", { class: "stack" },
     field("Topic filters, one on each line", area("topics", before.topics.join("\n"), { placeholder: "sensors/#" }))),
-  mapping: h("fieldset", {}, field("Mapping, as JSON. Without it, each message is one row", area("mapping", before.mapping ? JSON.stringify(before.mapping, null, 2) : "", { rows: before.mapping ? 8 : 2 }))),
+  mapping: h("fieldset", {}, field("Mapping, as JSON. Without it, each message is one row", area("mapping", before.mapping ? JSON.stringify(before.mapping, null, 2) : "", { rows: before.mapping ? 8 : 4 }))),
   stream: h("fieldset", { class: "stack" },
     field("An existing stream to read, instead of its own", text("stream", before.stream, { readonly: before !== BLANK })),
     h("div", { class: "columns pairs" },

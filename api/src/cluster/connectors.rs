@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::evidence::{self, NodeEvidence};
 use crate::api::{Api, Member};
 use crate::connectors::KnownConnector;
+use crate::http::access::without_url_paths;
 use crate::node::ConnectorRun;
 use crate::time;
 
@@ -99,6 +100,26 @@ impl Report {
     /// The part of the stream's size limit that unsent messages use.
     pub(crate) fn fill(&self) -> f64 {
         self.known.lag_bytes as f64 / self.known.stream_max_bytes.max(1) as f64
+    }
+
+    /// An error as the read-only token may see it. The path of a web hook can be a secret, and servers quote it.
+    pub(crate) fn public(&self, error: &str) -> String {
+        let mut text = without_url_paths(error);
+        let web = self
+            .known
+            .definition
+            .url
+            .strip_prefix("http")
+            .unwrap_or_default();
+        let tail = web.splitn(4, '/').nth(3).unwrap_or_default();
+        let (path, query) = tail.split_once('?').unwrap_or((tail, ""));
+        if !path.is_empty() {
+            text = text.replace(&format!("/{path}"), "/(hidden)");
+        }
+        for pair in query.split('&').filter(|pair| pair.contains('=')) {
+            text = text.replace(pair, "(hidden)");
+        }
+        text
     }
 
     /// The latest error on any node, with its time.

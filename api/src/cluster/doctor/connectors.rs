@@ -2,7 +2,6 @@
 
 use super::{Evidence, Finding, Severity};
 use crate::cluster::connectors::{Report, State};
-use crate::http::access::without_url_paths;
 
 /// A target that is down for less than this is not a fault yet: a database restarts in this time.
 const OUTAGE_MS: u64 = 10_000;
@@ -43,8 +42,7 @@ fn of_state(report: &Report) -> Option<Finding> {
         report.lag_seconds,
     );
     let waiting = format!("Waiting messages: {lag}, the oldest for {age} s.");
-    // The read-only token sees the findings.
-    let error = without_url_paths(
+    let error = report.public(
         report
             .last_error()
             .map_or("", |(text, _)| text.trim_end_matches('.')),
@@ -151,7 +149,7 @@ mod tests {
     fn found(state: &str, change: impl FnOnce(&mut Report)) -> Vec<Finding> {
         let run = ConnectorRun {
             state: state.into(),
-            last_error: "https://hooks.example/s3cret answers 401".into(),
+            last_error: "https://hooks.example/s3cret answers 401: no POST /s3cret?k=s3cret".into(),
             ..ConnectorRun::default()
         };
         let known = KnownConnector {
@@ -219,7 +217,11 @@ mod tests {
 
     #[test]
     fn the_error_is_quoted_without_the_path_of_its_url() {
-        let text = format!("{:?}", found("misconfigured", |_| ()));
+        let url = "https://hooks.example/s3cret?k=s3cret";
+        let text = format!(
+            "{:?}",
+            found("misconfigured", |it| it.known.definition.url = url.into())
+        );
         assert!(
             text.contains("hooks.example/(hidden) answers 401") && !text.contains("s3cret"),
             "{text}"

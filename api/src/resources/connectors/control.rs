@@ -48,7 +48,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "ConnectorRewind")]
 struct Rewind {
-    /// The next message to send: `earliest`, `latest`, a sequence number, an RFC 3339 time, or a time ago such as `-2h`.
+    /// The next message to send: `earliest`, `latest`, a sequence number, an RFC 3339 time, or a time ago (`-2h`).
     to: String,
 }
 

@@ -1,7 +1,6 @@
 //! `/connectors/{name}/dead-letters`: the messages that their destination has refused.
 
 use axum::response::Response;
-use raftmq_mqtt::publication::Publication;
 use raftmq_store::ReadLimits;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -134,18 +133,12 @@ async fn read(
         message,
     } in &read.letters
     {
-        let (publication, _) =
-            Publication::parse(&message.frame).map_err(|why| unreadable(why.to_string()))?;
-        let properties = api
-            .replicated()
-            .streams()
-            .properties(publication.properties);
         items.push(Letter {
             number: *number,
             failed_at: precise_time(*failed_at_ms),
             reason,
             source_id: Some(source_id.as_str()).filter(|id| !id.is_empty()),
-            message: Message::new(message, publication, properties),
+            message: Message::read(message, api.replicated().streams()).map_err(unreadable)?,
         });
     }
     Ok(reply::json(&Page {

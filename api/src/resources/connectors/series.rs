@@ -4,7 +4,6 @@
 
 use crate::api::{Api, Member};
 use crate::cluster::connectors::{Report, State, gather};
-use crate::http::access::without_url_paths;
 use crate::node::ConnectorRun;
 use crate::resources::exposition::{Exposition, Labels};
 
@@ -31,7 +30,7 @@ pub(in crate::resources) async fn tell_connectors(
         for (node, run) in &report.runs {
             tell_counts(exposition, &labels(*node), run);
             if let Some(state) = State::of(run) {
-                tell_state(exposition, &labels(*node), state, run);
+                tell_state(exposition, &labels(*node), state, run, report);
             }
         }
     }
@@ -161,7 +160,13 @@ fn tell_counts(exposition: &mut Exposition, labels: &Labels, run: &ConnectorRun)
     );
 }
 
-fn tell_state(exposition: &mut Exposition, labels: &Labels, state: State, run: &ConnectorRun) {
+fn tell_state(
+    exposition: &mut Exposition,
+    labels: &Labels,
+    state: State,
+    run: &ConnectorRun,
+    report: &Report,
+) {
     let with = |name, value: String| labels.iter().cloned().chain([(name, value)]).collect();
     for (each, name) in State::OF_RUNS {
         let help = "1 for the state of the connector. Only the node that runs it has the series.";
@@ -173,7 +178,8 @@ fn tell_state(exposition: &mut Exposition, labels: &Labels, state: State, run: &
         );
     }
     if state.is_failing() {
-        let error = without_url_paths(&run.last_error)
+        let error = report
+            .public(&run.last_error)
             .chars()
             .take(ERROR_CHARS_MAX)
             .collect();

@@ -6,8 +6,6 @@ use axum::extract::State;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_connector_api::{Definition, Direction, Message, Setting};
-use raftmq_mqtt::codec::QoS;
-use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_mqtt::topic;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -166,7 +164,7 @@ pub(super) async fn probe(api: &Api, definition: &Definition) -> Result<Vec<Stri
     let why = match tokio::time::timeout(limit, api.replicated().connectors().probe(definition))
         .await
     {
-        Ok(Ok(remarks)) => return Ok(remarks),
+        Ok(Ok(remarks)) => return Ok(remarks.iter().map(|remark| sentence(remark)).collect()),
         Ok(Err(failure)) => failure.to_string(),
         Err(_) => format!(
             "no answer in {limit:?}. Check host and port, and whether a firewall drops the packets"
@@ -178,6 +176,15 @@ pub(super) async fn probe(api: &Api, definition: &Definition) -> Result<Vec<Stri
         why.trim_end_matches('.')
     );
     Err(ApiError::new(Code::TargetFailed, message))
+}
+
+fn sentence(remark: &str) -> String {
+    let (first, rest) = remark.split_at_checked(1).unwrap_or(("", remark));
+    format!(
+        "{}{}.",
+        first.to_ascii_uppercase(),
+        rest.trim_end_matches('.')
+    )
 }
 
 async fn test(
@@ -201,6 +208,11 @@ async fn try_out(
         Some(name) => edit.amend(&api, &current(&api, name).await?)?,
         None => edit.create(&api)?,
     };
+    if let Some(stream) = &definition.stream
+        && api.replicated().streams().named(stream).is_none()
+    {
+        return Err(invalid(format!("there is no stream {stream:?}")));
+    }
     let mut outcome = match &trial.message {
         Some(sample) => dry_run(&api, &definition, sample)?,
         None => Outcome::default(),
@@ -208,6 +220,15 @@ async fn try_out(
     if trial.connect != Some(false) {
         outcome.remarks.extend(probe(&api, &definition).await?);
         outcome.connected = true;
+    }
+    if outcome
+        .output
+        .as_ref()
+        .is_some_and(|output| !output.is_empty())
+    {
+        outcome
+            .remarks
+            .push("The sample was not sent, so the target has not checked its values.".to_owned());
     }
     Ok(reply::json(&outcome))
 }
@@ -235,25 +256,14 @@ fn dry_run(api: &Api, definition: &Definition, sample: &Sample) -> Result<Outcom
             format!("The payload is not base64: {why}"),
         )
     })?;
-    let publication = Publication {
-        topic: &sample.topic,
-        payload: &payload,
-        properties: &[],
-        qos: QoS::AtLeastOnce,
-        retain: false,
-        expiry: None,
-        origin: Origin::Client,
-        publisher: sample.clientid.as_deref().unwrap_or("sample"),
-        target: None,
-    };
-    let user = sample.username.as_deref().unwrap_or_default();
-    let message = Message {
-        origin: "sample",
-        sequence: 1,
-        at_ms: time::now_ms(),
-        user,
-        publication,
-    };
+    let mut message = Message::sample(&sample.topic, &payload);
+    (message.at_ms, message.user) = (
+        time::now_ms(),
+        sample.username.as_deref().unwrap_or_default(),
+    );
+    if let Some(client_id) = &sample.clientid {
+        message.publication.publisher = client_id;
+    }
     let mut outcome = Outcome::default();
     let stream = definition
         .stream

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use crate::node::PublishProperties;
 use crate::resources::retains::Properties;
+use crate::streams::StreamsView;
 
 /// Its fields are named as in the body of `POST /mqtt/publish`.
 #[derive(Serialize, JsonSchema)]
@@ -37,7 +38,20 @@ pub(in crate::resources) struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    pub(in crate::resources) fn new(
+    /// Decodes a stored message.
+    pub(in crate::resources) fn read(
+        entry: &'a StoredEntry,
+        streams: &dyn StreamsView,
+    ) -> Result<Self, String> {
+        let (publication, _) = Publication::parse(&entry.frame).map_err(|why| why.to_string())?;
+        Ok(Message::new(
+            entry,
+            publication,
+            streams.properties(publication.properties),
+        ))
+    }
+
+    pub(super) fn new(
         entry: &'a StoredEntry,
         publication: Publication<'a>,
         decoded: PublishProperties,

@@ -34,7 +34,7 @@ fn line(setting: &Setting) -> String {
         }
     );
     format!(
-        "\n  {name:22} {}{}",
+        "\n  {name}\n          {}{}",
         if setting.is_secret { "Secret. " } else { "" },
         setting.help
     )

@@ -114,7 +114,9 @@ async fn secrets_reach_only_their_server_and_changes_are_audited() {
     std::fs::write(&file, "\u{feff}s3cret-file\r\n").expect("a file");
     let mut definition = hook(&format!("{url}/private-path"));
     definition["secrets"] = json!({
-        "token": {"value": "s3cret-value"}, "header.X-File": {"file": file}, "header.X-Variable": {"variable": "HOOK_KEY"},
+        "token": {"value": "s3cret-value"},
+        "header.X-File": {"file": file},
+        "header.X-Variable": {"variable": "HOOK_KEY"},
     });
     let mut answers = vec![add_connector(&cluster, definition).await.to_string()];
     let changed = http
@@ -300,7 +302,8 @@ async fn without_a_token_only_programs_of_this_machine_reach_connectors() {
     node.start_with(&arguments.split(' ').chain([&*data_dir]).collect::<Vec<_>>());
     let http = Http::new(SocketAddr::from(([127, 0, 0, 1], free.port())));
     eventually("the node serves", START, async || {
-        http.try_json("/ready").await
+        let answer = http.try_get("/ready").await?;
+        (answer.status == 200).then_some(()).ok_or(answer.body)
     })
     .await;
     for refused in [

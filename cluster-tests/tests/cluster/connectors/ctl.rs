@@ -1,6 +1,6 @@
 //! `raftmq ctl connector`: each command against a cluster.
 
-use raftmq_cluster_tests::{Cluster, Ran, START, eventually, run_program};
+use raftmq_cluster_tests::{Cluster, Postgres, Ran, START, eventually, run_program};
 use serde_json::{Value, json};
 
 use super::{connector_when, dead_letters, http_target, numbers_taken};
@@ -203,6 +203,11 @@ async fn a_mistake_is_named_and_adds_nothing() {
         ),
         (format!("--to {url} --stream none"), 1, "none"),
         (
+            format!("--to {url} --stream none --dry-run"),
+            1,
+            "no stream",
+        ),
+        (
             format!("--to {url} --dry-run a/x"),
             1,
             "a topic and a payload",
@@ -234,4 +239,65 @@ async fn a_mistake_is_named_and_adds_nothing() {
         &["--to http://, https://", "header.NAME Secret."],
     )
     .await;
+}
+
+/// The example of docs/connectors.md, with its mapping as an editor on Windows saves it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_shows_the_rows_that_the_connector_then_writes() {
+    let cluster = Cluster::start(1).await;
+    let Some(server) = Postgres::start(cluster.address().port(25_432)).await else {
+        return;
+    };
+    server
+        .execute("CREATE TABLE air (device text, celsius float8)")
+        .await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("air.json");
+    let save = |column: &str| {
+        let mapping = json!({"columns": {"device": {"level": 2}, column: {"field": "/celsius"}}});
+        std::fs::write(
+            &file,
+            format!("\u{feff}{mapping:#}\n").replace('\n', "\r\n"),
+        )
+        .expect("a file");
+    };
+    let (url, sample) = (server.url(), r#"{"celsius":21.5}"#);
+    let add = format!(
+        "add air --topic sensors/+/air --to {url} --table air --mapping {}",
+        file.display()
+    );
+    save("celcius");
+    assert_refused(&cluster, &add, 1, "celcius").await;
+    save("celsius");
+    assert_refused(
+        &cluster,
+        &add.replace(Postgres::PASSWORD, "s3cret"),
+        1,
+        "password",
+    )
+    .await;
+    let rows = [r#"would get: {"celsius":21.5,"device":"7"}"#];
+    assert_shows(
+        &cluster,
+        &format!("{add} --dry-run sensors/7/air {sample}"),
+        &rows,
+    )
+    .await;
+    shown(&cluster, &add).await;
+    assert_shows(&cluster, &format!("test air sensors/7/air {sample}"), &rows).await;
+    assert_refused(
+        &cluster,
+        "test air sensors/7/air warm",
+        1,
+        "would become a dead letter",
+    )
+    .await;
+    let publisher = cluster.connect(1, "writer").open().await;
+    publisher
+        .publish("sensors/7/air", 1, sample)
+        .await
+        .expect("a PUBACK");
+    server
+        .shows("SELECT device || ' ' || celsius FROM air", &["7 21.5"])
+        .await;
 }

@@ -18,6 +18,7 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
     let cluster = Cluster::start(1).await;
     let (server, url) = http_target(&cluster).await;
     let page = dashboard(&browser, &cluster, 1).await;
+    page.wait_for_text("nav", "Connectors", START).await;
     view(&page, "connectors").await;
     page.click("[data-action=add]", SOON).await;
     page.fill("dialog [name=url]", &url, SOON).await;
@@ -32,7 +33,7 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
         page.fill(&format!("dialog [name={name}]"), text, SOON)
             .await;
     }
-    page.click("dialog .folded:last-of-type summary", SOON)
+    page.click("form > .folded:last-of-type summary", SOON)
         .await;
     server.answer(401);
     page.click("[data-action=connect]", SOON).await;

@@ -40,7 +40,7 @@ pub struct Add {
     /// Read this stream instead of a stream of the connector's own
     #[arg(long, value_name = "STREAM")]
     stream: Option<String>,
-    /// The first message of that stream: earliest, a sequence number, a time, or a time ago such as -2h [default: latest]
+    /// The first message of that stream: earliest, a sequence number, a time, or a time ago (-2h) [default: latest]
     #[arg(long, value_name = "PLACE", value_parser = place, allow_hyphen_values = true, requires = "stream")]
     start: Option<String>,
     #[command(flatten)]
