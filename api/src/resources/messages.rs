@@ -1,7 +1,7 @@
 //! `GET /messages`: the messages that are published on any node, as server-sent events (WHATWG HTML §9.2).
 //!
-//! Each node samples its own messages, and sends a batch when this module asks for one. That happens only when the socket
-//! has taken the previous batch. So a slow reader gets fewer messages, and learns how many are missing.
+//! Each node samples its own messages, and sends a batch when this module asks for one. That happens only when the
+//! socket has taken the previous batch. So a slow reader gets fewer messages, and learns how many are missing.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -16,7 +16,9 @@ mod topics;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Browser, Client, Cluster, Filter, Page, SOON, Setup, eventually};
+use raftmq_cluster_tests::{
+    Browser, Client, Cluster, Filter, Page, SOON, START, Setup, eventually,
+};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
@@ -54,7 +56,14 @@ pub(crate) async fn dashboard(browser: &Browser, cluster: &Cluster, id: u64) -> 
     let page = browser.page().await;
     page.resize(1280, 900).await;
     page.go(&format!("{}/dashboard", base(cluster, id))).await;
+    loaded(&page).await;
     page
+}
+
+/// A new browser on a busy machine takes long for its first page.
+async fn loaded(page: &Page) {
+    let has_begun = "document.querySelector('nav a, #login') !== null";
+    page.wait_for(has_begun, 2 * START).await;
 }
 
 pub(crate) fn base(cluster: &Cluster, id: u64) -> String {

@@ -1,4 +1,5 @@
-//! Follows the feed of one node, such as its events. An unreachable node is reported once, and retried until it answers.
+//! Follows the feed of one node, such as its events. An unreachable node is reported once, and retried until it
+//! answers.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -18,7 +18,8 @@ async fn a_loss_stands_out_on_the_first_page_and_on_the_page_of_its_client() {
     worker.disconnect().await;
     let page = dashboard(&browser, &cluster, 1).await;
     page.wait_for_text("#pulse .ok", "In service", SOON).await;
-    let is_calm = "document.querySelector('.tiles dd') !== null && !document.querySelector('.losing, .lost, .view .bad')";
+    let is_calm = "document.querySelector('.tiles dd') !== null \
+        && !document.querySelector('.losing, .lost, .view .bad')";
     page.wait_for(is_calm, SOON).await;
 
     let planner = cluster.connect(1, "planner").open().await;

@@ -54,6 +54,7 @@ async fn the_dashboard_shows_lists_as_unknown_from_the_first_load() {
     page.resize(1280, 900).await;
     page.go(&format!("{}/dashboard#/clients", base(&cluster, 2)))
         .await;
+    super::loaded(&page).await;
     page.wait_for_text(".view[data-view=clients]", UNKNOWN, SOON)
         .await;
     view(&page, "retained").await;

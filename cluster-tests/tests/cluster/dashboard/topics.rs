@@ -78,7 +78,7 @@ async fn the_tree_has_the_topics_of_all_nodes_with_values_rates_and_a_chart() {
     .await;
     page.wait_for_text(&row("house/lamp"), "(empty)", SOON)
         .await;
-    let is_clean = "!document.querySelector('.tree .chip') && !document.querySelector('.view img') && !window.harmed";
+    let is_clean = "!document.querySelector('.tree .chip, .view img') && !window.harmed";
     page.wait_for(is_clean, SOON).await;
 
     page.submit("[name=filter]", "garden/#", SOON).await;
@@ -138,6 +138,9 @@ async fn under_load_the_page_says_that_it_samples_and_keeps_a_limited_number_of_
         .await
         .connected(4, "fleet")
         .await;
+    publisher
+        .send(&packet::publish(4, "quiet", 0, 0, b"1"))
+        .await;
     let flood = tokio::spawn(async move {
         for first in (0..).step_by(5_000).take(1_000) {
             let topics = (first..first + 5_000).map(|number| format!("fleet/{number}"));
@@ -150,7 +153,9 @@ async fn under_load_the_page_says_that_it_samples_and_keeps_a_limited_number_of_
         .await;
     page.wait_for_text(".notice", "more topics than the page keeps", START)
         .await;
-    let is_bounded = "Number(document.querySelector('.watching').textContent.match(/([\\d,]+) topics/)[1].replace(',', '')) <= 5000 \
+    let is_bounded = "document.querySelector('.watching').textContent \
+        .match(/([\\d,]+) topics/)[1].replace(',', '') <= 5000 \
+        && document.querySelector('[data-path=quiet]') !== null \
         && document.querySelectorAll('.view li').length < 250";
     assert_eq!(page.try_value(is_bounded).await, Ok(true.into()));
     flood.abort();
