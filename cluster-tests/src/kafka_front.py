@@ -1,4 +1,4 @@
-"""A proxy before librdkafka's mock cluster, with one port for each broker. It adds the parts of Kafka that the mock lacks.
+"""A proxy before librdkafka's mock cluster, with a port for each broker. It adds parts of Kafka that the mock lacks.
 
 - The refusal of a newer version of ApiVersions, in the format of version 0. The mock's own has another format.
 - ListOffsets only up to version 3. From version 4 on, the mock's answers have a field of the wrong size.

@@ -81,7 +81,7 @@ pub fn skip_levels<'a>(message: &Message<'a>, levels: usize) -> Message<'a> {
     shortened
 }
 
-/// Removes the headers that RMQTT does not pass on as user properties. Returns the QoS and the RETAIN flag that they name.
+/// Removes the headers that RMQTT does not pass on as user properties. Returns their QoS and RETAIN flag.
 pub fn read_headers(headers: &mut Vec<(String, String)>) -> (Option<QoS>, Option<bool>) {
     let (mut qos, mut retain) = (None, None);
     headers.retain(|(name, value)| {

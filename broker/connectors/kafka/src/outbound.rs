@@ -8,8 +8,8 @@ use raftmq_mqtt::codec::{Property, PublishProperties};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
-/// Far below the default of `max.message.bytes`, 1 MiB. The library splits a batch that Kafka finds too large, and sends
-/// the later part even if Kafka refuses the earlier one. So a batch of several records must never be too large.
+/// Far below the default of `max.message.bytes`, 1 MiB. The library splits a batch that Kafka finds too large, and
+/// sends the later part even if Kafka refuses the earlier one. So a batch of several records must never be too large.
 const BATCH_BYTES: usize = 64 << 10;
 
 /// Below the default of `socket.request.max.bytes`, 100 MiB, at which Kafka closes the connection without an answer.

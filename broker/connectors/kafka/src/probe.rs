@@ -76,14 +76,8 @@ async fn outbound(setup: &Setup, connection: &Connection) -> Result<String, Fail
     ClosingProducer::start(connection, &outbound).await?;
     let may_create = outbound.missing_topics == MissingTopics::Create;
     let Some(topic) = outbound.topic.constant() else {
-        let missing = if may_create {
-            "Kafka must create missing ones"
-        } else {
-            "a message for a missing one becomes a dead letter"
-        };
-        return Ok(format!(
-            "the topics depend on the messages, and are not tested; {missing}"
-        ));
+        let remark = "the topics depend on the messages, and are not tested; a missing one makes dead letters";
+        return Ok(remark.to_owned());
     };
     let partitions = match describe(connection, topic).await {
         Err(error) if may_create && failure::is_missing_topic(&error) => {

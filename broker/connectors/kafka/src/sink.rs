@@ -1,6 +1,6 @@
 //! Writes records in order.
 //!
-//! The library keeps sending to a partition after Kafka has refused one of its record batches. A later record would then
+//! The library keeps sending to a partition after Kafka has refused one of its record batches. A later record would
 //! overtake the good ones of that batch. So the sink writes in waves: one record batch for each partition, which Kafka
 //! takes or refuses as a whole, and the next wave after all answers.
 
@@ -26,6 +26,9 @@ use tokio::time::Instant;
 /// How long the number of a topic's partitions counts as known.
 const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(60);
 
+/// The most topics that the sink remembers as not created. Publishers can choose any number of them.
+const UNCREATED_MAX: usize = 4_096;
+
 /// Room for the headers of a request around its largest record, in bytes.
 const REQUEST_OVERHEAD_BYTES: usize = 1 << 10;
 
@@ -36,6 +39,8 @@ struct KafkaSink {
     /// The number of partitions of each topic in use.
     partitions: HashMap<String, usize>,
     partitions_since: Instant,
+    /// The topics that Kafka has not created on request. Each further attempt would wait for the time limit.
+    uncreated: HashSet<String>,
     /// The sequence numbers that Kafka has stored from batches with a bad message. The runner offers them again.
     written: HashSet<u64>,
     /// The generation of `written`.
@@ -97,6 +102,7 @@ pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
         connection,
         partitions: HashMap::new(),
         partitions_since: Instant::now(),
+        uncreated: HashSet::new(),
         written: HashSet::new(),
         generation: 0,
     };
@@ -202,6 +208,10 @@ impl KafkaSink {
                 Ok(count) => drop(self.partitions.insert(topic, count)),
                 Err(error) => {
                     let reason = self.blame_message(&topic, &error)?;
+                    if self.uncreated.len() >= UNCREATED_MAX {
+                        self.uncreated.clear();
+                    }
+                    self.uncreated.insert(topic.clone());
                     refused.insert(topic, reason);
                 }
             }
@@ -215,7 +225,8 @@ impl KafkaSink {
         topic: String,
         described: krafka::Result<usize>,
     ) -> (String, krafka::Result<usize>) {
-        let may_create = self.outbound.missing_topics == MissingTopics::Create;
+        let may_create = self.outbound.missing_topics == MissingTopics::Create
+            && !self.uncreated.contains(&topic);
         let described = match described {
             Ok(count) => count,
             Err(error) if may_create && failure::is_missing_topic(&error) => 0,
@@ -234,12 +245,7 @@ impl KafkaSink {
     /// A publisher must not stop all messages with one topic.
     fn blame_message(&self, topic: &str, error: &KrafkaError) -> Result<String, Failure> {
         let failure = failure::of(&format!("topic {topic}"), error);
-        let is_not_created = self.outbound.missing_topics == MissingTopics::Create
-            && failure::is_missing_topic(error);
-        match self.outbound.topic.constant().is_none()
-            && failure::is_of_topic(error)
-            && !is_not_created
-        {
+        match self.outbound.topic.constant().is_none() && failure::is_of_topic(error) {
             true => Ok(failure.to_string()),
             false => Err(failure),
         }

@@ -1,6 +1,6 @@
 //! Reads records, and commits their offsets to a consumer group.
 //!
-//! The broker's claim already chooses one reader. So the source assigns itself the partitions and never joins the group,
+//! The claim already chooses one reader. So the source assigns itself the partitions and never joins the group,
 //! and its successor waits for no session timeout. A frozen predecessor can at worst commit an older offset, which
 //! repeats records.
 
@@ -106,8 +106,8 @@ impl KafkaSource {
     async fn begin(&mut self) -> Result<(), Failure> {
         let partitions = self.partitions().await?;
         let offsets = self.first_offsets(&partitions).await?;
-        // With its start in the group, a successor cannot begin at a later end. The commit also shows a missing right or
-        // a busy group before any message is published.
+        // With its start in the group, a successor cannot begin at a later end. The commit also shows a missing right
+        // or a busy group before any message is published.
         self.store(offsets.clone()).await?;
         self.assign(offsets).await
     }

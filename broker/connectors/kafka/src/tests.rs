@@ -123,7 +123,9 @@ fn a_publisher_can_forge_neither_the_id_nor_a_topic() {
         ["unit", "x"],
         ["user-RaftMQ-Id", "x"],
     ]);
-    let record = json!({"topic": "plant.a-__b", "key": "a/ü b", "timestamp": 1_000, "headers": headers, "value": "21.5"});
+    let record = json!({
+        "topic": "plant.a-__b", "key": "a/ü b", "timestamp": 1_000, "headers": headers, "value": "21.5",
+    });
     assert_eq!(
         Kafka.preview(&definition, &message("a/ü b", &properties)),
         Ok(vec![record])

@@ -148,7 +148,7 @@ fn sasl(bridge: &mut Fields<'_>, definition: &mut Definition) -> Result<(), Stri
     let is_known =
         |name: &String| ["plain", "scram-sha-256", "scram-sha-512"].contains(&name.as_str());
     let Some(mechanism) = mechanism.filter(is_known) else {
-        let why = "needs sasl.mechanism PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; RaftMQ has neither GSSAPI nor OAUTHBEARER";
+        let why = "needs sasl.mechanism PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; RaftMQ has no GSSAPI or OAUTHBEARER";
         return Err(bridge.about("properties.security.protocol", why));
     };
     set(definition, "sasl", Some(mechanism));

@@ -7,9 +7,9 @@
 //! - A node whose file lacks an entry asks once whether another node still has it.
 //!
 //! ```text
-//!   Defined ── a loaded file lacks it ──▶ Doubted ── no objection ──▶ Retired ── nothing waits ──▶ (removed)
-//!      ▲                                     │                           │
-//!      └───────── a file has it ─────────────┴───────────────────────────┘
+//!   Defined -- a loaded file lacks it --> Doubted -- no objection --> Retired -- nothing waits --> (removed)
+//!      ^                                     |                           |
+//!      +--------- a file has it -------------+---------------------------+
 //! ```
 //!
 //! A retired connector takes no new messages, and sends those that it has.

@@ -260,6 +260,25 @@ async fn a_refused_record_becomes_a_dead_letter_and_the_others_come_once_and_in_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_that_kafka_does_not_create_stops_no_other_message() {
+    let Some(kafka) = MockKafka::start(1).await else {
+        return;
+    };
+    let cluster = Cluster::start(1).await;
+    let settings = json!({"topic": "${level.2}", "create_topics": "true"});
+    let mut definition = to_kafka("out", &format!("kafka://{}", kafka.server()), settings);
+    definition["timeout_seconds"] = json!(9);
+    add_connector(&cluster, definition).await;
+    let publisher = cluster.connect(1, "meter").open().await;
+    for round in 0..20 {
+        publish(&publisher, "out/t", round * 10..round * 10 + 10).await;
+        publish(&publisher, "out/missing", 0..1).await;
+    }
+    assert_complete(&numbers_in(&kafka.distinct("t", 200).await), 200);
+    dead_letters(&cluster, 1, "out", 20).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_hangs_is_reported_and_loses_nothing() {
     let Some(kafka) = MockKafka::start(1).await else {
         return;
