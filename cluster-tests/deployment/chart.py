@@ -36,7 +36,11 @@ def render(values: Json, release: str = "raftmq", cluster: dict[str, Json] | Non
 
 
 def installed(objects: dict[str, Json]) -> dict[str, Json]:
-    """The objects with a ready pod for each replica."""
+    """The objects with a ready pod and a claim for each replica."""
     pods = objects["StatefulSet/raftmq"]["spec"]
     ready = pods["template"] | {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-    return objects | {f"Pod/raftmq-{pod + 1}": ready for pod in range(pods["replicas"])}
+    objects = dict(objects)
+    for name in (f"raftmq-{pod + 1}" for pod in range(pods["replicas"])):
+        objects[f"Pod/{name}"] = ready
+        objects[f"PersistentVolumeClaim/data-{name}"] = pods["volumeClaimTemplates"][0] | {"metadata": {"name": f"data-{name}"}}
+    return objects

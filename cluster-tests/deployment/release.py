@@ -46,7 +46,6 @@ class Release:
         for pod in self.pods():
             with contextlib.suppress(Failed):
                 print(f"-- log of pod {pod}\n{self.kubectl('logs', '--tail=40', f'raftmq-{pod}')}")
-        on_node("kubectl", "uncordon", "node")
         self.kubectl("delete", "statefulsets,jobs", "--all", "--cascade=orphan")
         self.kubectl("delete", "pods", "--all", "--grace-period=1")
         on_node("kubectl", "delete", "namespace", self.namespace, "--wait=false")
@@ -71,12 +70,14 @@ class Release:
         """The output of an upgrade that must fail, and must change neither the pods nor their files."""
 
         def state() -> object:
-            return self.get("statefulset/raftmq")["spec"], self.get("configmap/raftmq")["data"], self.get("secret/raftmq-plugins").get("data")
+            files = [self.get(name).get("data") for name in ["configmap/raftmq", "secret/raftmq-plugins"]]
+            return self.get("statefulset/raftmq")["spec"], files
 
         before = state()
         try:
             self.upgrade(*options)
         except Failed as failure:
+            print(failure)
             assert state() == before
             return str(failure).partition("\n")[2]
         raise AssertionError(f"the upgrade with {options} was not refused")
@@ -103,6 +104,19 @@ class Release:
             )
             for pod in found["items"]
         }
+
+    @contextlib.contextmanager
+    def down(self, *pods: int) -> Iterator[None]:
+        """Kills the pods. Meanwhile their successors find no machine, because they ask for too much disk."""
+        names = [f"raftmq-{pod}" for pod in pods]
+        limits = [{"type": "Container", "defaultRequest": {"ephemeral-storage": "1Pi"}}]
+        obstacle = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "obstacle"}, "spec": {"limits": limits}}
+        self.kubectl("create", "--filename=-", stdin=json.dumps(obstacle))
+        self.kubectl("delete", "pod", "--grace-period=1", *names)
+        self.await_value(True, lambda: set(pods) <= self.pods().keys())
+        yield
+        self.kubectl("delete", "limitrange", "obstacle")
+        self.kubectl("delete", "pod", *names)
 
     def claims(self) -> list[str]:
         return [claim["metadata"]["name"] for claim in self.get("pvc")["items"]]

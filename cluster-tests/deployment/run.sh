@@ -14,6 +14,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 readonly here
+# shellcheck source=cluster-tests/prepare.sh
 . "$here/../prepare.sh"
 
 readonly previous_commit=34d1315

@@ -220,3 +220,11 @@ def test_claims_are_deleted_only_after_a_removal_that_has_to_succeed():
     ]:
         objects = render(values, cluster=cluster)
         assert (members_arguments(objects), hooks(objects, "post-upgrade")) == (arguments, set())
+
+
+def test_values_that_are_empty_or_absent_after_an_older_chart_work():
+    absent = dict.fromkeys(["affinity", "config", "env", "plugins", "podAnnotations", "resources", "secrets", "skipChecks"])
+    absent["cluster"] = dict.fromkeys(["manageMembers", "peersFile", "tlsRequired"])
+    objects = render(absent, cluster=installed(render({}, cluster={})))
+    assert {"CLUSTER_MANAGE_MEMBERS", "CLUSTER_PEERS_FILE"} <= variables(objects).keys()
+    assert {"Job/raftmq-settings", "Job/raftmq-members"} <= hooks(objects, "pre-upgrade")

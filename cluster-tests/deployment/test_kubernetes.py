@@ -44,12 +44,6 @@ def release(kubernetes):
         yield release
 
 
-def keep_down(release, *pods):
-    """The new pods find no machine, until the node is uncordoned."""
-    on_node("kubectl", "cordon", "node")
-    release.kubectl("delete", "pod", "--grace-period=1", *(f"raftmq-{pod}" for pod in pods))
-
-
 def assert_fits_a_pod(advice):
     assert not [word for word in OF_MACHINES if word in str(advice)], advice
 
@@ -82,17 +76,16 @@ def test_a_new_install_has_tls_a_token_and_budgets_and_upgrades_keep_them(releas
 def test_with_a_pod_down_an_upgrade_is_refused_and_a_restart_waits(release):
     release.install()
     with release.load():
-        keep_down(release, 1)
-        before = release.pods()
-        assert "The pod raftmq-1 is" in release.refusal("--set=podLabels.x=y")
-        assert_fits_a_pod(release.advice(pod=2))
+        with release.down(1):
+            before = release.pods()
+            assert "The pod raftmq-1 is not ready" in release.refusal("--set=podLabels.x=y")
+            assert_fits_a_pod(release.advice(pod=2))
 
-        release.kubectl("rollout", "restart", "statefulset/raftmq")
-        release.await_value(True, lambda: "waits before it stops" in release.log(3))
-        time.sleep(PAUSE_SECONDS_MAX)
-        assert "WARNING: upgrades are not checked" in release.upgrade("--set=podLabels.x=y,skipChecks=true")
-        assert [release.pods()[pod] for pod in [2, 3]] == [before[2], before[3]]
-        on_node("kubectl", "uncordon", "node")
+            release.kubectl("rollout", "restart", "statefulset/raftmq")
+            release.await_value(True, lambda: "waits before it stops" in release.log(3))
+            time.sleep(PAUSE_SECONDS_MAX)
+            assert "WARNING: upgrades are not checked" in release.upgrade("--set=podLabels.x=y,skipChecks=true")
+            assert [release.pods()[pod] for pod in [2, 3]] == [before[2], before[3]]
         release.await_members(3)
 
 
@@ -141,7 +134,7 @@ def test_the_members_follow_replicas_and_no_other_pod_restarts(release):
         for replicas in [5, 3, 1, 3]:
             release.upgrade(f"--set=replicas={replicas}")
             release.await_members(replicas)
-            assert release.claims() == [f"data-raftmq-{pod}" for pod in range(1, replicas + 1)]
+            release.await_value([f"data-raftmq-{pod}" for pod in range(1, replicas + 1)], release.claims)
             before = {pod: identity for pod, identity in before.items() if pod <= replicas}
             assert before.items() <= release.pods().items()
         release.helm("rollback", "raftmq")
@@ -167,10 +160,9 @@ def test_with_tls_on_the_api_ctl_and_the_hooks_reach_the_nodes(release, tmp_path
     files = [f"--from-literal={file}={(tmp_path / file).read_text()}" for file in ["tls.crt", "tls.key"]]
     release.kubectl("create", "secret", "generic", "public", *files)
     release.install("--set=http.tlsSecret=public,http.generateToken=true")
-    keep_down(release, 2, 3)
-    release.await_value(True, lambda: "no_quorum" in release.advice())
-    assert_fits_a_pod(release.advice())
-    on_node("kubectl", "uncordon", "node")
+    with release.down(2, 3):
+        release.await_value(True, lambda: "no_quorum" in release.advice())
+        assert_fits_a_pod(release.advice())
     release.await_members(3)
     with release.load():
         release.upgrade("--set=replicas=1")
@@ -180,7 +172,8 @@ def test_with_tls_on_the_api_ctl_and_the_hooks_reach_the_nodes(release, tmp_path
 def test_a_changed_secret_of_users_takes_effect(release, tmp_path):
     def set_user(user):
         run(program(), "passwd", tmp_path / user, user, stdin="right\n")
-        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "users"}, "stringData": {"passwords": (tmp_path / user).read_text()}}
+        files = {"passwords": (tmp_path / user).read_text()}
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "users"}, "stringData": files}
         release.kubectl("apply", "--filename=-", stdin=json.dumps(secret))
 
     def admitted(pod):
@@ -207,9 +200,8 @@ def test_a_changed_secret_of_users_takes_effect(release, tmp_path):
 def test_a_removed_node_on_its_old_claim_is_explained_and_returns_with_a_new_one(release):
     release.install()
     with release.load():
-        keep_down(release, 3)
-        release.await_value(True, lambda: "is removed" in release.ctl("remove", 3))
-        on_node("kubectl", "uncordon", "node")
+        with release.down(3):
+            release.await_value(True, lambda: "is removed" in release.ctl("remove", 3))
         release.await_value(True, lambda: "was removed from the cluster" in release.log(3))
         assert "claim" in release.advice()["no_spare_node"]
         assert "kubectl delete pvc/data-raftmq-3 pod/raftmq-3" in release.advice(pod=3)["node_removed"]

@@ -12,7 +12,7 @@ Settings that follow from the pod's resources and grace period, as JSON: `variab
 decides the size of the queues. A setting in `config` or `env` wins.
 */}}
 {{- define "raftmq.budgets" -}}
-{{- $own := print (regexReplaceAll "#.*" .Values.config "") (toJson .Values.env) | lower }}
+{{- $own := print (regexReplaceAll "#.*" (.Values.config | default "") "") (toJson .Values.env) | lower }}
 {{- $budgets := dict "variables" dict }}
 {{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) }}
 {{- $memory := $limit | default (dig "requests" "memory" "" (.Values.resources | default dict)) }}

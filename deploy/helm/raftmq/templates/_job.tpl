@@ -40,7 +40,7 @@ spec:
       {{- dict $field . | toYaml | nindent 6 }}
       {{- end }}
       {{- end }}
-      {{- with $values.affinity.nodeAffinity }}
+      {{- with ($values.affinity | default dict).nodeAffinity }}
       {{- dict "affinity" (dict "nodeAffinity" .) | toYaml | nindent 6 }}
       {{- end }}
       containers:

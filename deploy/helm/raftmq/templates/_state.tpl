@@ -12,7 +12,7 @@ values are absent, so each of them has its default in the templates, too.
 {{- end }}
 
 {{- /* `helm template` generates nothing unasked: each run would give other certificates to a running cluster. */}}
-{{- $_ := set $state "hasOwnTls" (contains "rpc_tls_ca" (toJson .Values.env | lower) | or (regexMatch "(?m)^[^#]*tls_ca" .Values.config)) }}
+{{- $_ := set $state "hasOwnTls" (contains "rpc_tls_ca" (toJson .Values.env | lower) | or (regexMatch "(?m)^[^#]*tls_ca" (.Values.config | default ""))) }}
 {{- $isNew := and $state.isLive (not $state.running) (not $state.hasOwnTls) }}
 {{- $secrets := dict
   "certificates" (list .Values.cluster.tlsSecret .Values.cluster.generateCertificates $isNew "node-certificates")
@@ -30,8 +30,9 @@ values are absent, so each of them has its default in the templates, too.
 {{- $_ := set $state $purpose $secret }}
 {{- end }}
 
-{{- $requiresTls := and $state.certificates.name .Values.cluster.tlsRequired }}
-{{- $_ := set $state "managesMembers" (and $requiresTls (ne (toString .Values.cluster.manageMembers) "false") | empty | not) }}
+{{- $tls := ternary "optional" "required" (eq (toString .Values.cluster.tlsRequired) "false") }}
+{{- $_ := set $state "tls" (ternary "off" $tls (empty $state.certificates.name)) }}
+{{- $_ := set $state "managesMembers" (and (eq $state.tls "required") (ne (toString .Values.cluster.manageMembers) "false")) }}
 {{- $_ := set $state "hasPeersFile" (ne (toString .Values.cluster.peersFile) "false") }}
 {{- $_ := set $state "isChecked" (and .Release.IsUpgrade (not .Values.skipChecks)) }}
 {{- $_ := set . "raftmqState" $state }}

@@ -49,24 +49,23 @@
 
 {{- if and $state.isChecked $state.managesMembers }}
 {{- range untilStep (int (add1 $wanted)) (int (add1 $present)) 1 }}
+{{- with include "raftmq.find" (list $ "v1" "PersistentVolumeClaim" (printf "data-%s-%d" $name .)) | fromJson }}
 ---
 # The job has removed this node, whose data can never return. Helm deletes the claim of this name before it creates the
-# hook, and then the hook, which matches no volume. So no pod needs the right to delete claims.
+# hook, and then deletes the hook. So no pod needs the right to delete claims.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: data-{{ $name }}-{{ . }}
-  {{- include "raftmq.metadata" $ | nindent 2 }}
+  name: {{ .metadata.name }}
+  namespace: {{ quote $.Release.Namespace }}
   annotations:
     helm.sh/hook: post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+    # Kubernetes gives no volume to a claim with this annotation.
+    pv.kubernetes.io/bind-completed: "yes"
+# Helm 4 does not wait for the deletion, and then applies the hook to the old claim. That must change nothing.
 spec:
-  accessModes: [ReadWriteOnce]
-  storageClassName: ""
-  selector:
-    matchLabels: {raftmq-matches: nothing}
-  resources:
-    requests:
-      storage: {{ quote $.Values.persistence.size }}
+  {{- pick .spec "accessModes" "resources" | toYaml | nindent 2 }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -4,7 +4,7 @@
 {{- $name := include "raftmq.name" . }}
 {{- $plugins := dict }}
 {{- range $plugin, $text := .Values.plugins }}{{ $_ := set $plugins (print $plugin ".toml") $text }}{{ end }}
-{{- $copies := dict "config" (dict "raftmq.toml" .Values.config "peers" (include "raftmq.peers" (list . .Release.Namespace))) "plugins" $plugins }}
+{{- $copies := dict "config" (dict "raftmq.toml" (.Values.config | default "") "peers" (include "raftmq.peers" (list . .Release.Namespace))) "plugins" $plugins }}
 
 {{- /* Secrets that this upgrade generates do not exist yet. */}}
 {{- range $purpose := list "certificates" "token" }}

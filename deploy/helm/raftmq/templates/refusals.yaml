@@ -6,7 +6,7 @@
 {{- $present := int $state.running.replicas }}
 {{- $reasons := list }}
 
-{{- $tls := ternary "off" (ternary "required" "optional" .Values.cluster.tlsRequired) (empty $state.certificates.name) }}
+{{- $tls := $state.tls }}
 {{- range untilStep 1 (int (add1 (min $wanted $present))) 1 }}
 {{- $podName := print $name "-" . }}
 {{- $pod := include "raftmq.find" (list $ "v1" "Pod" $podName) | fromJson }}
@@ -20,7 +20,7 @@
 {{- $podTls := "off" }}
 {{- range $pod.spec.containers }}
 {{- range .env }}
-{{- if eq .name "RAFTMQ_RPC_TLS_REQUIRED" }}{{ $podTls = ternary "required" "optional" (eq (toString .value) "true") }}{{ end }}
+{{- if eq .name "RAFTMQ_RPC_TLS_REQUIRED" }}{{ $podTls = ternary "optional" "required" (eq (toString .value) "false") }}{{ end }}
 {{- end }}
 {{- end }}
 {{- if and (not $state.hasOwnTls) (has (print $podTls " " $tls) (list "off required" "required off")) }}
@@ -38,7 +38,7 @@
 {{- end }}
 {{- end }}
 
-{{- range concat (list .Values.cluster.tlsSecret .Values.mqtt.tlsSecret .Values.http.tlsSecret .Values.http.tokenSecret) .Values.secrets | compact }}
+{{- range concat (list .Values.cluster.tlsSecret .Values.mqtt.tlsSecret .Values.http.tlsSecret .Values.http.tokenSecret) (.Values.secrets | default list) | compact }}
 {{- if not (include "raftmq.find" (list $ "v1" "Secret" .) | fromJson) }}
 {{- $reasons = append $reasons (printf "The secret %s does not exist" .) }}
 {{- end }}
