@@ -72,8 +72,9 @@ impl Store {
             .map(|since| Moment::now().since(since));
         if passed_over.is_some_and(|passed_over| passed_over > FOUND_WITHIN) {
             return format!(
-                "the cluster has a leader, which does not reach this node at {address}. If the others know another \
-                 address of this node: raftmq ctl join {id} {address}. If not, they cannot connect to {address}: see rpc.addr of this node, and the network",
+                "the cluster has a leader, which does not reach this node at {address}. If its name has a new IP \
+                 address, wait for DNS. If the others know another address of this node: raftmq ctl join {id} \
+                 {address}. If not, they cannot connect to {address}: see rpc.addr of this node, and the network",
                 id = local.node_id,
                 address = local.address,
             );
