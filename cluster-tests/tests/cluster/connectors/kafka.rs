@@ -415,7 +415,6 @@ async fn tls_client_certificates_and_each_login_work_and_their_mistakes_are_name
         );
         // librdkafka agrees with the proxy on the mechanism.
         let properties = BTreeMap::from([
-            ("bootstrap.servers", address.to_string()),
             ("security.protocol", "sasl_ssl".to_owned()),
             ("sasl.mechanism", sasl.to_uppercase()),
             ("sasl.username", "ann".to_owned()),
@@ -426,11 +425,12 @@ async fn tls_client_certificates_and_each_login_work_and_their_mistakes_are_name
             // This version compares only host names with a certificate.
             ("ssl.endpoint.identification.algorithm", "none".to_owned()),
         ]);
-        let options = Vec::from_iter(
+        let mut options = Vec::from_iter(
             properties
                 .iter()
                 .map(|(name, value)| format!("-X{name}={value}")),
         );
+        options.push(format!("-b{address}"));
         let records = kafka
             .records("t", &Vec::from_iter(options.iter().map(String::as_str)))
             .await;
