@@ -53,7 +53,7 @@ finish() {
 
 "$here/base-images.sh" debian postgres
 "$here/image.sh" "$(program)" "$RAFTMQ_IMAGE" >/dev/null
-cd "$source_tree/deploy/postgresql"
+cd "$here/../../deploy/postgresql"
 trap finish EXIT
 trap 'exit 130' INT TERM
 mapfile -t commands < <(sed -n 's/^    \$ docker //p' README.md)
