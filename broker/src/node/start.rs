@@ -98,11 +98,14 @@ impl Node {
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
         servers.push(tokio::spawn(import));
-        servers.push(tokio::spawn(permanent(
-            "the connectors of files",
-            &engine.stopping,
-            of_files,
-        )));
+        let of_files = permanent("the connectors of files", &engine.stopping, of_files);
+        let mut ended = engine.ended.clone();
+        servers.push(tokio::spawn(async move {
+            tokio::select! {
+                () = of_files => {}
+                _ = ended.wait_for(|end| *end) => {}
+            }
+        }));
         let members = super::members::ManagedMembers::new(config, &engine);
         servers.extend(members.map(|members| tokio::spawn(members.run())));
         phase.send_replace(Phase::Serving);

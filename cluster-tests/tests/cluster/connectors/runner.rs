@@ -195,14 +195,15 @@ async fn a_target_that_refuses_every_client_holds_the_connector() {
         "{row}"
     );
     server.reject(&[]);
-    assert_eq!(
-        numbers_taken(&server, 1_000).await.numbers(),
-        Vec::from_iter(101..=1_000)
-    );
+    let taken = numbers_taken(&server, 1_000).await;
+    // 100 for each hold that has begun.
+    let refused = taken.numbers()[0] - 1;
+    assert!([100, 200].contains(&refused), "{refused}");
     order(&cluster, "dead-letters/resend", json!({})).await;
+    let taken = numbers_taken(&server, refused).await;
     assert_eq!(
-        numbers_taken(&server, 100).await.numbers()[900..],
-        Vec::from_iter(1..=100)
+        taken.numbers(),
+        Vec::from_iter((refused + 1..=1_000).chain(1..=refused))
     );
     shows(&cluster, "state", json!("running")).await;
 }

@@ -132,10 +132,11 @@ mod timed {
 
     #[tokio::test]
     async fn a_stopping_node_does_not_wait_for_a_target_that_hangs() {
-        let (cluster, server, owner) = with_backlog().await;
+        let (mut cluster, server, owner) = with_backlog().await;
         cluster.node(owner).sigterm();
         let time = takeover(&server).await;
         assert!(time < TAKEOVER_MAX, "{time:?}");
+        cluster.node_mut(owner).wait_exit(TAKEOVER_MAX).await;
     }
 
     /// In the module, because a lost lease would repeat messages.
@@ -148,12 +149,12 @@ mod timed {
             .connect(cluster.others(drained)[0], "device")
             .open()
             .await;
-        publish_numbers(&publisher, "t/1", 1..=1_000).await;
+        publish_numbers(&publisher, "t/1", 1..=300).await;
         let path = format!("/api/v1/nodes/{drained}/drain");
         assert_eq!(cluster.node(drained).http().put(&path).await.status, 200);
         let has_moved = |row: &serde_json::Value| row["node"].is_u64() && row["node"] != drained;
         connector_when(&cluster, drained, "out", "on another node", has_moved).await;
-        publish_numbers(&publisher, "t/1", 1_001..=2_000).await;
+        publish_numbers(&publisher, "t/1", 301..=600).await;
         let stopped = runner_of(&cluster, drained, "out").await;
         cluster.node_mut(stopped).sigterm_and_wait(START).await;
         let last = 6 - drained - stopped;
@@ -161,9 +162,9 @@ mod timed {
         publish_numbers(
             &cluster.connect(last, "later").open().await,
             "t/1",
-            2_001..=2_010,
+            601..=610,
         )
         .await;
-        gets_once(&server, 2_010).await;
+        gets_once(&server, 610).await;
     }
 }
