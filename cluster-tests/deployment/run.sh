@@ -4,7 +4,7 @@
 #   run.sh chart       the Helm chart and the manifests, against the schemas of Kubernetes
 #   run.sh dockerfile  the inputs of the builds in the Dockerfile; needs the program in the folder where cargo built it
 #   run.sh pods        the chart's pods as containers, with late names and changing addresses
-#   run.sh kubernetes  the chart on a real Kubernetes, under load; takes about half an hour
+#   run.sh kubernetes  the chart on a real Kubernetes, under load; takes up to an hour
 #   run.sh archives    the contents of the .deb, the .rpm, the .tar.gz and the SBOM
 #   run.sh systemd     the packages in Debian containers: install, start, reload, upgrade, remove
 #

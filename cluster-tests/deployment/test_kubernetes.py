@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from commands import ROOT, Failed, program, run
+from commands import ROOT, VERSION, Failed, program, run
 from release import CHART, KUBERNETES, PAUSE_SECONDS_MAX, VALUES, Release, on_node
 
 OF_MACHINES = ["systemctl", "journalctl", "/etc/hosts", "http.addr"]
@@ -106,6 +106,22 @@ def test_a_wrong_setting_reaches_no_pod(release):
         assert release.pods() == before
         release.kubectl("delete", "pod", "raftmq-1")
         release.await_members(3)
+
+
+def test_a_budget_below_the_size_of_the_queues_is_refused(release):
+    release.install("--set=replicas=1")
+    address = release.mqtt_address()
+    release.await_value("", on_node, "mosquitto_sub", "-h", address, "-q", 1, "-c", "-i", "absent", "-t", "queued", "-E")
+    on_node("mosquitto_pub", "-h", address, "-q", 1, "-t", "queued", "-s", "--repeat", 40, stdin="x" * 500_000)
+    assert "would drop messages at their new limit of 16 MiB" in release.refusal("--set=resources.requests.memory=64Mi")
+    release.upgrade("--set=resources.requests.memory=128Mi")
+
+
+def test_the_plain_manifest_runs_in_any_namespace(release):
+    manifest = (ROOT / "deploy/kubernetes/raftmq.yaml").read_text()
+    manifest = manifest.replace(f"raftmq:{VERSION}", f"raftmq:{VALUES['image']['tag']}")
+    release.kubectl("apply", "--filename=-", stdin=manifest)
+    release.await_members(3)
 
 
 def test_without_tls_too_few_replicas_are_refused_until_the_nodes_are_removed(release):
