@@ -72,7 +72,7 @@ function clientTable(rows, form) {
     { title: "State", kind: "fixed", phone: "side", cell: stateBadge },
     { title: "Node", kind: "number", cell: (row) => String(row.node_id) },
     { title: "User", phone: "hidden", cell: userOf },
-    { title: "Address", kind: "fixed", phone: "hidden", cell: (row) => `${row.ip_address}:${row.port}` },
+    { title: "Address", kind: "fixed", phone: "hidden", only: "wide", cell: (row) => `${row.ip_address}:${row.port}` },
     { title: "MQTT", kind: "number", phone: "hidden", only: "widest", cell: versionOf },
     { title: "Subscriptions", kind: "number", phone: "hidden", sort: "-subscriptions_cnt", cell: (row) => count(row.subscriptions_cnt) },
     { title: "Queue", kind: "number", sort: "-mqueue_len", cell: (row) => (row.mqueue_known ? count(row.mqueue_len) : "unknown") },
