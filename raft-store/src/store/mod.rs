@@ -272,9 +272,13 @@ impl Store {
             .nodes()
             .map(|(id, member)| self.member_status(*id, member, &metrics))
             .collect();
-        // A node has two Raft members while its data directory is being replaced. Show the voter.
+        // A node has two Raft members while its data directory is being replaced. It has no usable vote until then.
         members.sort_unstable_by_key(|member| (member.node_id, !member.is_voter));
-        members.dedup_by_key(|member| member.node_id);
+        members.dedup_by(|later, kept| {
+            let is_same = later.node_id == kept.node_id;
+            kept.is_voter &= !is_same;
+            is_same
+        });
         ClusterStatus {
             cluster_id: inner.local.cluster_id().map(str::to_owned),
             leader,
