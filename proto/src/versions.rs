@@ -92,7 +92,8 @@ pub const VERSIONS: [Version; 11] = [
     Version {
         number: 11,
         since: "0.2.0",
-        changes: "the table defines connectors, and the queues keep their progress and dead letters",
+        changes: "the table defines connectors, and the queues keep their progress and dead letters; nodes report their \
+                  connectors and wanted members, send published messages to a watcher, and ask whether they may stop",
     },
 ];
 
