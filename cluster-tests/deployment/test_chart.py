@@ -173,6 +173,12 @@ def test_the_budgets_fit_request_and_volume_unless_they_are_set(values, memory, 
     assert (found.get("NODE_MAX_MEMORY"), found.get("MQTT_MAX_QUEUED_BYTES")) == (memory, queues)
 
 
+def test_an_upgrade_does_not_lower_the_budget_of_a_release_that_had_its_machine_to_the_request():
+    assert variables(render({}, cluster=installed(render({}))))["NODE_MAX_MEMORY"] == "256MiB"
+    earlier = installed(render({"config": "node.max_memory = 'auto'"}))
+    assert "NODE_MAX_MEMORY" not in variables(render({}, cluster=earlier))
+
+
 @pytest.mark.parametrize(("grace", "wait"), [(600, "580s"), (30, "10s"), (6, "0s")])
 def test_a_node_waits_as_long_as_its_grace_period_allows(grace, wait):
     assert variables(render({"terminationGracePeriodSeconds": grace}))["NODE_STOP_WAIT"] == wait

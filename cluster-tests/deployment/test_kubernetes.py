@@ -246,6 +246,8 @@ def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(rele
         assert "unknown variable" in release.refusal()
         release.upgrade(f"--set=image.tag={VALUES['image']['tag']}")
         release.await_members(3)
+        nodes = json.loads(release.ctl("cluster", "--json"))["nodes"]
+        assert all(node["memory"]["budget_bytes"] > 256 << 20 for node in nodes)
         assert "cluster.generateCertificates=true" in release.advice()["cluster_without_tls"]
 
         assert "from off to required" in release.refusal("--set=cluster.generateCertificates=true")

@@ -16,7 +16,9 @@ decides the size of the queues. A setting in `config` or `env` wins.
 {{- $budgets := dict "variables" dict }}
 {{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) }}
 {{- $memory := $limit | default (dig "requests" "memory" "" (.Values.resources | default dict)) }}
-{{- if and $memory (not (contains "max_memory" $own)) }}
+{{- if and (not $limit) (include "raftmq.state" . | fromJson).hasMachineBudget (not (contains "max_memory" $own)) }}
+{{- $_ := set $budgets "isUnbounded" true }}
+{{- else if and $memory (not (contains "max_memory" $own)) }}
 {{- /* 64 MiB is the smallest budget. A node reads a limit from its control group. */}}
 {{- $memory = max 64 (include "raftmq.mebibytes" $memory) }}
 {{- if not $limit }}{{ $_ := set $budgets.variables "RAFTMQ_NODE_MAX_MEMORY" (printf "%dMiB" $memory) }}{{ end }}

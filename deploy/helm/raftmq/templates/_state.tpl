@@ -30,6 +30,13 @@ values are absent, so each of them has its default in the templates, too.
 {{- $_ := set $state $purpose $secret }}
 {{- end }}
 
+{{- /* Nodes that have had their machine's memory as budget keep it: they may hold far more than the request. */}}
+{{- with $state.running }}
+{{- $container := first .template.spec.containers }}
+{{- $isSized := or (dig "resources" "limits" "memory" "" $container) (contains "RAFTMQ_NODE_MAX_MEMORY" (toJson $container.env)) }}
+{{- $_ := set $state "hasMachineBudget" (not $isSized) }}
+{{- end }}
+
 {{- $tls := ternary "optional" "required" (eq (toString .Values.cluster.tlsRequired) "false") }}
 {{- $_ := set $state "tls" (ternary "off" $tls (empty $state.certificates.name)) }}
 {{- $_ := set $state "managesMembers" (and (eq $state.tls "required") (ne (toString .Values.cluster.manageMembers) "false")) }}
