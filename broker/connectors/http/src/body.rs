@@ -6,6 +6,9 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
+/// The usual size of an [`Object`] as JSON, without its payload.
+const OBJECT_BYTES: usize = 256;
+
 /// The form of a batch.
 #[derive(Clone, Copy)]
 pub(crate) enum Format {
@@ -128,7 +131,10 @@ impl Format {
         payload: Payload,
     ) -> serde_json::Result<Vec<u8>> {
         let objects = messages.iter().map(|message| Object::new(message, payload));
-        let mut body = Vec::new();
+        // Growing by doubling would leave the allocator with a series of large blocks.
+        let payload_bytes = |message: &Message<'_>| message.publication.payload.len() * 4 / 3;
+        let sizes = messages.iter().map(|it| OBJECT_BYTES + payload_bytes(it));
+        let mut body = Vec::with_capacity(sizes.sum());
         match self {
             Self::Array => serde_json::to_writer(&mut body, &objects.collect::<Vec<_>>())?,
             Self::Lines => {

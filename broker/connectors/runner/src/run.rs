@@ -19,10 +19,11 @@ use tokio::{sync::watch, time::sleep};
 
 /// The default of `batch_messages`. With fewer, the commits of a database take much of its time.
 const DEFAULT_BATCH_MESSAGES: u32 = 10_000;
-/// The most bytes of a batch, as the stream stores them.
-const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The most bytes of a batch, as the stream stores them. The allocator keeps freed copies of a batch for a second, so a
+/// fast target costs a multiple of this.
+const BATCH_BYTES_MAX: usize = 2 << 20;
 /// The same for one batch of each run of a node together.
-const NODE_BATCH_BYTES_MAX: usize = 16 << 20;
+const NODE_BATCH_BYTES_MAX: usize = 8 << 20;
 /// A smaller message counts as this size, because its description in memory does not shrink with it.
 const MESSAGE_BYTES_MIN: usize = 128;
 /// The first pause after a failure. It doubles with each further one.
