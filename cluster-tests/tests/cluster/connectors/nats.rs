@@ -29,7 +29,8 @@ fn stream(mut more: Value) -> Value {
 }
 
 fn outbound(url: &str, settings: Value) -> Value {
-    json!({"name": "out", "url": url, "topics": ["t/#"], "settings": settings})
+    // During an election, a cluster of servers drops requests without an answer.
+    json!({"name": "out", "url": url, "topics": ["t/#"], "timeout_seconds": 5, "settings": settings})
 }
 
 fn inbound(url: &str, settings: Value) -> Value {

@@ -221,6 +221,8 @@ async fn differing_files_settle_and_a_removed_entry_still_sends_its_backlog() {
     let (a, b) = (has("a/#").expect("a"), has("b/#").expect("b"));
     let meter = nodes.cluster.connect(1, "meter").open().await;
 
+    // A node that lost the race to add a connector applies its file in its next round, a second later.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     // One node changes the second entry, and loses the first.
     let changed = bridge(&kafka.server(), &[&entry("b", "b2")]);
     nodes.reload(1, EGRESS, &changed).await;

@@ -14,7 +14,7 @@ const ASKED_AT_ONCE: usize = 6;
 const ABSENT: u64 = 3;
 
 /// Endpoints that need only the local table or local state, so their responses stay complete.
-const COMPLETE: [&str; 21] = [
+const COMPLETE: [&str; 23] = [
     "/accounts",
     "/accounts/audit",
     "/accounts/groups",
@@ -23,6 +23,9 @@ const COMPLETE: [&str; 21] = [
     "/accounts/users",
     "/client",
     "/client/queue",
+    "/connector-targets",
+    // The cluster of this test has no connector, so no node is asked.
+    "/connectors",
     "/openapi.json",
     "/clients/{clientid}/online",
     "/subscriptions",
