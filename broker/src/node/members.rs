@@ -50,7 +50,7 @@ impl ManagedMembers {
 
     async fn tick(&mut self) {
         self.read_file();
-        let (engine, node_id) = (&self.engine, u64::from(self.engine.node_id));
+        let (engine, node_id) = (&self.engine, self.engine.node_id);
         let is_listed = self.peers.iter().any(|peer| peer.id == node_id);
         let peers = self.peers.iter().map(|peer| Peer {
             id: peer.id,

@@ -46,7 +46,7 @@ impl Node {
             return Some("the cluster is about to remove it".to_owned());
         }
         // Without a leader there is no service to protect, and the stop may be part of the repair.
-        let is_member = store.members().contains_key(&self.engine.node_id.into());
+        let is_member = store.members().contains_key(&self.engine.node_id);
         match is_member.then(|| store.ask_to_stop())?.await {
             Err(MembershipError::Refused { code, .. }) if code == GATHERING => Some(code),
             Err(MembershipError::Refused { reason, .. }) => Some(reason),
