@@ -54,7 +54,9 @@ async fn a_node_does_not_count_on_the_vote_of_an_empty_directory() -> TestResult
     cluster.kill(leader).await?;
     cluster.start(lost).await?;
     cluster.start(behind).await?;
-    let term = cluster.store(behind).status().term;
+    // The status has the term 0 until Raft has published its first metrics.
+    let stored_term = || async { Some(cluster.store(behind).status().term).filter(|it| *it > 0) };
+    let term = until("the stored term", stored_term).await?;
     says(&cluster, behind, "with its old data directory").await?;
     // Waits for a candidacy that must not happen.
     tokio::time::sleep(2 * cluster.timing.election_max).await;
