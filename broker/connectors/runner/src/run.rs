@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn many_runs_share_the_memory_for_batches() {
         let limits = [0, 4, 64].map(|runs| limits_among(runs, 10_000));
-        let expected = [(10_000, 4 << 20), (10_000, 4 << 20), (2_048, 256 << 10)];
+        let expected = [(10_000, 2 << 20), (10_000, 2 << 20), (1_024, 128 << 10)];
         assert_eq!(limits.map(|it| (it.messages, it.bytes)), expected);
     }
 }
