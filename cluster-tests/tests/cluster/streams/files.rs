@@ -175,12 +175,16 @@ async fn all_nodes_have_equal_files_and_remove_those_that_a_stream_drops() {
     let publisher = cluster.connect(1, "publisher").open().await;
     let topic = format!("a/{}", "b".repeat(500));
     publish_numbers(&publisher, &topic, 1..=300).await;
-    let files = written(&cluster, 1, 300).await;
+    // All segments have one size, so the files can have the right sum while the writer is still behind.
+    let files = eventually("equal files", SOON, async || {
+        let files = written(&cluster, 1, 300).await;
+        let are_equal =
+            written(&cluster, 2, 300).await == files && written(&cluster, 3, 300).await == files;
+        are_equal.then_some(files).ok_or("they differ".to_owned())
+    })
+    .await;
     let bytes: usize = files.values().map(Vec::len).sum();
     assert!((60_000..=65_536).contains(&bytes), "{bytes}");
-    for node in [2, 3] {
-        assert!(written(&cluster, node, 300).await == files);
-    }
 
     for (last, removal) in [(301, "empty"), (302, "age"), (303, "delete")] {
         let limit = json!({"max_age_seconds": u64::from(removal == "age")});
