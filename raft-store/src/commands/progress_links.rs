@@ -81,11 +81,9 @@ impl ProgressLinks {
         let header = Some(self.local.header(id, &member.disk_id));
         let opened = client.progress(proto::ProgressRequest { header }).await;
         // Every node opens this stream to every member, so it watches the connection for all of Raft's requests.
-        if let Err(status) = &opened
-            && status.code() == tonic::Code::FailedPrecondition
-        {
-            let address = self.pool.address_of(member);
-            self.pool.redial(&address, Purpose::Raft);
+        if let Err(status) = &opened {
+            self.pool.note_failure(member, Purpose::Raft, status);
+            self.pool.note_failure(member, Purpose::Queues, status);
         }
         let mut reports = opened?.into_inner();
         let _reporting = Reporting(&self.settled, member.node_id);

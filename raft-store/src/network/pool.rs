@@ -99,6 +99,13 @@ impl PeerPool {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
+    /// Takes note of a failed request. A refusal can come from another node, to which an outdated name has led.
+    pub(crate) fn note_failure(&self, member: &Member, purpose: Purpose, status: &tonic::Status) {
+        if status.code() == tonic::Code::FailedPrecondition {
+            self.redial(&self.address_of(member), purpose);
+        }
+    }
+
     /// Resolves the name again, because the wrong node may have answered. See [`PeerChannel::redial`].
     pub(crate) fn redial(&self, address: &str, purpose: Purpose) {
         if let Some(channel) = self.channels.lock().get(&(address.to_owned(), purpose)) {

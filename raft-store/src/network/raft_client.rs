@@ -108,6 +108,12 @@ impl PeerClient {
         self.network.with_latest(self.raft_id, &self.member, client)
     }
 
+    fn note_failure(&self, status: &tonic::Status) {
+        let (network, purpose) = (&self.network, purpose_of(self.network.group));
+        let note = |member: &Member| network.pool.note_failure(member, purpose, status);
+        network.with_latest(self.raft_id, &self.member, note);
+    }
+
     /// A client for a snapshot, if the member answers. Raft retries a dead member many times a second, and each
     /// transfer would read megabytes and log a warning.
     async fn snapshot_client(&self) -> Result<RaftClient<Channel>, tonic::Status> {
@@ -245,6 +251,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let reply = reply.map_err(|status| {
             let process_exits = &self.network.process_exits;
             process_exits.failed(self.member.node_id, &status);
+            self.note_failure(&status);
             unreachable(status)
         });
         let response = append_response(reply?)?;
@@ -301,6 +308,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let reply = client
             .vote(request)
             .await
+            .inspect_err(|status| self.note_failure(status))
             .map_err(unreachable)?
             .into_inner();
         let vote: Vote = reply.vote.ok_or_else(|| incomplete("vote"))?.to_raft();

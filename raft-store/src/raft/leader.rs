@@ -201,6 +201,12 @@ impl LeaderLink {
         Ok((client, header))
     }
 
+    /// Passes on the failure of a request that used [`LeaderLink::client`].
+    pub(crate) fn note_failure(&self, member: &Member, status: &Status) {
+        self.pool
+            .note_failure(member, purpose_of(self.group), status);
+    }
+
     /// Asks a member for its vote and log in `group`. Call it on the table's link, whose connections are open already
     /// and carry no large batches.
     pub(crate) async fn probe(
@@ -241,6 +247,7 @@ impl LeaderLink {
         let reply = reply.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
         let reply = reply.map_err(|status| {
             *forwards = None;
+            self.note_failure(member, &status);
             tracing::debug!(
                 to = member.name,
                 reason = status.message(),

@@ -123,7 +123,10 @@ async fn round(leader: &LeaderLink, scope: Scope) -> Result<(u64, Source), NoInd
             let request = proto::ReadIndexRequest {
                 header: Some(header),
             };
-            let reply = client.read_index(request).await.map_err(|_| NoIndex)?;
+            let reply = client.read_index(request).await.map_err(|status| {
+                leader.note_failure(&member, &status);
+                NoIndex
+            })?;
             match reply.into_inner().result {
                 Some(proto::read_index_reply::Result::Index(index)) => Ok((index, Source::Other)),
                 Some(proto::read_index_reply::Result::NotLeader(_)) | None => Err(NoIndex),
