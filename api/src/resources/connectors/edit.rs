@@ -76,7 +76,7 @@ impl Edit {
                 None => _ = new.settings.remove(&name),
             }
         }
-        // The check moves secrets from the URL and the settings. Those that it does not replace were left out.
+        // The check also takes secrets from the URL and the settings. A secret that keeps this mark was not given.
         let left_out = SecretSource::Variable("LEFT_OUT_OF_THE_REQUEST".to_owned());
         let kept = old.into_iter().flat_map(|old| old.secrets.keys());
         new.secrets = kept.map(|name| (name.clone(), left_out.clone())).collect();
