@@ -5,6 +5,7 @@
 //! all. From then on, the numbers of the deliveries show that it has missed none.
 
 use super::durable::{Consumer, State};
+use super::unreadable::Search;
 use super::{READ_BYTES, READ_WAIT, Translation};
 use crate::link::{Inbox, Link};
 use async_nats::{Message, Subject};
@@ -49,6 +50,8 @@ pub(super) struct ConsumerSource {
     inbox: Inbox,
     consumer: Consumer,
     translation: Translation,
+    /// Comes before the phase, whose pulls would fail.
+    search: Option<Search>,
     phase: Phase,
     pull_max: usize,
     waiting: u64,
@@ -70,6 +73,7 @@ impl ConsumerSource {
             link,
             consumer,
             translation,
+            search: (state.has_repeats && state.outstanding > 0).then(|| Search::new(&state)),
             phase: Phase::CatchingUp {
                 due: due_time(&state),
                 attempts: 0,
@@ -79,6 +83,28 @@ impl ConsumerSource {
             ready: VecDeque::new(),
             unacknowledged: Vec::new(),
         })
+    }
+
+    /// Returns the next unreadable message as a dead letter, so that the next commit takes it from the consumer.
+    async fn set_aside(&mut self, mut search: Search) -> Result<Option<Incoming>, Failure> {
+        let found = search.advance(&self.consumer, &mut self.link).await?;
+        self.search = (!search.is_done()).then_some(search);
+        let Some(stored) = found else {
+            return Ok(None);
+        };
+        let Consumer { stream, name } = &self.consumer;
+        // The server needs only the sequence number.
+        let reply = format!("$JS.ACK.{stream}.{name}.1.{}.0.0.0", stored.sequence);
+        self.unacknowledged.push(reply.into());
+        let incoming = self
+            .translation
+            .of(stored.message, Some((stream, stored.sequence)));
+        Ok(incoming.map(|incoming| Incoming {
+            fault: stored
+                .fault
+                .map(|why| format!("the NATS message cannot be read: {why}")),
+            ..incoming
+        }))
     }
 
     async fn catch_up(&mut self, due: Instant, attempts: u32) -> Result<(), Failure> {
@@ -215,6 +241,9 @@ impl Source for ConsumerSource {
         Box::pin(async move {
             // The runner does not commit after a read in which all messages were skipped.
             self.commit().await?;
+            if let Some(search) = self.search.take() {
+                return self.set_aside(search).await.map(Vec::from_iter);
+            }
             match self.phase {
                 _ if !self.ready.is_empty() => {}
                 Phase::CatchingUp { due, attempts } => self.catch_up(due, attempts).await?,

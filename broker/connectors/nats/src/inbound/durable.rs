@@ -33,12 +33,37 @@ pub(super) struct State {
     pub delivered: u64,
     /// The number of delivered messages without an acknowledgement.
     pub outstanding: usize,
+    /// Some outstanding messages were delivered more than once.
+    pub has_repeats: bool,
+    /// The sequence number in the stream up to which all messages are acknowledged.
+    pub ack_floor: u64,
+    /// The highest sequence number in the stream that was delivered.
+    pub last_delivered: u64,
     /// The number of messages that were never delivered.
     pub waiting: u64,
     pub ack_wait: Duration,
     /// The most messages of one pull.
     pub pull_max: usize,
     config: Value,
+}
+
+impl State {
+    /// The subjects that the consumer reads.
+    pub(super) fn filters(&self) -> Vec<String> {
+        let several = self.config["filter_subjects"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let named = several
+            .chain([&self.config["filter_subject"]])
+            .filter_map(Value::as_str);
+        let filters = Vec::from_iter(named.filter(|filter| !filter.is_empty()).map(str::to_owned));
+        if filters.is_empty() {
+            vec![">".into()]
+        } else {
+            filters
+        }
+    }
 }
 
 impl Durable {
@@ -148,8 +173,8 @@ impl Durable {
         let filter = config["filter_subject"].as_str().unwrap_or("");
         Some(if config["deliver_subject"].is_string() {
             "is no pull consumer".into()
-        } else if config["ack_policy"] == "none" {
-            "takes no acknowledgements".into()
+        } else if config["ack_policy"] != "explicit" {
+            "needs the ack_policy explicit".into()
         } else if config["max_deliver"].as_i64() > Some(0) || config["backoff"].is_array() {
             "has max_deliver or backoff, so it could drop messages or change their order".into()
         } else if self
@@ -193,6 +218,9 @@ impl Consumer {
         Ok(Some(State {
             delivered: number("/delivered/consumer_seq"),
             outstanding: number("/num_ack_pending") as usize,
+            has_repeats: number("/num_redelivered") > 0,
+            ack_floor: number("/ack_floor/stream_seq"),
+            last_delivered: number("/delivered/stream_seq"),
             waiting: number("/num_pending"),
             ack_wait: Duration::from_nanos(number("/config/ack_wait")),
             pull_max: limits

@@ -4,6 +4,7 @@ mod consumer;
 mod durable;
 mod subscription;
 mod translation;
+mod unreadable;
 
 use crate::link::Link;
 use crate::settings::text;

@@ -4,6 +4,8 @@ use async_nats::{ConnectOptions, HeaderMap};
 use futures::StreamExt;
 use raftmq_cluster_tests::{Client, Cluster, Nats, NumberedStream, START, eventually, within};
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 
 use super::{PORT, inbound, outbound, store_numbers, with_stream};
 use crate::connectors::{add_connector, dead_letters, error_with, refusal_of, runner_of};
@@ -153,6 +155,75 @@ async fn subject_and_headers_become_topic_and_properties() {
     );
     let expected = json!([["unit", "K"], ["nats-stream", "S"], ["nats-sequence", "3"]]);
     assert_eq!(message["properties"]["user_properties"], expected);
+}
+
+/// Stores a message that no client library would send.
+async fn store_raw(cluster: &Cluster, subject: &[u8], headers: &[u8]) {
+    let socket = TcpStream::connect(cluster.address().port(PORT)).await;
+    let mut socket = BufReader::new(socket.expect("connected"));
+    let sizes = format!(
+        " _INBOX.raw {} {}\r\n",
+        headers.len() + 4,
+        headers.len() + 7
+    );
+    let begin = b"CONNECT {\"headers\":true}\r\nSUB _INBOX.raw 1\r\nHPUB ";
+    let packets = [
+        &begin[..],
+        subject,
+        sizes.as_bytes(),
+        headers,
+        b"\r\n\r\nbad\r\n",
+    ]
+    .concat();
+    socket.write_all(&packets).await.expect("sent");
+    let mut lines = socket.lines();
+    within("the message is stored", START, async {
+        while !lines
+            .next_line()
+            .await
+            .expect("read")
+            .expect("open")
+            .contains("\"seq\"")
+        {}
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn messages_that_the_library_cannot_read_become_dead_letters() {
+    let Some((cluster, nats)) = with_stream(1).await else {
+        return;
+    };
+    let mut client = subscriber(&cluster, 1).await;
+    let bad: [(&[u8], &[u8]); 7] = [
+        (b"mqtt.bad", b"NATS/1.0\r\nunit: \xb0C\r\nroom: 7"),
+        (b"mqtt.bad", "NATS/1.0\r\nGröße: 1".as_bytes()),
+        (b"mqtt.bad", b"NATS/1.0\r\nno colon"),
+        (b"mqtt.bad", b"HTTP/1.1\r\nroom: 7"),
+        (b"mqtt.bad", b"NATS/1.0 fine"),
+        (b"mqtt.\xff", b"NATS/1.0"),
+        ("mqtt.a\u{a0}b".as_bytes(), b"NATS/1.0"),
+    ];
+    // The first batch has no acknowledgement before it.
+    for (number, (subject, headers)) in (0..).zip(bad) {
+        store_raw(&cluster, subject, headers).await;
+        store_numbers(&nats, number..number + 1).await;
+    }
+    let settings = json!({"subject": "mqtt.>", "start": "earliest"});
+    add_connector(&cluster, inbound(&nats.url(), settings)).await;
+    let mut numbers = NumberedStream::receive(&mut client, 6, START).await;
+    all_acknowledged(&nats, CONSUMER).await;
+    store_raw(&cluster, bad[0].0, bad[0].1).await;
+    store_numbers(&nats, 7..10).await;
+    numbers.extend(&NumberedStream::receive(&mut client, 9, START).await);
+    numbers.assert_exactly(10);
+    all_acknowledged(&nats, CONSUMER).await;
+    let letters = dead_letters(&cluster, 1, "in", 8).await;
+    for letter in &letters {
+        assert!(letter.to_string().contains("cannot be read"), "{letter}");
+    }
+    let first = letters[0].to_string();
+    assert!(first.contains("room") && !first.contains("unit"), "{first}");
 }
 
 #[tokio::test]
