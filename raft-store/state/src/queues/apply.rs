@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashSet;
 
 use super::counts::Sums;
 use super::enqueue::Overflow;
@@ -15,7 +15,7 @@ use super::{
     SessionId, Source, Stage, TABLE_LOG, Target,
 };
 
-type Sessions = FxHashMap<SessionId, Arc<Queue>>;
+type Sessions = super::SessionMap<Arc<Queue>>;
 
 /// Why a record changed nothing.
 enum Refusal {
@@ -353,7 +353,7 @@ pub(super) fn created<'q>(
     client_id: &str,
     effects: &mut dyn Effects,
 ) -> &'q mut Queue {
-    Arc::make_mut(sessions.entry(session).or_insert_with(|| {
+    Arc::make_mut(sessions.get_or_insert_with(session, || {
         effects.created(session);
         let queue = Queue::unclaimed(client_id);
         sums.add(&queue);

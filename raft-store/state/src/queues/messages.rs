@@ -7,8 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use slab::Slab;
-
+use super::pages::Slots;
 use super::reader::{Malformed, Reader};
 use super::{Frame, Options};
 
@@ -16,7 +15,7 @@ use super::{Frame, Options};
 pub(super) const MESSAGE_BYTES: u64 = 64;
 pub(super) const DELIVERY_BYTES: u64 = 32;
 
-/// The most free slots that remain allocated when no message is stored. Each snapshot clones them.
+/// The most free slots that remain allocated when no message is stored.
 const SLOTS_KEPT: usize = 65_536;
 
 /// The memory of all blocks, which [`Messages::bytes`] does not count.
@@ -126,7 +125,7 @@ impl Slot {
 /// All messages, each with the number of its holders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Messages {
-    slots: Slab<(Message, u32)>,
+    slots: Slots<(Message, u32)>,
     bytes: u64,
     /// Consecutive deliveries of one share group share this allocation.
     last_rare: Option<Arc<RareOptions>>,
@@ -226,7 +225,7 @@ impl Messages {
             self.bytes -= bytes;
             self.slots.remove(slot.key());
             if self.slots.is_empty() && self.slots.capacity() > SLOTS_KEPT {
-                self.slots = Slab::new();
+                self.slots = Slots::default();
             }
         }
         bytes

@@ -16,6 +16,7 @@
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
+//! | `pages` | containers that a snapshot shares with the live state |
 //! | `counts` | message counts for operators |
 //! | `snapshot`, `backup` | the state as bytes; one queue in a backup |
 
@@ -29,6 +30,7 @@ mod frame;
 mod limits;
 mod messages;
 mod packet_ids;
+mod pages;
 mod queue;
 mod quota;
 mod reader;
@@ -46,8 +48,6 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
-
 pub use self::batches::{BatchId, Batches};
 pub use self::counts::Counts;
 use self::counts::Sums;
@@ -57,6 +57,7 @@ pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;
+use self::pages::SessionMap;
 pub use self::queue::Queue;
 pub use self::quota::Quota;
 pub use self::reader::Malformed;
@@ -77,7 +78,7 @@ pub const TABLE_LOG: u64 = 0;
 /// The state. A clone shares the queues and the message bodies until they change.
 #[derive(Clone, Debug, Default)]
 pub struct Queues {
-    sessions: FxHashMap<SessionId, Arc<Queue>>,
+    sessions: SessionMap<Arc<Queue>>,
     messages: Messages,
     /// Deliveries of share groups whose chosen member has ended or is full, by ascending number.
     orphans: VecDeque<Delivery>,
@@ -169,6 +170,13 @@ impl Queues {
     /// All queues, in an order that differs between nodes.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Queue)> {
         self.sessions.iter().map(|(id, queue)| (*id, &**queue))
+    }
+
+    /// A few hundred queues at most; `None` behind the last page. A walk from page 0 on sees each queue that stays at
+    /// least once, also if the state changes between two pages.
+    pub fn page(&self, number: usize) -> Option<impl Iterator<Item = (SessionId, &Queue)>> {
+        let page = self.sessions.page(number)?;
+        Some(page.map(|(id, queue)| (*id, &**queue)))
     }
 
     /// The message of a delivery of this state.
