@@ -22,6 +22,7 @@ impl Claimant<'_> {
             return;
         };
         entry.ownership.end_claim(claim);
+        entry.ownership.keep_for_routes();
         if !entry.ownership.is_claiming() && entry.connection.is_none() {
             self.deliverer.replicate_waiting(key);
         }

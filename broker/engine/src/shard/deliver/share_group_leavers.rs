@@ -53,7 +53,7 @@ enum Offered {
 }
 
 impl LeftMembers {
-    fn contains(&self, client_id: &str) -> bool {
+    pub fn contains(&self, client_id: &str) -> bool {
         self.0.contains_key(client_id)
     }
 

@@ -69,7 +69,7 @@ impl Granted {
     }
 }
 
-/// Finds the session of a subscriber. After a restart, a session may exist only in the table. It then gets a session
+/// Finds the session of a subscriber. An offline session may exist only in the table. It then gets a session
 /// entry, so that its QoS 0 messages are queued or counted.
 pub(in crate::shard) fn own_subscriber(
     sessions: &mut Sessions,
@@ -77,12 +77,17 @@ pub(in crate::shard) fn own_subscriber(
     engine: &Engine,
     subscriber: LocalSubscriber,
 ) -> Option<OwnSubscriber> {
-    let known_key = sessions.find(&subscriber.client_id);
+    let key = match sessions.find(&subscriber.client_id) {
+        Some(key) => key,
+        None => known_session(sessions, table, engine, &subscriber.client_id)?,
+    };
+    // The end of a connection invalidates the routes that were made before it.
+    let is_offline = || table.session(&subscriber.client_id).is_some_and(|it| !it.connected);
+    if table.has_persistent_sessions() && is_offline() {
+        sessions.get_mut(key)?.ownership.keep_for_routes();
+    }
     Some(OwnSubscriber {
-        key: match known_key {
-            Some(key) => key,
-            None => known_session(sessions, table, engine, &subscriber.client_id)?,
-        },
+        key,
         subscription: Granted::new(subscriber.options)?,
         subscription_ids: subscriber.subscription_ids,
         only_own: subscriber.only_own,

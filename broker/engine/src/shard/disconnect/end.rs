@@ -215,15 +215,24 @@ impl Disconnector<'_> {
             let op = v1::Op {
                 kind: Some(v1::op::Kind::ReleaseSession(release)),
             };
+            let mut is_released = false;
             while engine.life() == life && !*engine.stopping.borrow() {
                 match proposals::ask(&shard, op.clone()).await {
                     Ok(Outcome::Refused(Refusal::NodeNotUp)) | Err(_) => {
                         tokio::time::sleep(RELEASE_RETRY).await;
                     }
-                    Ok(_) => break,
+                    Ok(outcome) => {
+                        is_released = outcome == Outcome::Released;
+                        break;
+                    }
                 }
             }
-            me.enter(|shard| shard.publishing().member_removed(&client_id, epoch));
+            me.enter(|shard| {
+                shard.publishing().member_removed(&client_id, epoch);
+                if is_released {
+                    shard.disconnector().forget_offline(&client_id, epoch);
+                }
+            });
         });
     }
 

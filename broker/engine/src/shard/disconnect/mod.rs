@@ -3,6 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `end` | ends a connection, and releases its session in the table |
+//! | `offline` | removes the entries that offline sessions do not need |
 //! | `drain` | sends clients to other nodes when an operator drains this one |
 //! | `largest` | disconnects the clients that hold the most memory, when it is used up |
 //! | `releases` | the releases that the table has not decided yet |
@@ -12,6 +13,7 @@ mod drain;
 pub(super) mod end;
 mod flapping;
 mod largest;
+mod offline;
 pub(super) mod releases;
 
 use super::{

@@ -26,7 +26,7 @@ pub struct SessionKey {
     generation: u32,
 }
 
-/// One session of this node, connected or not.
+/// One session of this node. An offline session may have no entry.
 pub(crate) struct SessionEntry {
     pub client_id: Arc<str>,
     pub ownership: Ownership,

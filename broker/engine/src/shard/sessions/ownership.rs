@@ -5,19 +5,6 @@
 use super::SessionKey;
 use std::cmp::Ordering;
 
-/// ```text
-/// Unowned -- win --> Owned -- lose --> Lost
-///                      ^------ win -----'
-/// ```
-///
-/// `ended` is the highest epoch that is known to have ended. A claim up to it cannot be won any more.
-#[derive(Clone, Copy)]
-enum State {
-    Unowned { ended: u64 },
-    Owned { epoch: u64 },
-    Lost { epoch: u64, ended: u64 },
-}
-
 /// A proposed claim. It keeps the session entry alive until [`Ownership::end_claim`] consumes it.
 #[must_use = "the session entry is never removed unless the claim ends"]
 pub(crate) struct ClaimInFlight(SessionKey);
@@ -38,38 +25,38 @@ pub(crate) enum LostEpoch {
     Later,
 }
 
-/// See the module's documentation.
+/// The node owns the session while `epoch` is above `ended`.
 pub(crate) struct Ownership {
-    state: State,
+    epoch: u64,
+    /// The highest epoch that is known to have ended. A claim up to it cannot be won any more.
+    ended: u64,
     claims: u32,
     /// The arrival number (see `connect/old_connection`) of the latest CONNECT that began a claim.
     last_arrival: u64,
+    /// A cached route may hold the entry's key, and no command of this node is known to invalidate that route.
+    is_routed: bool,
 }
 
 impl Ownership {
     pub fn unowned() -> Ownership {
-        Ownership {
-            state: State::Unowned { ended: 0 },
-            claims: 0,
-            last_arrival: 0,
-        }
+        Ownership::owned(0)
     }
 
     /// For a session that the table already shows on this node.
     pub fn owned(epoch: u64) -> Ownership {
         Ownership {
-            state: State::Owned { epoch },
-            ..Ownership::unowned()
+            epoch,
+            ended: 0,
+            claims: 0,
+            last_arrival: 0,
+            is_routed: false,
         }
     }
 
     /// The epoch of the last claim that was won here. Before the first it is 0, which is below all epochs.
     #[inline(always)]
     pub fn epoch(&self) -> u64 {
-        match self.state {
-            State::Unowned { .. } => 0,
-            State::Owned { epoch } | State::Lost { epoch, .. } => epoch,
-        }
+        self.epoch
     }
 
     #[inline(always)]
@@ -79,7 +66,7 @@ impl Ownership {
 
     /// Whether the node neither owns nor claims the session.
     pub fn is_vacant(&self) -> bool {
-        !self.is_claiming() && !matches!(self.state, State::Owned { .. })
+        !self.is_claiming() && self.epoch <= self.ended
     }
 
     /// Whether a later CONNECT of the client has already begun its claim.
@@ -90,6 +77,8 @@ impl Ownership {
     pub(super) fn begin_claim(&mut self, key: SessionKey, arrival: u64) -> ClaimInFlight {
         self.claims += 1;
         self.last_arrival = arrival;
+        // The claim invalidates the session's routes.
+        self.is_routed = false;
         ClaimInFlight(key)
     }
 
@@ -99,29 +88,26 @@ impl Ownership {
 
     /// Checks that no later claim has overtaken a claim that the table has granted.
     pub fn check(&self, granted: u64) -> Option<LatestEpoch> {
-        let is_latest = match self.state {
-            State::Owned { epoch } => granted >= epoch,
-            State::Unowned { ended } | State::Lost { ended, .. } => granted > ended,
-        };
-        is_latest.then_some(LatestEpoch(granted))
+        (granted >= self.epoch && granted > self.ended).then_some(LatestEpoch(granted))
     }
 
     pub fn win(&mut self, LatestEpoch(epoch): LatestEpoch) {
-        self.state = State::Owned { epoch };
+        self.epoch = epoch;
+    }
+
+    /// Keeps the entry of an offline session, because a cached route may hold its key.
+    pub fn keep_for_routes(&mut self) {
+        self.is_routed = true;
+    }
+
+    /// Whether neither a route nor a later claim needs the entry, after the table has released `epoch`.
+    pub fn is_idle_after(&self, epoch: u64) -> bool {
+        self.epoch == epoch && !self.is_claiming() && !self.is_routed
     }
 
     /// Records that the table has ended the epoch `lost`.
     pub fn lose(&mut self, lost: u64) -> LostEpoch {
-        match &mut self.state {
-            State::Unowned { ended } | State::Lost { ended, .. } => *ended = lost.max(*ended),
-            State::Owned { epoch } if *epoch <= lost => {
-                self.state = State::Lost {
-                    epoch: *epoch,
-                    ended: lost,
-                };
-            }
-            State::Owned { .. } => {}
-        }
+        self.ended = lost.max(self.ended);
         match lost.cmp(&self.epoch()) {
             Ordering::Less => LostEpoch::Earlier,
             Ordering::Equal => LostEpoch::Current,

@@ -33,6 +33,49 @@ fn a_claim_without_an_answer_keeps_the_offline_session_and_leaves_no_new_one() {
     });
 }
 
+/// Sends DISCONNECT, and waits until the table has the release. Returns whether the session still has an entry.
+fn keeps_entry_after_leaving(client: &Client) -> bool {
+    client.send(&packet(DISCONNECT, &[]));
+    assert!(client.receive_rest().is_empty());
+    let id = client.id.clone();
+    client.task(|shard| async move {
+        until(|| shard.lock().releases.awaited(&id).is_none()).await;
+        shard.lock().sessions.find(&id).is_some()
+    })
+}
+
+#[test]
+fn an_offline_session_has_no_entry_and_still_gets_its_messages() {
+    let rig = Rig::with(|mqtt| mqtt.queue_qos0 = true);
+    let (publisher, device) = (rig.client("publisher"), rig.persistent_client("device"));
+    device.subscribe("t");
+    publisher.send(&publish("t"));
+    device.receive(PUBLISH);
+    assert!(!keeps_entry_after_leaving(&device));
+    publisher.send(&[publish("t"), publish_qos_1("other")].concat());
+    publisher.receive(PUBACK);
+    rig.persistent_client("device").receive(PUBLISH);
+}
+
+#[test]
+fn a_route_that_is_made_just_after_a_release_keeps_its_entry() {
+    let rig = Rig::start();
+    let device = rig.persistent_client("device");
+    device.subscribe("t");
+    let epoch = device.turn(|shard, key| shard.sessions.get(key).expect("a session").ownership.epoch());
+    assert!(!keeps_entry_after_leaving(&device));
+    let publisher = rig.client("publisher");
+    publisher.send(&publish_qos_1("t"));
+    publisher.receive(PUBACK);
+    // A QoS 0 message needs the entry, to be counted or queued.
+    publisher.send(&[publish("t"), publish_qos_1("other")].concat());
+    publisher.receive(PUBACK);
+    device.turn(move |shard, key| {
+        shard.disconnector().forget_offline("device", epoch);
+        assert!(shard.sessions.get(key).is_some());
+    });
+}
+
 #[test]
 fn a_client_that_stops_sending_after_a_publish_still_gets_its_puback() {
     let rig = Rig::start();
