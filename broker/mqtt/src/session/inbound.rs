@@ -24,13 +24,18 @@ pub enum Acceptance {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AckTicket(u64);
 
-/// The session's unfinished publishes. Holds no heap memory while empty.
+/// The session's unfinished publishes. Holds no heap memory while empty, after [`Inbound::free_idle_memory`].
 #[derive(Debug, Default)]
 pub struct Inbound {
-    /// Acknowledgements not yet sent, oldest first.
-    acks: VecDeque<PendingAck>,
     /// Ticket of the front of `acks`.
     front: u64,
+    unfinished: Option<Box<Unfinished>>,
+}
+
+#[derive(Debug, Default)]
+struct Unfinished {
+    /// Acknowledgements not yet sent, oldest first.
+    acks: VecDeque<PendingAck>,
     /// QoS 2 packet identifiers between PUBLISH and PUBREL, ascending.
     received: Vec<Received>,
 }
@@ -70,14 +75,37 @@ impl Inbound {
     /// Empty state for a session that replaces this one. The new state ignores this session's tickets.
     pub(super) fn successor(&self) -> Inbound {
         Inbound {
-            front: self.front + self.acks.len() as u64,
+            front: self.front + self.lists().acks.len() as u64,
             ..Inbound::default()
         }
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.acks.capacity() * size_of::<PendingAck>()
-            + self.received.capacity() * size_of::<Received>()
+        self.unfinished.as_ref().map_or(0, |it| {
+            size_of::<Unfinished>()
+                + it.acks.capacity() * size_of::<PendingAck>()
+                + it.received.capacity() * size_of::<Received>()
+        })
+    }
+
+    /// Frees the empty lists. Call it now and then: a busy client empties them many times a second.
+    pub fn free_idle_memory(&mut self) {
+        self.unfinished
+            .take_if(|it| it.acks.is_empty() && it.received.is_empty());
+    }
+
+    #[inline(always)]
+    fn lists(&self) -> &Unfinished {
+        const NONE: &Unfinished = &Unfinished {
+            acks: VecDeque::new(),
+            received: Vec::new(),
+        };
+        self.unfinished.as_deref().unwrap_or(NONE)
+    }
+
+    #[inline(always)]
+    fn lists_mut(&mut self) -> &mut Unfinished {
+        self.unfinished.get_or_insert_default()
     }
 
     /// Checks whether a QoS 1 or 2 publish is new or a retransmission.
@@ -86,8 +114,8 @@ impl Inbound {
             return Acceptance::Route;
         }
         match self.find(packet_id) {
-            Ok(at) if self.received[at].kept => {
-                if self.acks.iter().any(PendingAck::is_pubrec) {
+            Ok(at) if self.lists().received[at].kept => {
+                if self.lists().acks.iter().any(PendingAck::is_pubrec) {
                     self.answer_in_turn(packet_id);
                 } else {
                     wire.pubrec(packet_id, ReasonCode::Success);
@@ -96,7 +124,7 @@ impl Inbound {
             }
             Ok(_) => Acceptance::UnderWay,
             Err(at) => {
-                self.received.insert(
+                self.lists_mut().received.insert(
                     at,
                     Received {
                         packet_id,
@@ -117,25 +145,29 @@ impl Inbound {
         reason: ReasonCode,
         wire: &mut Wire<'_>,
     ) {
-        if self.acks.is_empty() {
+        if self.lists().acks.is_empty() {
             write_ack(qos, packet_id, reason, wire);
             return self.settle(qos, packet_id, reason);
         }
-        self.acks
+        self.lists_mut()
+            .acks
             .push_back(PendingAck::new(qos, packet_id, Some(reason)));
     }
 
     /// Defers the acknowledgement of a publish. The caller later passes the ticket to [`Inbound::complete`].
     pub fn defer(&mut self, qos: QoS, packet_id: u16) -> AckTicket {
-        self.acks.push_back(PendingAck::new(qos, packet_id, None));
-        AckTicket(self.front + self.acks.len() as u64 - 1)
+        self.lists_mut()
+            .acks
+            .push_back(PendingAck::new(qos, packet_id, None));
+        AckTicket(self.front + self.lists().acks.len() as u64 - 1)
     }
 
     /// Sets the outcome of a deferred publish, and writes every acknowledgement that is now due. Ignores the tickets of
     /// earlier connections.
     pub fn complete(&mut self, ticket: AckTicket, reason: ReasonCode, wire: &mut Wire<'_>) {
         let at = ticket.0.checked_sub(self.front);
-        let Some(pending) = at.and_then(|at| self.acks.get_mut(at as usize)) else {
+        let Some(pending) = at.and_then(|at| self.unfinished.as_mut()?.acks.get_mut(at as usize))
+        else {
             return;
         };
         pending.outcome = Some(reason);
@@ -146,9 +178,6 @@ impl Inbound {
             }
             write_ack(ack.qos, ack.packet_id, reason, wire);
         }
-        if self.acks.is_empty() {
-            self.acks = VecDeque::new();
-        }
     }
 
     /// Whether the current connection waits for this acknowledgement.
@@ -157,15 +186,15 @@ impl Inbound {
     }
 
     fn pop_decided(&mut self) -> Option<(PendingAck, ReasonCode)> {
-        let reason = self.acks.front()?.outcome?;
+        let reason = self.lists().acks.front()?.outcome?;
         self.front += 1;
-        Some((self.acks.pop_front()?, reason))
+        Some((self.lists_mut().acks.pop_front()?, reason))
     }
 
     /// Forgets a publish that was just accepted, when the caller closes the connection instead of acknowledging it.
     pub fn forget(&mut self, packet_id: u16) {
         if let Ok(at) = self.find(packet_id) {
-            self.received.remove(at);
+            self.lists_mut().received.remove(at);
         }
     }
 
@@ -175,10 +204,7 @@ impl Inbound {
         let Ok(at) = self.find(packet_id) else {
             return ReasonCode::PacketIdentifierNotFound;
         };
-        self.received.remove(at);
-        if self.received.is_empty() {
-            self.received = Vec::new();
-        }
+        self.lists_mut().received.remove(at);
         ReasonCode::Success
     }
 
@@ -190,33 +216,37 @@ impl Inbound {
 
     /// The number of unacknowledged publishes that count against the broker's Receive Maximum.
     pub fn unacknowledged(&self) -> usize {
-        let qos_1 = self.acks.iter().filter(|ack| ack.qos == QoS::AtLeastOnce);
-        qos_1.count() + self.received.len()
+        let qos_1 = self
+            .lists()
+            .acks
+            .iter()
+            .filter(|ack| ack.qos == QoS::AtLeastOnce);
+        qos_1.count() + self.lists().received.len()
     }
 
     /// Whether this publish exceeds the broker's Receive Maximum [MQTT-3.3.4-7]. A known QoS 2 publish is not counted
     /// twice, because a reconnecting client may retransmit a full window.
     pub fn exceeds(&self, qos: QoS, packet_id: u16, receive_maximum: u16) -> bool {
-        self.acks.len() + self.received.len() >= usize::from(receive_maximum)
+        self.lists().acks.len() + self.lists().received.len() >= usize::from(receive_maximum)
             && self.unacknowledged() >= usize::from(receive_maximum)
             && (qos != QoS::ExactlyOnce || self.find(packet_id).is_err())
     }
 
     /// Number of deferred acknowledgements.
     pub fn deferred(&self) -> usize {
-        self.acks.len()
+        self.lists().acks.len()
     }
 
     /// QoS 2 publishes that are received and not released.
     pub fn unreleased(&self) -> usize {
-        self.received.len()
+        self.lists().received.len()
     }
 
     /// Adds the identifiers that earlier connections of a persistent session have not released.
     pub fn restore_qos2(&mut self, packet_ids: impl IntoIterator<Item = u16>) {
         for packet_id in packet_ids {
             if let Err(at) = self.find(packet_id) {
-                self.received.insert(
+                self.lists_mut().received.insert(
                     at,
                     Received {
                         packet_id,
@@ -230,11 +260,12 @@ impl Inbound {
     /// Queues the PUBREC for a retransmitted QoS 2 publish that is stored, once and in order [MQTT-4.6.0-3].
     fn answer_in_turn(&mut self, packet_id: u16) {
         if !self
+            .lists()
             .acks
             .iter()
             .any(|ack| ack.is_pubrec() && ack.packet_id == packet_id)
         {
-            self.acks.push_back(PendingAck {
+            self.lists_mut().acks.push_back(PendingAck {
                 is_repeat: true,
                 ..PendingAck::new(QoS::ExactlyOnce, packet_id, Some(ReasonCode::Success))
             });
@@ -243,10 +274,11 @@ impl Inbound {
 
     fn find(&self, packet_id: u16) -> Result<usize, usize> {
         // Identifiers usually increase, so check the last one before searching.
-        match self.received.last() {
-            Some(last) if last.packet_id < packet_id => Err(self.received.len()),
+        match self.lists().received.last() {
+            Some(last) if last.packet_id < packet_id => Err(self.lists().received.len()),
             None => Err(0),
             _ => self
+                .lists()
                 .received
                 .binary_search_by_key(&packet_id, |r| r.packet_id),
         }
@@ -260,7 +292,7 @@ impl Inbound {
         if reason.is_failure() {
             self.forget(packet_id);
         } else if let Ok(at) = self.find(packet_id) {
-            self.received[at].kept = true;
+            self.lists_mut().received[at].kept = true;
         }
     }
 }

@@ -14,6 +14,12 @@ impl Session {
             + queue.heap_bytes()
             + self.inbound.heap_bytes()
     }
+
+    /// Frees the empty lists of both halves.
+    pub fn free_idle_memory(&mut self) {
+        self.outbound.free_idle_memory();
+        self.inbound.free_idle_memory();
+    }
 }
 
 impl Outbound {

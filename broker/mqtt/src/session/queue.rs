@@ -54,6 +54,12 @@ pub(super) struct Queue {
     limits: OutboundLimits,
     /// The limit in bytes; 0: none.
     pub bytes_max: u32,
+    /// `None` while the queue is empty, as it is in most sessions.
+    content: Option<Box<Content>>,
+}
+
+#[derive(Debug, Default)]
+struct Content {
     messages: VecDeque<Waiting>,
     /// The number of queued QoS 0 messages.
     qos_0: usize,
@@ -68,11 +74,23 @@ impl Queue {
         Queue {
             limits,
             bytes_max: 0,
+            content: None,
+        }
+    }
+
+    #[inline(always)]
+    fn content(&self) -> &Content {
+        const EMPTY: &Content = &Content {
             messages: VecDeque::new(),
             qos_0: 0,
             frame_bytes: 0,
             subscription_ids: 0,
-        }
+        };
+        self.content.as_deref().unwrap_or(EMPTY)
+    }
+
+    fn free_if_empty(&mut self) {
+        self.content.take_if(|content| content.messages.is_empty());
     }
 
     /// Messages that are already queued stay, even above the new limit.
@@ -81,48 +99,56 @@ impl Queue {
     }
 
     pub fn len(&self) -> usize {
-        self.messages.len()
+        self.content().messages.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.messages.is_empty()
+        self.content.is_none()
     }
 
     pub fn frame_bytes(&self) -> usize {
-        self.frame_bytes
+        self.content().frame_bytes
     }
 
     /// The heap memory without the frames, which sessions share.
     pub fn heap_bytes(&self) -> usize {
-        self.messages.capacity() * size_of::<Waiting>()
-            + self.subscription_ids * size_of::<SubscriptionIdentifier>()
+        self.content.as_ref().map_or(0, |content| {
+            size_of::<Content>()
+                + content.messages.capacity() * size_of::<Waiting>()
+                + content.subscription_ids * size_of::<SubscriptionIdentifier>()
+        })
     }
 
     /// Drops half of the messages, rounded up. As in a full queue, QoS 0 goes first.
     pub fn halve(&mut self, mut lost: impl FnMut(&Waiting)) {
-        let kept = self.len() / 2;
-        let of_qos_0 = self.qos_0.min(self.len() - kept);
-        let of_others = self.len() - kept - of_qos_0;
+        let Some(content) = self.content.as_deref_mut() else {
+            return;
+        };
+        let (len, qos_0) = (content.messages.len(), content.qos_0);
+        let kept = len / 2;
+        let of_qos_0 = qos_0.min(len - kept);
+        let of_others = len - kept - of_qos_0;
         // For each of the two kinds, the positions of the messages to drop.
-        let kinds = [(self.qos_0, of_qos_0), (self.len() - self.qos_0, of_others)];
+        let kinds = [(qos_0, of_qos_0), (len - qos_0, of_others)];
         let dropped = kinds.map(|(all, count)| match self.limits.queue_drop {
             QueueDrop::Newest => all - count..all,
             QueueDrop::Oldest => 0..count,
         });
         let mut seen = [0, 0];
-        let mut messages = std::mem::take(&mut self.messages);
+        let mut messages = std::mem::take(&mut content.messages);
         messages.retain(|message| {
             let kind = usize::from(message.qos != QoS::AtMostOnce);
             let is_lost = dropped[kind].contains(&seen[kind]);
             seen[kind] += 1;
             if is_lost {
-                self.uncount(message);
+                content.uncount(message);
                 lost(message);
             }
             !is_lost
         });
         messages.shrink_to_fit();
-        self.messages = messages;
+        content.messages = messages;
+        self.free_if_empty();
     }
 
     /// Whether the queue has its number of messages, or is large while memory is scarce.
@@ -130,16 +156,14 @@ impl Queue {
         /// Scarce memory halves the largest queues, so smaller ones than this are not at risk.
         const LARGE_BYTES: usize = 1 << 20;
         let is_scarce = |last: &Waiting| !last.message.has_plenty_of_room();
-        self.messages.len() >= self.limits.queue_messages_max as usize
-            || self
-                .messages
-                .back()
-                .is_some_and(|last| self.exceeds_bytes(last, 1))
-            || (self.frame_bytes >= LARGE_BYTES && self.messages.back().is_some_and(is_scarce))
+        let last = self.content().messages.back();
+        self.len() >= self.limits.queue_messages_max as usize
+            || last.is_some_and(|last| self.exceeds_bytes(last, 1))
+            || (self.frame_bytes() >= LARGE_BYTES && last.is_some_and(is_scarce))
     }
 
     pub fn has_qos_0(&self) -> bool {
-        self.qos_0 > 0
+        self.content().qos_0 > 0
     }
 
     /// The policy for QoS 0 messages while the client is offline.
@@ -148,40 +172,46 @@ impl Queue {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Waiting> {
-        self.messages.iter()
+        self.content().messages.iter()
     }
 
     /// QoS of the message that has waited longest.
     pub fn next_qos(&self) -> Option<QoS> {
-        Some(self.messages.front()?.qos)
+        Some(self.content().messages.front()?.qos)
     }
 
     /// Takes the message that has waited longest.
     pub fn pop(&mut self) -> Option<Waiting> {
-        let next = self.messages.pop_front()?;
-        self.uncount(&next);
-        if self.messages.is_empty() {
-            self.messages = VecDeque::new();
-        }
-        Some(next)
+        self.remove(0)
+    }
+
+    fn remove(&mut self, at: usize) -> Option<Waiting> {
+        let content = self.content.as_deref_mut()?;
+        let removed = match at {
+            0 => content.messages.pop_front(),
+            _ => content.messages.remove(at),
+        }?;
+        content.uncount(&removed);
+        self.free_if_empty();
+        Some(removed)
     }
 
     /// Removes and returns the messages that match `is_wanted`, in order.
     pub fn take(&mut self, mut is_wanted: impl FnMut(&Waiting) -> bool) -> Vec<Waiting> {
         let mut taken = Vec::new();
-        for message in std::mem::take(&mut self.messages) {
+        let messages = self.content.take().map(|content| content.messages);
+        for message in messages.into_iter().flatten() {
             match is_wanted(&message) {
                 true => taken.push(message),
-                false => self.messages.push_back(message),
+                false => self.append(message),
             }
         }
-        taken.iter().for_each(|message| self.uncount(message));
         taken
     }
 
     /// Queues a message. A full queue drops either this message or another one.
     pub fn push(&mut self, message: Waiting) -> Offer {
-        let has_place = self.messages.len() < self.limits.queue_messages_max as usize
+        let has_place = self.len() < self.limits.queue_messages_max as usize
             || (self.limits.grows && message.message.has_plenty_of_room());
         if has_place && !self.exceeds_bytes(&message, 1) {
             self.append(message);
@@ -206,19 +236,14 @@ impl Queue {
         if self.bytes_max == 0 || self.is_empty() {
             return false;
         }
-        let frame_bytes = self.frame_bytes + message.message.frame().len();
+        let frame_bytes = self.content().frame_bytes + message.message.frame().len();
         (frame_bytes + (self.len() + 1) * MESSAGE_BYTES) as u64 > u64::from(self.bytes_max) * factor
     }
 
     fn make_room_for(&mut self, qos: QoS) -> Option<Waiting> {
         if qos != QoS::AtMostOnce && self.has_qos_0() {
-            let oldest = self
-                .messages
-                .iter()
-                .position(|m| m.qos == QoS::AtMostOnce)?;
-            let displaced = self.messages.remove(oldest)?;
-            self.uncount(&displaced);
-            return Some(displaced);
+            let oldest = self.iter().position(|m| m.qos == QoS::AtMostOnce)?;
+            return self.remove(oldest);
         }
         // The policy also applies among QoS 0 messages, but QoS 0 never displaces QoS 1 or 2.
         let is_among_equals = qos != QoS::AtMostOnce || self.next_qos() == Some(QoS::AtMostOnce);
@@ -229,10 +254,13 @@ impl Queue {
     }
 
     fn append(&mut self, message: Waiting) {
-        self.count(&message);
-        self.messages.push_back(message);
+        let content = self.content.get_or_insert_default();
+        content.count(&message);
+        content.messages.push_back(message);
     }
+}
 
+impl Content {
     fn count(&mut self, message: &Waiting) {
         self.qos_0 += usize::from(message.qos == QoS::AtMostOnce);
         self.frame_bytes += message.message.frame().len();

@@ -190,7 +190,7 @@ impl Installer<'_> {
             partial: rest,
             out: Vec::new(),
             sent: 0,
-            holds: Default::default(),
+            holds: None,
             requests: 0,
             dirty: false,
             has_waiting_answers: false,

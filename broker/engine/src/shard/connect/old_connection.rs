@@ -43,7 +43,7 @@ pub(super) const ARRIVAL_POLL: Duration = Duration::from_millis(5);
 /// The order of the shard's CONNECTs and connections.
 #[derive(Default)]
 pub(in crate::shard) struct Arrivals {
-    last_connection_id: u64,
+    last_connection_id: u32,
     /// For each client with waiting CONNECTs: the highest arrival number, and the count of those CONNECTs.
     waiting: HashMap<Arc<str>, (u64, u32)>,
     last_arrival: u64,
@@ -77,7 +77,7 @@ impl Arrivals {
     }
 
     pub fn connection_id(&mut self) -> ConnectionId {
-        self.last_connection_id += 1;
+        self.last_connection_id = self.last_connection_id.wrapping_add(1);
         ConnectionId(self.last_connection_id)
     }
 }

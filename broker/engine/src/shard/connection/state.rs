@@ -22,7 +22,7 @@ const ANSWER_BYTES_MAX: usize = 512 << 10;
 
 /// Distinguishes a connection from earlier and later connections of the same session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConnectionId(pub u64);
+pub struct ConnectionId(pub u32);
 
 /// An established connection. It holds no buffer while idle.
 pub(crate) struct Connection {
@@ -65,9 +65,9 @@ pub(crate) struct Connection {
     pub partial: Vec<u8>,
     /// The out-buffer. The bytes from offset `sent` are not written yet.
     pub out: Vec<u8>,
-    pub sent: usize,
-    /// Offsets in `out` where writing must wait for the replicated queues.
-    pub holds: VecDeque<Hold>,
+    pub sent: u32,
+    /// Set from the first hold until a sweep finds `out` empty.
+    pub holds: Option<Box<Holds>>,
     /// SUBSCRIBE and UNSUBSCRIBE packets that are not answered yet.
     pub requests: u16,
     /// In the list of connections to be written this turn.
@@ -90,9 +90,13 @@ pub(crate) struct Connection {
     pub has_passed_read_barrier: bool,
 }
 
+/// The offsets in an out-buffer where writing must wait for the replicated queues, ascending.
+#[derive(Default)]
+pub(crate) struct Holds(VecDeque<Hold>);
+
 /// Holds back the out-buffer from offset `from` until the proposal `position` is applied. There is at most one hold
 /// per proposal. Held bytes count as unsent, so the limit of the out-buffer also bounds the holds.
-pub(crate) struct Hold {
+struct Hold {
     from: usize,
     position: u64,
 }
@@ -130,7 +134,7 @@ impl Connection {
     /// client can still acknowledge them.
     pub fn has_too_many_answers(&self) -> bool {
         let of_deliveries = self.congested_bytes + self.listener.settings.max_packet_size as usize;
-        self.out.len() - self.sent > of_deliveries + ANSWER_BYTES_MAX
+        self.out.len() - self.sent as usize > of_deliveries + ANSWER_BYTES_MAX
     }
 
     /// Whether the client has reached its rate limit.
@@ -172,47 +176,53 @@ impl Connection {
 
     /// Holds back `out` from offset `from` until the proposal `position` is applied.
     pub fn hold(&mut self, from: usize, position: u64) {
-        let is_held = self
-            .holds
-            .back()
-            .is_some_and(|last| last.position >= position);
-        if !is_held && from < self.out.len() {
-            self.holds.push_back(Hold { from, position });
+        if from >= self.out.len() {
+            return;
+        }
+        let Holds(holds) = &mut **self.holds.get_or_insert_default();
+        if holds.back().is_none_or(|last| last.position < position) {
+            holds.push_back(Hold { from, position });
         }
     }
 
     /// Discards the output that still waits for the replicated queues, so that a final DISCONNECT can be sent at once.
     pub fn drop_held(&mut self, applied: u64) {
-        self.release_holds(applied);
-        if let Some(first) = self.holds.front() {
-            self.out.truncate(first.from);
-            self.holds.clear();
+        if let Some(from) = self.first_held(applied) {
+            self.out.truncate(from);
+            self.holds = None;
         }
     }
 
-    fn release_holds(&mut self, applied: u64) {
-        while self
-            .holds
-            .front()
-            .is_some_and(|hold| hold.position <= applied)
-        {
-            self.holds.pop_front();
+    /// Ends the holds up to the proposal `applied`. Returns the offset of the first remaining one.
+    #[inline(always)]
+    fn first_held(&mut self, applied: u64) -> Option<usize> {
+        let Holds(holds) = self.holds.as_deref_mut()?;
+        while holds.front()?.position <= applied {
+            holds.pop_front();
+        }
+        holds.front().map(|hold| hold.from)
+    }
+
+    /// Frees the out-buffer if it is empty.
+    pub fn free_idle_memory(&mut self) {
+        if self.out.is_empty() {
+            (self.out, self.holds) = (Vec::new(), None);
         }
     }
 
     /// Writes until the socket would block, or up to the first hold whose proposal is later than `applied`.
     pub fn write(&mut self, applied: u64) -> std::io::Result<Written> {
-        self.release_holds(applied);
-        let end = self.holds.front().map_or(self.out.len(), |hold| hold.from);
-        while self.sent < end || !self.stream.is_flushed() {
-            match self.stream.try_write(&self.out[self.sent..end]) {
-                Ok(n) => self.sent += n,
+        let end = self.first_held(applied).unwrap_or(self.out.len());
+        while (self.sent as usize) < end || !self.stream.is_flushed() {
+            match self.stream.try_write(&self.out[self.sent as usize..end]) {
+                Ok(n) => self.sent += n as u32,
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             }
         }
-        let is_done = self.sent == end && self.stream.is_flushed();
-        if self.sent == self.out.len() {
+        let sent = self.sent as usize;
+        let is_done = sent == end && self.stream.is_flushed();
+        if sent == self.out.len() {
             self.out.clear();
             self.sent = 0;
             return Ok(match self.stream.is_flushed() {
@@ -220,11 +230,11 @@ impl Connection {
                 false => Written::Blocked,
             });
         }
-        if self.sent > self.out.len() / 2 {
-            self.out.drain(..self.sent);
-            self.holds
-                .iter_mut()
-                .for_each(|hold| hold.from -= self.sent);
+        if sent > self.out.len() / 2 {
+            self.out.drain(..sent);
+            for hold in self.holds.iter_mut().flat_map(|holds| &mut holds.0) {
+                hold.from -= sent;
+            }
             self.sent = 0;
         }
         Ok(match is_done {

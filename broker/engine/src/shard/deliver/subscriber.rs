@@ -82,7 +82,11 @@ pub(in crate::shard) fn own_subscriber(
         None => known_session(sessions, table, engine, &subscriber.client_id)?,
     };
     // The end of a connection invalidates the routes that were made before it.
-    let is_offline = || table.session(&subscriber.client_id).is_some_and(|it| !it.connected);
+    let is_offline = || {
+        table
+            .session(&subscriber.client_id)
+            .is_some_and(|it| !it.connected)
+    };
     if table.has_persistent_sessions() && is_offline() {
         sessions.get_mut(key)?.ownership.keep_for_routes();
     }

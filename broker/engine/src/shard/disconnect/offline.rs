@@ -38,9 +38,13 @@ impl Disconnector<'_> {
         };
         let has_will = || {
             let table = self.engine.store.table().read();
-            table.session(&entry.client_id).is_some_and(|it| it.will().is_some())
+            table
+                .session(&entry.client_id)
+                .is_some_and(|it| it.will().is_some())
         };
         let mut plugins = self.extensions.authenticators.iter();
-        login.has_own_rules || plugins.any(|plugin| plugin.may_grant_rules()) || (login.stamp.is_some() && has_will())
+        login.has_own_rules
+            || plugins.any(|plugin| plugin.may_grant_rules())
+            || (login.stamp.is_some() && has_will())
     }
 }

@@ -162,7 +162,7 @@ impl Shard {
             let Some(entry) = self.sessions.get_mut(key) else {
                 continue;
             };
-            entry.session.outbound.free_idle_memory();
+            entry.session.free_idle_memory();
             role_limits::apply(entry, &self.engine, self.clock.now);
             let is_under_review = entry.reviewed_rights().is_some();
             let Some(connection) = entry.connection.as_deref_mut() else {
@@ -171,9 +171,7 @@ impl Shard {
             if connection.paused {
                 connection.received_at_ms = now_ms;
             }
-            if connection.out.is_empty() && connection.out.capacity() > 0 {
-                connection.out = Vec::new();
-            }
+            connection.free_idle_memory();
             let is_overdue = |a: &Authentication| a.is_overdue(now, authentication_seconds_max);
             if connection.authentication.as_deref().is_some_and(is_overdue) {
                 let why =

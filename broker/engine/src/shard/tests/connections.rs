@@ -9,6 +9,7 @@ use crate::shard::{
     },
     handle::Handle,
     records::{RecordBuffer, RecordSender},
+    sessions::memory::Weight,
     testing::{Wakes, limits},
 };
 use raftmq_mqtt::codec::ReasonCode;
@@ -62,17 +63,40 @@ fn a_route_that_is_made_just_after_a_release_keeps_its_entry() {
     let rig = Rig::start();
     let device = rig.persistent_client("device");
     device.subscribe("t");
-    let epoch = device.turn(|shard, key| shard.sessions.get(key).expect("a session").ownership.epoch());
+    let epoch = device.turn(|shard, key| {
+        shard
+            .sessions
+            .get(key)
+            .expect("a session")
+            .ownership
+            .epoch()
+    });
     assert!(!keeps_entry_after_leaving(&device));
     let publisher = rig.client("publisher");
-    publisher.send(&publish_qos_1("t"));
-    publisher.receive(PUBACK);
     // A QoS 0 message needs the entry, to be counted or queued.
     publisher.send(&[publish("t"), publish_qos_1("other")].concat());
     publisher.receive(PUBACK);
     device.turn(move |shard, key| {
         shard.disconnector().forget_offline("device", epoch);
         assert!(shard.sessions.get(key).is_some());
+    });
+}
+
+/// The allocator's next size classes are 32 bytes larger.
+#[test]
+fn an_idle_connection_has_only_its_small_structures() {
+    assert!(size_of::<crate::shard::sessions::SessionEntry>() <= 224);
+    assert!(size_of::<crate::shard::connection::state::Connection>() <= 192);
+    let rig = Rig::start();
+    let client = rig.persistent_client("a");
+    client.begin_qos_2();
+    client.send(&packet(PUBREL, &[PACKET_ID]));
+    client.receive(PUBCOMP);
+    rig.pass(2_000);
+    client.turn(|shard, key| {
+        let entry = shard.sessions.get(key).expect("a session");
+        assert_eq!(Weight::of(entry), Weight::default());
+        assert!(connection(shard, key).holds.is_none());
     });
 }
 
