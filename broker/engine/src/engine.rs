@@ -67,6 +67,8 @@ pub struct Engine {
     pub gauges: Gauges,
     /// Limits the number of connections.
     pub admission: ConnectionLimit,
+    /// Decide when a TLS handshake begins.
+    pub gates: raftmq_net::listener::gate::Gates,
     /// Limits the memory of connections.
     pub(crate) connection_memory: raftmq_net::connection_memory::ConnectionMemory,
     /// The message rates that the connections of a user share.

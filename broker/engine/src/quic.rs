@@ -209,8 +209,15 @@ async fn converse(
 ) {
     let peer = incoming.remote_address();
     let deadline = engine.settings.connect_timeout;
+    // QUIC does not show before the handshake that a client has gone. One that is still there repeats its first packet,
+    // and so joins the queue again.
+    let Ok(turn) = tokio::time::timeout(deadline, engine.gates.quic.turn()).await else {
+        return incoming.ignore();
+    };
+    let connecting = incoming.accept();
+    drop(turn);
     let opening = async {
-        let connection = incoming.await?;
+        let connection = connecting?.await?;
         let streams = connection.accept_bi().await?;
         Ok::<_, ConnectionError>((connection, streams))
     };

@@ -8,4 +8,5 @@ pub mod engine_settings;
 pub mod listener;
 pub mod mqtt_client;
 pub mod proxy_protocol;
+pub mod time_limit;
 pub mod transport;

@@ -72,11 +72,15 @@ impl Counters {
         self.quic.clone()
     }
 
+    /// Like [`ShardCounters::add`], for any thread.
+    pub fn add(&self, metric: Metric, n: u64) {
+        self.others.metrics[metric as usize].fetch_add(n, Relaxed);
+    }
+
     /// Like [`ShardCounters::add_dropped`], for a thread without counters of its own.
     pub fn add_dropped(&self, reason: LossReason, n: u64) {
-        for metric in [MessagesDropped, reason.metric()] {
-            self.others.metrics[metric as usize].fetch_add(n, Relaxed);
-        }
+        self.add(MessagesDropped, n);
+        self.add(reason.metric(), n);
     }
 
     /// Sums over all threads, and computes the totals that the API shows beside their parts.

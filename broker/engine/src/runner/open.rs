@@ -20,8 +20,10 @@ use crate::{
 use raftmq_config::Config;
 use raftmq_mqtt::budget::{Account, Budget};
 use raftmq_net::{
-    connection_limit::ConnectionLimit, connection_memory::ConnectionMemory,
-    engine_settings::EngineSettings, listener::Listener,
+    connection_limit::ConnectionLimit,
+    connection_memory::ConnectionMemory,
+    engine_settings::EngineSettings,
+    listener::{Listener, gate::Gates},
 };
 use raftmq_plugin_api::{ExtensionsCell, ExtensionsView, PasswordChecker};
 use raftmq_store::{Store, StoreConfig};
@@ -133,6 +135,7 @@ impl Runner {
             gauges,
             listeners,
             admission: ConnectionLimit::new(connections_max(config)),
+            gates: Gates::new(shards),
             control: Default::default(),
             storage: Default::default(),
             stopping: stopping_seen,

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`open`] | opens the listening sockets, before the rest of the node exists |
 //! | `connect_rate` | limits the connections accepted per second |
+//! | [`gate`] | decides when a TLS handshake begins |
 //! | `client_ids` | checks and replaces client identifiers |
 //! | [`client_rate`] | limits the messages and bytes per second of one client |
 //! | [`user_rate`] | limits the messages per second of all connections of one user |
@@ -11,6 +12,7 @@
 mod client_ids;
 pub mod client_rate;
 mod connect_rate;
+pub mod gate;
 pub mod open;
 pub mod user_rate;
 
@@ -34,10 +36,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::Semaphore;
 
-/// Maximum number of concurrent TLS handshakes per listener. Further ones wait.
-const TLS_HANDSHAKES_MAX: usize = 1024;
 /// Idle time before TCP keep-alive probes a client without an MQTT keep alive, if `mqtt.tcp_keepalive` is unset. It is
 /// below the shortest idle timeout of common NATs and load balancers (4 minutes), so the probes also keep their state
 /// alive.
@@ -57,8 +56,6 @@ pub struct Listener {
     pub rate_limits: Option<RateLimits>,
     /// The certificates, if the listener uses TLS.
     pub tls: Option<Arc<TlsSource>>,
-    /// Limits concurrent TLS handshakes.
-    pub tls_handshakes: Semaphore,
     /// The accepted URL paths for WebSocket.
     pub http_paths: Vec<String>,
     /// The origins of the web pages that may connect; empty: all.
@@ -121,7 +118,6 @@ impl Listener {
                     .get(),
             ),
             tls: TlsSource::open(name, own, alpn)?.map(Arc::new),
-            tls_handshakes: Semaphore::new(TLS_HANDSHAKES_MAX),
             http_paths: own.http_path.0.clone(),
             allowed_origins: own.allowed_origins.0.clone(),
             certificate_name: own.certificate_name,
@@ -146,7 +142,6 @@ impl Listener {
             settings,
             rate_limits: None,
             tls: None,
-            tls_handshakes: Semaphore::new(0),
             http_paths: Vec::new(),
             allowed_origins: Vec::new(),
             certificate_name: CertificateName::Off,

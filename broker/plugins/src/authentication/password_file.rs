@@ -6,7 +6,7 @@
 //! superusers = ["admin"]         # exempt from access rules
 //! unknown_users = "deny"         # or "ignore": the next plugin is asked
 //! workers = 1                    # passwords checked at once
-//! max_waiting = 100000           # clients that wait for a check; their cost is limited, too
+//! max_waiting = 100000           # clients that wait for a check
 //! listeners.guests = "/etc/raftmq/guests"   # replaces password_file for this listener
 //! client_ids.meter = "meter-1"   # the only client identifier of this user
 //! ```
@@ -349,7 +349,7 @@ impl Authenticator for Verifier {
             hash,
             owner,
         };
-        let outcome = self.lasting.checks.check(login, self.limits, &self.runtime);
+        let outcome = self.lasting.checks.check(login, self.limits);
         Box::pin(async move {
             match (outcome.await, grant) {
                 (Outcome::Right, Some(grant)) => Decision::Admit(grant),

@@ -7,14 +7,11 @@ use super::{
 use futures::future::BoxFuture;
 use raftmq_plugin_api::{Credentials, Denial, PasswordChecker, secret};
 use std::{future::ready, sync::Arc};
-use tokio::runtime::Handle;
 
-/// A checker for every hash that [`check_hash`] accepts. It starts no thread before its first slow check. Checks are
-/// blocking tasks of the present runtime, or else of the runtime that asks for them.
+/// A checker for every hash that [`check_hash`] accepts. It starts no thread before its first slow check.
 pub fn checker() -> Arc<dyn PasswordChecker> {
     Arc::new(Checker {
         checks: Checks::shared(),
-        runtime: Handle::try_current().ok(),
     })
 }
 
@@ -39,7 +36,6 @@ pub fn check_hash(hash: &str) -> Result<(), String> {
 
 struct Checker {
     checks: Arc<Checks>,
-    runtime: Option<Handle>,
 }
 
 impl PasswordChecker for Checker {
@@ -58,15 +54,12 @@ impl PasswordChecker for Checker {
         let Ok(hash) = PasswordHash::parse_any(hash) else {
             return Box::pin(ready(Ok(false)));
         };
-        let Some(runtime) = self.runtime.clone().or_else(|| Handle::try_current().ok()) else {
-            return Box::pin(ready(Err(Denial::Unavailable)));
-        };
         let login = Login {
             client,
             hash,
             owner: Owner::User,
         };
-        let outcome = self.checks.check(login, self.checks.limits(), &runtime);
+        let outcome = self.checks.check(login, self.checks.limits());
         Box::pin(async move {
             match outcome.await {
                 Outcome::Right => Ok(true),
@@ -88,7 +81,6 @@ mod tests {
     fn own_checker() -> Checker {
         Checker {
             checks: Arc::default(),
-            runtime: None,
         }
     }
 

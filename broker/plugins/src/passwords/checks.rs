@@ -1,7 +1,8 @@
 //! Runs password checks on a few threads, and decides which of them wait and which are refused.
 //!
-//! Identical logins share one check, and its outcome is remembered. The other checks wait in the order of their rank.
-//! When the queue is full, the checks at its end make room for a better one.
+//! Identical logins share one check, and its outcome is remembered. The other checks wait in the order of their rank,
+//! and within a rank in the [`Order`] for arrivals. A long queue so does no harm, while refused clients would return at
+//! once. When the queue is full, the checks at its end make room for a better one.
 //!
 //! The password of an unknown user is checked against a decoy, so that its refusal takes as long as any other. While
 //! logins compete, such a check waits for its turn, but then only lets the time pass. Otherwise invented user names
@@ -14,17 +15,21 @@ use super::{
 };
 use parking_lot::Mutex;
 use raftmq_plugin_api::{AUTHENTICATION_TIME_MAX, Credentials};
-use raftmq_telemetry::log_limit::LogLimit;
+use raftmq_telemetry::{
+    arrivals::{self, End, Order},
+    log_limit::LogLimit,
+};
 use rustc_hash::FxHashMap;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Weak},
+    sync::{Arc, LazyLock, Weak},
     time::{Duration, Instant},
 };
-use tokio::{runtime::Handle, sync::oneshot};
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::oneshot,
+};
 
-/// The estimated work that may wait for each worker. More could not be done before the logins time out.
-const WORK_MAX: Duration = AUTHENTICATION_TIME_MAX;
 /// Ends a wait just before the node does, so that the client is told "Server busy" and is counted.
 const WAIT_MAX: Duration = AUTHENTICATION_TIME_MAX.saturating_sub(Duration::from_millis(200));
 /// Cheaper decoys are always computed, because timers are not precise enough to imitate them.
@@ -37,6 +42,17 @@ pub(crate) const WAITING_MAX: usize = 100_000;
 const TROUBLE_TIME: Duration = Duration::from_secs(15 * 60);
 
 static REFUSALS: LogLimit = LogLimit::new(1);
+
+/// The workers are its blocking tasks. It has threads only while there is work, and for some seconds after that.
+static THREADS: LazyLock<Runtime> = LazyLock::new(|| {
+    let mut builder = Builder::new_current_thread();
+    builder
+        .thread_name("passwords")
+        .on_thread_start(arrivals::give_way);
+    builder
+        .build()
+        .expect("a runtime without drivers needs nothing from the system")
+});
 
 /// The user whose hash a password is checked against.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,8 +126,7 @@ type Position = (u32, u64);
 struct Check {
     login: Arc<Login>,
     position: Position,
-    /// Its share of [`State::work`] while it waits.
-    work: Duration,
+    since: Instant,
     /// By number of arrival. A client whose sender is dropped is refused as busy.
     clients: FxHashMap<u64, oneshot::Sender<Verdict>>,
 }
@@ -121,8 +136,7 @@ struct State {
     checks: FxHashMap<Tag, Check>,
     /// The checks that have not started.
     queue: BTreeMap<Position, Tag>,
-    /// The estimated cost of the queue, without decoys.
-    work: Duration,
+    order: Order,
     workers: u32,
     arrivals: u64,
     demand: Demand,
@@ -166,12 +180,11 @@ impl Checks {
         *self.limits.lock() = limits;
     }
 
-    /// Queues a login at once. Its workers are blocking tasks of `runtime`.
+    /// Queues a login at once.
     pub fn check(
         self: &Arc<Self>,
         login: Login,
         limits: Limits,
-        runtime: &Handle,
     ) -> impl Future<Output = Outcome> + Send + use<> {
         let tag = self.key.tag(&login);
         let (sender, verdict) = oneshot::channel();
@@ -182,7 +195,7 @@ impl Checks {
         drop(state);
         if needs_worker {
             let checks = self.clone();
-            runtime.spawn_blocking(move || checks.work());
+            THREADS.spawn_blocking(move || checks.work());
         }
         let place = Place {
             checks: self.clone(),
@@ -273,28 +286,23 @@ impl State {
             let _ = client.send(verdict);
             return arrival;
         }
-        let (position, cost) = match self.checks.get(&tag) {
-            Some(check) => (check.position, Duration::ZERO),
+        let now = Instant::now();
+        let position = match self.checks.get(&tag) {
+            Some(check) => check.position,
             None => {
-                let cost = login.hash.cost();
-                self.demand.count(&login.client, Instant::now());
-                ((self.demand.rank(&login.client, cost), arrival), cost)
+                self.demand.count(&login.client, now);
+                (self.demand.rank(&login.client, login.hash.cost()), arrival)
             }
         };
-        if !self.make_room(position, cost, limits) {
+        if !self.make_room(position, limits) {
             return arrival;
         }
         let check = self.checks.entry(tag).or_insert_with(|| {
-            let work = match login.owner {
-                Owner::Decoy if cost >= IMITATED_COST_MIN => Duration::ZERO,
-                _ => cost,
-            };
             self.queue.insert(position, tag);
-            self.work += work;
             Check {
                 login: Arc::new(login),
                 position,
-                work,
+                since: now,
                 clients: FxHashMap::default(),
             }
         });
@@ -304,9 +312,8 @@ impl State {
     }
 
     /// Refuses checks behind `position` until one more client fits. Returns whether it does.
-    fn make_room(&mut self, position: Position, cost: Duration, limits: Limits) -> bool {
-        while self.counts.waiting >= limits.clients || self.work + cost > WORK_MAX * limits.workers
-        {
+    fn make_room(&mut self, position: Position, limits: Limits) -> bool {
+        while self.counts.waiting >= limits.clients {
             let last = self.queue.last_key_value();
             let Some((_, &tag)) = last.filter(|(last, _)| **last > position) else {
                 return false;
@@ -329,18 +336,23 @@ impl State {
 
     /// The next check for a worker. After `None` the worker must end.
     fn start_next(&mut self, now: Instant) -> Option<(Tag, Arc<Login>)> {
-        while let Some(((rank, arrival), tag)) = self.queue.pop_first() {
-            let check = self.checks.get_mut(&tag).expect("a queued check exists");
-            // The first checks of a flood were ranked before it showed.
-            let present = self
-                .demand
-                .rank(&check.login.client, check.login.hash.cost());
-            if present > rank {
-                check.position = (present, arrival);
-                self.queue.insert(check.position, tag);
+        while let Some((&(rank, arrival), &oldest)) = self.queue.first_key_value() {
+            if self.has_fallen_behind(oldest) {
                 continue;
             }
-            self.work -= check.work;
+            let waited = now.saturating_duration_since(self.checks[&oldest].since);
+            let tag = match self.order.next(waited) {
+                End::Oldest => oldest,
+                End::Newest => {
+                    let mut of_rank = self.queue.range((rank, arrival)..=(rank, u64::MAX));
+                    of_rank.next_back().map_or(oldest, |(_, newest)| *newest)
+                }
+            };
+            if self.has_fallen_behind(tag) {
+                continue;
+            }
+            let check = &self.checks[&tag];
+            self.queue.remove(&check.position);
             let login = check.login.clone();
             match self.imitated_time(&login, now) {
                 Some(time) => self.finish(tag, Verdict::Wrong(now + time)),
@@ -349,6 +361,21 @@ impl State {
         }
         self.workers -= 1;
         None
+    }
+
+    /// Moves a queued check back if its rank has become worse. The first checks of a flood were ranked before it showed.
+    fn has_fallen_behind(&mut self, tag: Tag) -> bool {
+        let check = self.checks.get_mut(&tag).expect("a queued check exists");
+        let (rank, arrival) = check.position;
+        let present = self
+            .demand
+            .rank(&check.login.client, check.login.hash.cost());
+        if present > rank {
+            self.queue.remove(&check.position);
+            check.position = (present, arrival);
+            self.queue.insert(check.position, tag);
+        }
+        present > rank
     }
 
     /// How long to delay the refusal, if the check is of a decoy and need not be computed.
@@ -374,9 +401,7 @@ impl State {
 
     fn remove(&mut self, tag: Tag) -> Option<Check> {
         let check = self.checks.remove(&tag)?;
-        if self.queue.remove(&check.position).is_some() {
-            self.work -= check.work;
-        }
+        self.queue.remove(&check.position);
         self.counts.waiting -= check.clients.len();
         Some(check)
     }

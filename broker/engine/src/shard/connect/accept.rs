@@ -1,10 +1,10 @@
-//! Accepts connections until the node stops. A shard runs one task for each listening socket.
+//! Accepts connections until the node stops. Each listening socket has one task, on a shard or on the threads for TLS.
 
 use super::{
     acceptor::Acceptor,
     handshake::{self, AcceptedSocket},
 };
-use crate::{events::RefusedClient, scheduler, shard::ShardRef};
+use crate::{engine::Engine, events::RefusedClient, scheduler, shard::ShardRef};
 use raftmq_net::{
     listener::{Listener, open::ListenSocket},
     transport::tls::Named,
@@ -34,13 +34,20 @@ pub(in crate::shard) fn start(
     listener: Arc<Listener>,
 ) -> io::Result<()> {
     let listen_socket = Acceptor::new(listen_socket)?;
-    scheduler::spawn(accept(shard.clone(), listen_socket, listener));
+    let (engine, shard) = (shard.lock().engine.clone(), shard.clone());
+    scheduler::spawn(accept(engine, listen_socket, listener, move |arrival| {
+        scheduler::spawn(handshake::handshake(shard.clone(), arrival));
+    }));
     Ok(())
 }
 
-/// Accepts connections until the node stops. [MQTT-4.2-1]
-async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<Listener>) {
-    let engine = shard.lock().engine.clone();
+/// Accepts connections until the node stops. `serve` starts the task of each one. [MQTT-4.2-1]
+pub(super) async fn accept(
+    engine: Arc<Engine>,
+    mut listen_socket: Acceptor,
+    listener: Arc<Listener>,
+    serve: impl Fn(AcceptedSocket),
+) {
     let mut stopping = engine.stopping.clone();
     loop {
         let accepted = tokio::select! {
@@ -51,7 +58,7 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
             Ok((transport, peer)) => {
                 let wait = listener.connect_wait();
                 if !wait.is_zero() {
-                    count(&shard, Metric::ListenerConnectionsDelayed);
+                    engine.counters.add(Metric::ListenerConnectionsDelayed, 1);
                     tokio::select! {
                         () = tokio::time::sleep(wait) => {}
                         _ = stopping.wait_for(|stop| *stop) => return,
@@ -61,7 +68,7 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
                 let Some(tickets) =
                     node.and_then(|node| listener.enter(node, &engine.connection_memory))
                 else {
-                    count(&shard, Metric::ListenerConnectionsRefused);
+                    engine.counters.add(Metric::ListenerConnectionsRefused, 1);
                     if let Some(left_out) = FULL.admit(Instant::now()) {
                         let left_out = Some(left_out).filter(|count| *count > 0);
                         tracing::warn!(address = %peer, listener = &*listener.name, left_out, "a connection was refused: the node or the listener has as many as max_connections or the memory allows");
@@ -83,7 +90,7 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
                     tickets,
                     named: Named::Nobody,
                 };
-                scheduler::spawn(handshake::handshake(shard.clone(), arrival));
+                serve(arrival);
             }
             Err(error) => {
                 if let Some(left_out) = REFUSED_BY_SYSTEM.admit(Instant::now()) {
@@ -94,8 +101,4 @@ async fn accept(shard: ShardRef, mut listen_socket: Acceptor, listener: Arc<List
             }
         }
     }
-}
-
-fn count(shard: &ShardRef, metric: Metric) {
-    shard.lock().counters.add(metric, 1);
 }

@@ -151,7 +151,7 @@ async fn refuse(
     peer: SocketAddr,
     refusal: &Refusal,
 ) {
-    let counters = shard.lock().counters.clone();
+    let engine = shard.lock().engine.clone();
     if handshake::has_refusal_code(request.version, refusal.reason) {
         let mut shard = shard.lock();
         shard
@@ -177,7 +177,7 @@ async fn refuse(
         request.version,
         max_packet_size,
         &connack,
-        &counters,
+        &engine.counters,
     )
     .await;
 }
@@ -219,6 +219,11 @@ async fn win_session(
         rest,
     } = connect_stream;
     let arrival = shard.lock().arrivals.number();
+    // Enhanced authentication waits for the client, and a slow client must not hold back the handshakes of others.
+    let gate = engine.gates.of(listener.transport);
+    let login = gate
+        .filter(|_| request.authentication_method.is_none())
+        .map(|gate| gate.login());
     let hold = ServingWait::new(&engine);
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
@@ -228,6 +233,7 @@ async fn win_session(
         rest,
     };
     let mut authorized = authorize::authorize(shard, request, peer, connect_stream).await?;
+    drop(login);
     hold.until_serving(&engine, request.version, stream, rest)
         .await?;
     let identity = &authorized.identity;

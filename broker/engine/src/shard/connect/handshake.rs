@@ -1,6 +1,6 @@
-//! From an accepted socket to a complete CONNECT, under one deadline.
+//! From an accepted socket to a complete CONNECT, under one time limit.
 //!
-//! The shard that accepted the socket reads the CONNECT and hands the connection to the shard that
+//! The thread that accepted the socket reads the CONNECT and hands the connection to the shard that
 //! owns the client identifier; from then on it never moves.
 
 use super::{
@@ -12,7 +12,7 @@ use crate::{
     engine::Engine,
     events::RefusedClient,
     ids::shard_of,
-    metrics::{counters::ShardCounters, gauges::Counted},
+    metrics::{counters::Counters, gauges::Counted},
     shard::{ShardRef, event_loop::mailbox::Mail, report::reasons},
 };
 use raftmq_mqtt::codec::{
@@ -22,7 +22,11 @@ use raftmq_net::{
     connect_request::ConnectRequest,
     connection_memory::Reservation,
     listener::{Listener, Tickets},
-    transport::{Detached, Transport, tls::Named},
+    time_limit::TimeLimit,
+    transport::{
+        Detached, Transport,
+        tls::{Admission, Named},
+    },
 };
 use raftmq_telemetry::counters::{Metric, Stat};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -81,9 +85,41 @@ impl<T> Connecting<T> {
 /// Reads CONNECT, and passes the connection to the client's shard. Closes the connection on failure.
 pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket) {
     let engine = shard.lock().engine.clone();
-    let counters = shard.lock().counters.clone();
+    let Some(connecting) = await_connecting(&engine, arrival).await else {
+        return;
+    };
+    let owner = shard_of(&connecting.request.client_id, engine.mailboxes.len());
+    if owner == shard.lock().id {
+        establish::admit(shard, connecting).await;
+    } else {
+        hand_over(&engine, connecting);
+    }
+}
+
+/// Like [`handshake`], on a thread that runs no shard.
+pub(super) async fn handshake_for_shards(engine: Arc<Engine>, arrival: AcceptedSocket) {
+    if let Some(connecting) = await_connecting(&engine, arrival).await {
+        hand_over(&engine, connecting);
+    }
+}
+
+fn hand_over(engine: &Engine, connecting: Connecting<Transport>) {
+    let (mailbox, peer) = (
+        engine.mailbox_of(&connecting.request.client_id),
+        connecting.peer,
+    );
+    match connecting.moved(Transport::detach) {
+        Ok(handed_over) => mailbox.put(Mail::Adopt(Box::new(handed_over))),
+        Err(error) => tracing::debug!(%peer, %error, "connection lost during CONNECT"),
+    }
+}
+
+async fn await_connecting(
+    engine: &Engine,
+    arrival: AcceptedSocket,
+) -> Option<Connecting<Transport>> {
     let handshaking = engine.gauges.counted(Stat::Handshakings);
-    let deadline = engine.settings.connect_timeout;
+    let time_limit = TimeLimit::new(engine.settings.connect_timeout);
     let AcceptedSocket {
         transport,
         peer,
@@ -92,24 +128,22 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
         named,
     } = arrival;
     let ingress = Ingress {
-        engine: &engine,
-        counters: &counters,
+        engine,
+        counters: &engine.counters,
         listener: &listener,
+        time_limit: &time_limit,
     };
     let mut known = peer;
-    let receiving = ingress.receive_connect(transport, &mut known, named);
-    let received = timeout(deadline, receiving).await;
-    let received = match received {
-        Ok(received) => received,
-        Err(_) => {
-            counters.add(Metric::ClientHandshakingTimeout, 1);
-            let why = "no complete CONNECT arrived within mqtt.connect_timeout";
-            ingress.tell_refused(known, why, None);
-            return;
-        }
+    let received = tokio::select! {
+        biased;
+        received = ingress.receive_connect(transport, &mut known, named) => Some(received?),
+        () = time_limit.expired() => None,
     };
     let Some((transport, request, rest, peer, reserved)) = received else {
-        return;
+        engine.counters.add(Metric::ClientHandshakingTimeout, 1);
+        let why = "no complete CONNECT arrived within mqtt.connect_timeout";
+        ingress.tell_refused(known, why, None);
+        return None;
     };
     if let Some(bytes) = engine.connection_memory.kernel_unsent_bytes() {
         transport.limit_unsent(bytes);
@@ -119,11 +153,9 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
         && let Err(error) = transport.ask_after(silence)
     {
         tracing::debug!(%peer, %error, "connection lost during CONNECT");
-        return;
+        return None;
     }
-    let owner = shard_of(&request.client_id, engine.mailboxes.len());
-    let is_mine = owner == shard.lock().id;
-    let connecting = Connecting {
+    Some(Connecting {
         transport,
         listener,
         request,
@@ -132,15 +164,7 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
         tickets,
         handshaking,
         reserved,
-    };
-    if is_mine {
-        establish::admit(shard, connecting).await;
-        return;
-    }
-    match connecting.moved(Transport::detach) {
-        Ok(handed_over) => engine.mailboxes[owner.index()].put(Mail::Adopt(Box::new(handed_over))),
-        Err(error) => tracing::debug!(%peer, %error, "connection lost during CONNECT"),
-    }
+    })
 }
 
 type Received = (Transport, ConnectRequest, Vec<u8>, SocketAddr, Reserved);
@@ -148,8 +172,9 @@ type Received = (Transport, ConnectRequest, Vec<u8>, SocketAddr, Reserved);
 /// The node and the listener that accepted a connection.
 struct Ingress<'a> {
     engine: &'a Engine,
-    counters: &'a ShardCounters,
+    counters: &'a Counters,
     listener: &'a Listener,
+    time_limit: &'a TimeLimit,
 }
 
 impl Ingress<'_> {
@@ -159,8 +184,12 @@ impl Ingress<'_> {
         known: &mut SocketAddr,
         named: Named,
     ) -> Option<Received> {
-        let memory = &self.engine.connection_memory;
-        let opened = match prelude::open(transport, known, self.listener, memory).await {
+        let admission = Admission {
+            gate: &self.engine.gates.tcp,
+            time_limit: self.time_limit,
+            memory: &self.engine.connection_memory,
+        };
+        let opened = match prelude::open(transport, known, self.listener, admission).await {
             Ok(opened) => opened,
             Err(closed) => {
                 self.counters.add(Metric::ListenerHandshakeError, 1);
@@ -416,7 +445,7 @@ pub(super) async fn send_refusal(
     version: Version,
     max_packet_size: u32,
     connack: &ConnAck<'_>,
-    counters: &ShardCounters,
+    counters: &Counters,
 ) {
     let mut out = Vec::new();
     if connack.encode(version, max_packet_size, &mut out).is_err() {
@@ -426,7 +455,7 @@ pub(super) async fn send_refusal(
     let _ = timeout(REFUSAL_TIMEOUT, stream.write_all(&out)).await;
 }
 
-fn count_refusal(counters: &ShardCounters, reason: ReasonCode) {
+fn count_refusal(counters: &Counters, reason: ReasonCode) {
     counters.add(Metric::ClientConnack, 1);
     counters.add(Metric::ClientConnackError, 1);
     match reason {

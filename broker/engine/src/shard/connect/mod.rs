@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `acceptor` | takes sockets from the kernel, in batches during a burst |
 //! | `accept` | checks the limits on connections |
+//! | `tls_threads` | run the steps up to `handshake` for listeners with TLS |
 //! | `prelude` | PROXY header, TLS and WebSocket handshakes |
 //! | `handshake` | reads CONNECT, and passes the socket to the shard that owns the client identifier |
 //! | `identity` | the names that a certificate or the listener gives the client |
@@ -44,6 +45,7 @@ mod prelude;
 mod queue_claim;
 pub(crate) mod stream_login;
 mod table_login;
+pub(super) mod tls_threads;
 pub(crate) mod wait_until_serving;
 mod will;
 

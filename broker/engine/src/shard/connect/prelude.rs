@@ -1,15 +1,14 @@
 //! The steps before the first MQTT byte, in order: PROXY protocol header, TLS handshake, WebSocket handshake. Each runs
-//! only if the listener uses it. The CONNECT deadline covers all of them.
+//! only if the listener uses it. The time limit for CONNECT covers all of them.
 
 use super::handshake::receive;
 use raftmq_config::{ProxyProtocol, SocketKind, TransportKind};
 use raftmq_net::{
-    connection_memory::ConnectionMemory,
     listener::Listener,
     proxy_protocol,
     transport::{
         Transport,
-        tls::{self, Named},
+        tls::{self, Admission, Named},
         upgrade::{self, Answer},
     },
 };
@@ -58,7 +57,7 @@ pub(in crate::shard) async fn open(
     transport: Transport,
     known: &mut SocketAddr,
     listener: &Listener,
-    memory: &ConnectionMemory,
+    admission: Admission<'_>,
 ) -> Result<Opened, Closed> {
     let peer = *known;
     let mut opened = Opened {
@@ -79,10 +78,10 @@ pub(in crate::shard) async fn open(
     match listener.transport {
         // The QUIC thread has already done the TLS handshake of a QUIC connection.
         TransportKind::Tcp | TransportKind::Unix | TransportKind::Quic => Ok(opened),
-        TransportKind::Tls => Box::pin(over_tls(opened, listener, memory)).await,
+        TransportKind::Tls => Box::pin(over_tls(opened, listener, admission)).await,
         TransportKind::WebSocket => Box::pin(over_websocket(opened, listener)).await,
         TransportKind::SecureWebSocket => {
-            opened = Box::pin(over_tls(opened, listener, memory)).await?;
+            opened = Box::pin(over_tls(opened, listener, admission)).await?;
             Box::pin(over_websocket(opened, listener)).await
         }
     }
@@ -129,29 +128,20 @@ async fn receive_proxy_header(
 async fn over_tls(
     opened: Opened,
     listener: &Listener,
-    memory: &ConnectionMemory,
+    admission: Admission<'_>,
 ) -> Result<Opened, Closed> {
     let (Transport::Tcp(socket), Some(source)) = (opened.transport, &listener.tls) else {
         let why = "the listener has no certificate".to_owned();
         return Err(Closed::Refused(why));
     };
-    // Idle sockets must not hold a handshake permit.
-    if opened.bytes.is_empty() {
-        socket.readable().await?;
-    }
-    let (shaken, bytes) = {
-        // Limit concurrent TLS handshakes: they are the most expensive work before authentication.
-        let _turn = listener.tls_handshakes.acquire().await;
-        let in_force = source.current();
-        let shaken = tls::handshake(&socket, &in_force, opened.bytes, memory).await;
-        shaken.map_err(|error| match tls::refused_certificate(&error) {
-            Some(why) => {
-                listener.log_refused_certificate(opened.peer, &why);
-                Closed::Logged(format!("its certificate: {why}"))
-            }
-            None => not_tls(error),
-        })?
-    };
+    let shaken = tls::handshake(&socket, source, opened.bytes, admission).await;
+    let (shaken, bytes) = shaken.map_err(|error| match tls::refused_certificate(&error) {
+        Some(why) => {
+            listener.log_refused_certificate(opened.peer, &why);
+            Closed::Logged(format!("its certificate: {why}"))
+        }
+        None => not_tls(error),
+    })?;
     let named = tls::named(shaken.tls.peer_certificates(), listener.certificate_name);
     Ok(Opened {
         transport: Transport::tls(socket, shaken),

@@ -6,7 +6,11 @@ use crate::{
     fatal::{self, permanent},
     ids::ShardId,
     scheduler::{self, Pool, Tasks},
-    shard::{Shard, ShardRef, connect::accept, handle::Handle},
+    shard::{
+        Shard, ShardRef,
+        connect::{accept, tls_threads::TlsThreads},
+        handle::Handle,
+    },
 };
 use parking_lot::Mutex;
 use raftmq_net::listener::open::ListenSocket;
@@ -18,6 +22,7 @@ const SHARDS_OF_POOL: usize = 2;
 /// The running shards of a node.
 pub struct ShardThreads {
     threads: Vec<JoinHandle<()>>,
+    _tls: TlsThreads,
 }
 
 impl ShardThreads {
@@ -33,14 +38,15 @@ impl ShardThreads {
 /// The listening sockets of one shard, each with the index of its listener in the engine.
 pub type ListenSockets = Vec<(usize, ListenSocket)>;
 
-/// Starts one shard, and one thread, for each set of listening sockets.
+/// Starts one shard, and one thread, for each set of listening sockets. Sockets with TLS get threads of their own.
 ///
 /// # Errors
 /// The operating system cannot create a thread or a poller.
 pub fn start(
     engine: &Arc<Engine>,
-    listen_sockets: Vec<ListenSockets>,
+    mut listen_sockets: Vec<ListenSockets>,
 ) -> std::io::Result<ShardThreads> {
+    let tls = TlsThreads::start(engine, &mut listen_sockets)?;
     let count = listen_sockets.len();
     let (mut threads, mut listen_sockets) = (Vec::new(), listen_sockets.into_iter());
     for first in (0..count).step_by(SHARDS_OF_POOL) {
@@ -57,7 +63,7 @@ pub fn start(
             threads.extend(pool.add_thread(index - first, format!("shard-{index}"))?);
         }
     }
-    Ok(ShardThreads { threads })
+    Ok(ShardThreads { threads, _tls: tls })
 }
 
 /// Builds a shard, and starts its tasks.

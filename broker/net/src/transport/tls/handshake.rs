@@ -1,7 +1,12 @@
 //! The server's side of the handshake over TCP.
 
-use super::{InForce, Voucher, hello};
-use crate::connection_memory::ConnectionMemory;
+use super::{TlsSource, Voucher, hello};
+use crate::{
+    connection_memory::ConnectionMemory,
+    listener::gate::{Gate, Turn},
+    time_limit::TimeLimit,
+    transport::short_read::ShortRead,
+};
 use rustls::{HandshakeKind, ServerConfig, ServerConnection};
 use std::{
     io::{self, ErrorKind, Read},
@@ -20,15 +25,41 @@ pub struct Shaken {
     pub voucher: Option<Voucher>,
 }
 
+/// The limits under which a handshake runs.
+#[derive(Clone, Copy)]
+pub struct Admission<'a> {
+    /// Decides when the handshake begins.
+    pub gate: &'a Gate,
+    /// Stands still while the client waits at the gate.
+    pub time_limit: &'a TimeLimit,
+    /// The room for unusually long handshakes.
+    pub memory: &'a ConnectionMemory,
+}
+
+impl<'a> Admission<'a> {
+    /// Waits for a turn, unless the client hangs up first. Appends the bytes that arrive meanwhile.
+    async fn turn(self, socket: &TcpStream, bytes: &mut Vec<u8>) -> io::Result<Turn<'a>> {
+        let _stopped = self.time_limit.stop();
+        let mut turn = std::pin::pin!(self.gate.turn());
+        loop {
+            tokio::select! {
+                biased;
+                received = receive(socket, bytes), if bytes.len() <= USUAL_HANDSHAKE_BYTES => received?,
+                turn = &mut turn => return Ok(turn),
+            }
+        }
+    }
+}
+
 /// Runs the handshake, starting with the `bytes` already received. Also returns any plaintext that followed it.
 ///
 /// # Errors
 /// The socket or the TLS negotiation failed.
 pub async fn handshake(
     socket: &TcpStream,
-    in_force: &InForce,
+    source: &TlsSource,
     mut bytes: Vec<u8>,
-    memory: &ConnectionMemory,
+    admission: Admission<'_>,
 ) -> io::Result<(Shaken, Vec<u8>)> {
     let limit = loop {
         match hello::record_limit(&bytes) {
@@ -36,8 +67,14 @@ pub async fn handshake(
             hello::Limit::Bytes(limit) => break Some(limit),
             hello::Limit::Unknown | hello::Limit::None => break None,
         }
-        bytes.extend(receive(socket).await?);
+        receive(socket, &mut bytes).await?;
     };
+    // Refusing another protocol costs nothing.
+    let mut turn = match bytes.first() {
+        Some(&hello::HANDSHAKE_RECORD) => Some(admission.turn(socket, &mut bytes).await?),
+        _ => None,
+    };
+    let in_force = source.current();
     let mut config = in_force.config.clone();
     if let Some(size) = limit.map(super::fragment_size)
         && config.max_fragment_size.is_none_or(|own| size < own)
@@ -51,7 +88,9 @@ pub async fn handshake(
         let is_first = received_bytes == 0;
         received_bytes += bytes.len();
         if received_bytes > USUAL_HANDSHAKE_BYTES && reserved.is_none() {
-            let reserving = memory.reserve(HANDSHAKE_MESSAGE_BYTES_MAX);
+            // The room may be long in coming.
+            drop(turn.take());
+            let reserving = admission.memory.reserve(HANDSHAKE_MESSAGE_BYTES_MAX);
             reserved = reserving.await.map_err(io::Error::other)?;
         }
         let mut fed = feed(&mut tls, &bytes, &mut plaintext);
@@ -69,6 +108,7 @@ pub async fn handshake(
                 Err(error) => return Err(io::Error::new(ErrorKind::InvalidData, error)),
             }
         }
+        drop(turn.take());
         // Flush before checking the result, so that an alert reaches the client.
         flush(&mut tls, socket).await?;
         fed?;
@@ -76,7 +116,8 @@ pub async fn handshake(
             let voucher = tls.peer_certificates().and_then(|_| in_force.voucher());
             return Ok((Shaken { tls, voucher }, plaintext));
         }
-        bytes = receive(socket).await?;
+        bytes.clear();
+        receive(socket, &mut bytes).await?;
     }
 }
 
@@ -116,15 +157,16 @@ async fn flush(tls: &mut ServerConnection, socket: &TcpStream) -> io::Result<()>
     }
 }
 
-async fn receive(socket: &TcpStream) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; HANDSHAKE_READ_BYTES];
+/// Waits for bytes, and appends them. A connection that waits holds no buffer for the read.
+async fn receive(socket: &TcpStream, bytes: &mut Vec<u8>) -> io::Result<()> {
     loop {
         socket.readable().await?;
-        match socket.try_read(&mut bytes) {
+        let mut read = [0; HANDSHAKE_READ_BYTES];
+        match socket.read_and_clear(&mut read) {
             Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
             Ok(n) => {
-                bytes.truncate(n);
-                return Ok(bytes);
+                bytes.extend_from_slice(&read[..n]);
+                return Ok(());
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),

@@ -2,7 +2,7 @@
 //!
 //! The server does not confirm the extension, but keeps to the size. rustls judges whether the message is valid.
 
-const HANDSHAKE_RECORD: u8 = 22;
+pub(super) const HANDSHAKE_RECORD: u8 = 22;
 /// RFC 6066 §4.
 const MAX_FRAGMENT_LENGTH: [u8; 2] = [0, 1];
 /// RFC 8449.

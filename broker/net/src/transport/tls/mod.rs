@@ -23,7 +23,7 @@ use std::{io, sync::Arc};
 use tokio::sync::watch;
 
 pub use client::{Named, named};
-pub use handshake::{Shaken, handshake};
+pub use handshake::{Admission, Shaken, handshake};
 
 /// The reloadable TLS configuration of a listener.
 pub struct TlsSource {

@@ -46,7 +46,7 @@ impl Rig {
             hash: self.hash.clone(),
             owner,
         };
-        Box::pin(self.checks.check(login, self.limits, &Handle::current()))
+        Box::pin(self.checks.check(login, self.limits))
     }
 
     fn work(&self) {
@@ -91,32 +91,40 @@ async fn identical_logins_cost_one_check_until_the_hash_changes() {
 }
 
 #[tokio::test]
-async fn the_queue_is_bounded_by_cost_and_clients_that_leave_free_it() {
-    for (iterations, expected) in [(101, 5_000), (1_000, 5_000), (1_000_000, 19)] {
-        let rig = Rig::new(iterations, 100_000);
-        let ask = |number| rig.ask(Owner::User, &format!("device-{number}"), "right");
-        let asked: Vec<_> = (0..5_000).map(ask).collect();
-        assert_eq!(rig.checks.counts().waiting, expected, "{iterations}");
-        drop(asked);
-        let state = rig.checks.state.lock();
-        assert!(state.checks.is_empty() && state.queue.is_empty());
-        assert_eq!((state.work, state.counts.waiting), (Duration::ZERO, 0));
+async fn the_queue_is_bounded_and_clients_that_leave_free_it() {
+    let rig = Rig::new(1_000_000, 3_000);
+    let ask = |number| rig.ask(Owner::User, &format!("device-{number}"), "right");
+    let asked: Vec<_> = (0..5_000).map(ask).collect();
+    assert_eq!(rig.checks.counts().waiting, 3_000);
+    drop(asked);
+    let state = rig.checks.state.lock();
+    assert!(state.checks.is_empty() && state.queue.is_empty());
+    assert_eq!(state.counts.waiting, 0);
+}
+
+#[tokio::test]
+async fn the_newest_login_of_the_best_rank_goes_first_when_the_queue_is_behind() {
+    for (waited_seconds, expected) in [(0, "ann"), (3, "joe")] {
+        let (rig, begun) = (Rig::new(80_000, 100), Instant::now());
+        let _asked = ["ann", "bob", "joe"].map(|user| rig.ask(Owner::User, user, "right"));
+        let _flood = ["1", "2", "3", "4"].map(|password| rig.ask(Owner::User, "eve", password));
+        let now = begun + Duration::from_secs(waited_seconds);
+        let (_, login) = rig.checks.state.lock().start_next(now).expect("a check");
+        assert_eq!(login.client.user_name.as_deref(), Some(expected));
     }
 }
 
 #[tokio::test]
 async fn wrong_passwords_make_room_for_another_user_of_the_same_address() {
-    for clients in [100, 100_000] {
-        let rig = Rig::new(80_000, clients);
-        let ask = |number: u32| rig.ask(Owner::User, "eve", &number.to_string());
-        let mut flood: Vec<_> = (0..500).map(ask).collect();
-        let _ann = rig.ask(Owner::User, "ann", "right");
-        assert_eq!(rig.checks_before("ann"), 0);
-        let last = flood.pop().and_then(|answer| answer.now_or_never());
-        assert_eq!(last, Some(Outcome::Busy));
-        let trouble = rig.checks.trouble().expect("a refusal");
-        assert!(trouble.starts_with("1 logins were refused"), "{trouble}");
-    }
+    let rig = Rig::new(80_000, 100);
+    let ask = |number: u32| rig.ask(Owner::User, "eve", &number.to_string());
+    let mut flood: Vec<_> = (0..500).map(ask).collect();
+    let _ann = rig.ask(Owner::User, "ann", "right");
+    assert_eq!(rig.checks_before("ann"), 0);
+    let last = flood.pop().and_then(|answer| answer.now_or_never());
+    assert_eq!(last, Some(Outcome::Busy));
+    let trouble = rig.checks.trouble().expect("a refusal");
+    assert!(trouble.starts_with("1 logins were refused"), "{trouble}");
 }
 
 #[tokio::test]

@@ -61,7 +61,7 @@ mod timed {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn wrong_passwords_of_known_and_unknown_users_lock_out_nobody() {
-        let folder = folder("");
+        let folder = folder("max_waiting = 256");
         let passwords = folder.path().join("passwords");
         set(&passwords, "eve", "secret").await;
         let eve = fs::read_to_string(&passwords).expect("the file");
