@@ -15,6 +15,12 @@ pub struct Flag {
     pub help: &'static str,
 }
 
+/// An option, for a program's list.
+#[must_use]
+pub const fn flag(name: &'static str, value: &'static str, help: &'static str) -> Flag {
+    Flag { name, value, help }
+}
+
 /// `--help`, which every program has.
 pub const HELP: Flag = Flag {
     name: "help",

@@ -22,6 +22,7 @@ pub mod kind {
     pub const SUBSCRIBE: u8 = 8;
     pub const SUBACK: u8 = 9;
     pub const PINGREQ: u8 = 12;
+    pub const DISCONNECT: u8 = 14;
 }
 
 /// The first reason code that is an error.
@@ -122,7 +123,8 @@ pub fn packet(first: u8, body: &[u8]) -> Vec<u8> {
     packet
 }
 
-fn string(out: &mut Vec<u8>, text: &[u8]) {
+/// Appends a string or binary data, with its length.
+pub(crate) fn string(out: &mut Vec<u8>, text: &[u8]) {
     let length = u16::try_from(text.len()).expect("strings of MQTT have at most 65,535 bytes");
     out.extend(length.to_be_bytes());
     out.extend_from_slice(text);

@@ -8,7 +8,7 @@ mod broker;
 mod client;
 mod failover;
 mod growth;
-mod http;
+pub(crate) mod http;
 mod latency;
 mod machine;
 mod markdown;
@@ -29,12 +29,10 @@ use std::path::Path;
 pub use options::{FLAGS, Options, USAGE};
 pub use report::Report;
 
+use crate::Failure;
 use machine::Machine;
 use report::Part;
 use rounds::Bench;
-
-/// The reason why a run ended early.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Runs the selected measurements and writes the results. Returns a closing message for the user.
 ///

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use super::Quantity;
-use crate::arguments::{Arguments, Flag, HELP};
+use crate::arguments::{Arguments, Flag, HELP, flag};
 use crate::packet::Version;
 
 /// The usage text of `mqload`.
@@ -26,10 +26,6 @@ With --grow, flow reads one size after the other from the lines of its standard 
 
 The exit status is 1 if the broker refused or lost something, and 2 for wrong arguments.
 ";
-
-const fn flag(name: &'static str, value: &'static str, help: &'static str) -> Flag {
-    Flag { name, value, help }
-}
 
 /// The options of `mqload`.
 pub const FLAGS: &[Flag] = &[

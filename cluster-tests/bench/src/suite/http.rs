@@ -14,7 +14,7 @@ pub(super) async fn get(node: SocketAddr, path: &str) -> Result<String, Failure>
 }
 
 /// Sends JSON, and returns the body of a successful response.
-pub(super) async fn post(node: SocketAddr, path: &str, body: &Value) -> Result<String, Failure> {
+pub(crate) async fn post(node: SocketAddr, path: &str, body: &Value) -> Result<String, Failure> {
     let body = body.to_string();
     let length = body.len();
     let rest = format!("Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::pages::INCOMPLETE;
 use super::report::Part;
-use crate::arguments::{Arguments, Flag, HELP};
+use crate::arguments::{Arguments, Flag, HELP, flag};
 
 /// The usage text of the benchmark.
 pub const USAGE: &str = "\
@@ -19,10 +19,6 @@ installed. For figures that can be compared, the machine must do nothing else.
 
 The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
 ";
-
-const fn flag(name: &'static str, value: &'static str, help: &'static str) -> Flag {
-    Flag { name, value, help }
-}
 
 /// The options of `benchmark`.
 pub const FLAGS: &[Flag] = &[
