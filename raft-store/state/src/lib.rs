@@ -4,6 +4,7 @@
 //! Applying a log entry is a function of the state and the entry. A command or record that needs the time carries it.
 //! This crate knows nothing of Raft, sockets or disks: `raftmq-store` passes in the entries and stores the snapshots.
 
+mod collections;
 pub mod queues;
 mod stream_rules;
 pub mod table;

@@ -287,7 +287,7 @@ impl Run<'_> {
             in_memory: op.in_memory,
             created_at_ms: known.map_or(op.now_ms, |s| s.created_at_ms),
             disconnected_at_ms: 0,
-            disconnected_reason: Box::default(),
+            disconnected_reason: Default::default(),
             attributes,
             will,
             subscriptions: Default::default(),
@@ -315,11 +315,9 @@ impl Run<'_> {
         let Some(session) = self.table.sessions.get(client_id) else {
             return;
         };
-        let (client_id, subscribers) = (&session.client_id, &mut self.table.subscribers);
         for subscription in &session.subscriptions {
             if from != to {
-                subscribers.remove(subscription.route(client_id, from));
-                subscribers.add(subscription.route(client_id, to), false);
+                (self.table.subscribers).move_to(subscription.route(session), to);
             }
             let filter = subscription.filter.clone();
             self.applied.changed.filters.push(filter);
@@ -339,6 +337,7 @@ impl Run<'_> {
             self.applied.events.push(broken);
         }
         let reason = op.reason.as_str();
+        let kept_reason = self.table.sessions.reasons.of(reason);
         let is_kind_fixed = self.table.queues_formed.is_some();
         self.table.sessions.update(&op.client_id, |session| {
             let expiry_seconds = op.expiry_seconds.unwrap_or(session.expiry_seconds);
@@ -347,7 +346,7 @@ impl Run<'_> {
             if session.is_persistent {
                 session.expiry_seconds = expiry_seconds;
             }
-            session.disconnected_reason = reason.into();
+            session.disconnected_reason = kept_reason;
             if op.discard_will {
                 session.will = None;
             }
@@ -373,10 +372,11 @@ impl Run<'_> {
         let delay_ms = will
             .as_ref()
             .map_or(0, |it| u64::from(it.will.delay_seconds) * 1000);
+        let reason = self.table.sessions.reasons.of(reason);
         self.table.sessions.update(client_id, |session| {
             session.connected = false;
             session.disconnected_at_ms = now_ms;
-            session.disconnected_reason = reason.into();
+            session.disconnected_reason = reason;
             match &mut session.will {
                 Some(will) if delay_ms > 0 => will.due_ms = Some(now_ms.saturating_add(delay_ms)),
                 will => *will = None,
@@ -412,8 +412,7 @@ impl Run<'_> {
             return;
         };
         for subscription in &session.subscriptions {
-            let route = subscription.route(&session.client_id, session.node);
-            self.table.subscribers.remove(route);
+            self.table.subscribers.remove(subscription.route(&session));
             let filter = subscription.filter.clone();
             self.applied.changed.filters.push(filter);
         }

@@ -15,7 +15,8 @@ const KINDS_MAX: usize = 64;
 pub(super) struct Attributes {
     kind: Arc<ConnectionKind>,
     peer_address: Address,
-    username: Box<str>,
+    /// The user name, followed by the peer address if that is an [`Address::Text`].
+    texts: Box<str>,
     connected_at_ms: u64,
 }
 
@@ -73,19 +74,31 @@ impl ConnectionKinds {
 
 impl Attributes {
     pub fn new(stored: &ClientAttributes, kinds: &mut ConnectionKinds) -> Attributes {
+        let name = stored.username.as_str();
+        let (peer_address, texts) = match Address::v4(&stored.peer_address) {
+            Some(address) => (address, name.into()),
+            None => {
+                let start = name.len() as u32;
+                let texts = [name, stored.peer_address.as_str()].concat();
+                (Address::Text { start }, texts.into_boxed_str())
+            }
+        };
         Attributes {
             kind: kinds.of(stored),
-            peer_address: Address::new(&stored.peer_address),
-            username: stored.username.as_str().into(),
+            peer_address,
+            texts,
             connected_at_ms: stored.connected_at_ms,
         }
     }
 
     pub fn stored(&self) -> ClientAttributes {
         ClientAttributes {
-            username: self.username.to_string(),
+            username: self.username().to_string(),
             protocol_version: self.kind.protocol_version,
-            peer_address: self.peer_address.text(),
+            peer_address: match self.peer_address {
+                Address::V4 { ip, port } => SocketAddrV4::new(ip.into(), port).to_string(),
+                Address::Text { start } => self.texts[start as usize..].to_string(),
+            },
             local_address: self.kind.local_address.to_string(),
             keep_alive_seconds: self.kind.keep_alive_seconds,
             connected_at_ms: self.connected_at_ms,
@@ -97,7 +110,10 @@ impl Attributes {
     }
 
     pub fn username(&self) -> &str {
-        &self.username
+        match self.peer_address {
+            Address::V4 { .. } => &self.texts,
+            Address::Text { start } => &self.texts[..start as usize],
+        }
     }
 
     pub fn mount_point(&self) -> Option<&str> {
@@ -118,46 +134,34 @@ impl Attributes {
 
     /// `None`: the client has no IP address.
     pub fn ip(&self) -> Option<IpAddr> {
-        self.peer_address.ip()
+        match self.peer_address {
+            Address::V4 { ip, .. } => Some(ip.into()),
+            Address::Text { start } => {
+                let address = self.texts[start as usize..].parse::<SocketAddr>().ok()?;
+                Some(address.ip().to_canonical())
+            }
+        }
     }
 }
 
 /// The text "ip:port". An IPv4 address needs no allocation.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Address {
     V4 { ip: [u8; 4], port: u16 },
-    Text(Box<str>),
+    Text { start: u32 },
 }
 
 impl Address {
-    fn new(text: &str) -> Address {
+    /// `None`: the text is no IPv4 address, or would be formatted otherwise.
+    fn v4(text: &str) -> Option<Address> {
         // A port with leading zeros parses, but would be formatted without them.
         let port = text.rsplit(':').next().unwrap_or_default();
         let is_canonical = !port.starts_with('0') || port == "0";
-        match text.parse::<SocketAddrV4>() {
-            Ok(address) if is_canonical => Address::V4 {
-                ip: address.ip().octets(),
-                port: address.port(),
-            },
-            _ => Address::Text(text.into()),
-        }
-    }
-
-    fn text(&self) -> String {
-        match self {
-            Address::V4 { ip, port } => SocketAddrV4::new((*ip).into(), *port).to_string(),
-            Address::Text(text) => text.to_string(),
-        }
-    }
-
-    fn ip(&self) -> Option<IpAddr> {
-        match self {
-            Address::V4 { ip, .. } => Some((*ip).into()),
-            Address::Text(text) => {
-                let address = text.parse::<SocketAddr>().ok()?;
-                Some(address.ip().to_canonical())
-            }
-        }
+        let address = text.parse::<SocketAddrV4>().ok()?;
+        is_canonical.then(|| Address::V4 {
+            ip: address.ip().octets(),
+            port: address.port(),
+        })
     }
 }
 
@@ -167,23 +171,34 @@ mod tests {
 
     use super::*;
 
+    fn kept(username: &str, peer_address: &str) -> Attributes {
+        let stored = ClientAttributes {
+            username: username.into(),
+            peer_address: peer_address.into(),
+            ..ClientAttributes::default()
+        };
+        Attributes::new(&stored, &mut ConnectionKinds::default())
+    }
+
     proptest! {
         #[test]
         fn an_address_keeps_its_exact_text(
             text in "[0-9]{1,3}\\.[0-9]{1,3}\\.[0-9]{1,3}\\.[0-9]{1,3}(:\\+?[0-9]{0,6})?|\\[::ffff:1.2.3.4\\]:[0-9]{1,3}|.{0,20}",
+            name in ".{0,5}",
         ) {
-            prop_assert_eq!(Address::new(&text).text(), text);
+            let stored = kept(&name, &text).stored();
+            prop_assert_eq!((stored.username, stored.peer_address), (name, text));
         }
     }
 
     #[test]
     fn an_ipv4_address_needs_no_allocation() {
         for text in ["127.0.0.1:1883", "0.0.0.0:0", "255.255.255.255:65535"] {
-            let address = Address::new(text);
-            assert!(matches!(address, Address::V4 { .. }), "{text}");
-            assert_eq!(address.text(), text);
+            let attributes = kept("", text);
+            assert!(attributes.texts.is_empty(), "{text}");
+            assert_eq!(attributes.stored().peer_address, text);
         }
-        assert_eq!(size_of::<Address>(), 16);
+        assert_eq!(size_of::<Address>(), 8);
     }
 
     #[test]

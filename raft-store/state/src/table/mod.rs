@@ -6,10 +6,10 @@
 //! | [`apply`](self) | commands, one function each |
 //! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
 //! | [`accounts`], `user_sessions` | users, groups, roles and tokens; the sessions of each user |
-//! | `share_groups`, `sorted` | the groups of a filter; the list that holds them, their members, and subscriptions |
+//! | `clients`, `share_groups`, `sorted` | the subscribers and groups of a filter; the list for them and the indexes |
 //! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
 //! | `parts` | large commands that are not complete |
-//! | `attributes` | compact client attributes |
+//! | `attributes`, `reason`, `subscription` | the compact parts of a session |
 //! | `persistence` | which sessions have replicated queues, and since when |
 //! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
 //! | `wills`, `candidates` | the recipients of a will; the members of large groups that can be one |
@@ -29,6 +29,7 @@ mod backup;
 mod bans;
 mod bytes;
 mod candidates;
+mod clients;
 mod connectors;
 mod counts;
 mod delayed;
@@ -42,6 +43,7 @@ mod outcome;
 mod parts;
 mod persistence;
 mod query;
+mod reason;
 mod recovery;
 mod retained;
 mod retained_search;
@@ -54,6 +56,7 @@ mod snapshot_format;
 mod sorted;
 mod streams;
 mod subscribers;
+mod subscription;
 mod targets;
 mod user_sessions;
 mod wills;
@@ -78,13 +81,15 @@ pub use outcome::{
 };
 pub use persistence::QueuesFormed;
 pub use query::{FilterId, MatchingFilter, ShareMember, Subscriber, Visitor};
+pub use reason::Reason;
 pub use recovery::Recovery;
 pub use retained::{OWNED_OVERHEAD_BYTES, owned_bytes};
 pub use room::TableFull;
-pub use sessions::{Session, Subscription};
+pub use sessions::Session;
 pub use shared::{Newest, NodeLife, Overflowed, SharedTable, TableGuard};
 pub use snapshot::{Frozen, RestoreError};
 pub use sorted::Sorted;
+pub use subscription::{Subscription, Terms};
 pub use wills::{ChosenMember, DueWill};
 
 /// A node as the table knows it.

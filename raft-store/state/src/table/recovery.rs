@@ -55,9 +55,7 @@ impl Table {
                 // The node of a session from version 0.1.0 names the journal that it waits for.
                 if self.queues_formed.is_some() {
                     for subscription in &session.subscriptions {
-                        let routes = &mut self.subscribers;
-                        routes.remove(subscription.route(&client_id, session.node));
-                        routes.add(subscription.route(&client_id, recovery.node), false);
+                        (self.subscribers).move_to(subscription.route(session), recovery.node);
                     }
                     session.node = recovery.node;
                 }

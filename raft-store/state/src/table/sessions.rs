@@ -1,93 +1,31 @@
 //! Sessions, indexed by client identifier (hashed and sorted) and by their next deadline.
 
-use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use hashbrown::{HashTable, hash_table::Entry};
 use raftmq_proto::v1::{self, ClientAttributes, Will};
 use rustc_hash::{FxHashMap, FxHasher};
 
 use super::attributes::{Attributes, ConnectionKinds};
 use super::candidates::Candidates;
+use super::reason::{Reason, Reasons};
 use super::sorted::{Position, Sorted};
-use super::subscribers::{Granted, Route};
 use super::user_sessions::{UserSessions, connected_on};
-use super::{Direction, Epoch, NodeId, SessionId, bytes::of_session};
+use super::{Direction, Epoch, NodeId, SessionId, Subscription, bytes::of_session};
+use crate::collections::{Handle, Keyed, Paged, PagedMap};
 
 /// The Session Expiry Interval that means "never expires" (MQTT 5 §3.1.2.11.2).
 pub(super) const NEVER: u32 = u32::MAX;
 /// Number of copy-on-write partitions, which a frozen table shares with the live one.
 pub(super) const SHARDS: usize = 256;
 
-/// One subscription of a session.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Subscription {
-    /// Topic filter without `$share/<group>/`.
-    pub filter: Arc<str>,
-    /// Subscription options, MQTT 5 §3.8.3.1.
-    pub options: u8,
-    /// Subscription identifier; 0: none.
-    pub id: u32,
-    /// Rarely used fields, boxed to save memory.
-    extras: Option<Box<Extras>>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Extras {
-    share: Option<Arc<str>>,
-    limit: u32,
-}
-
-impl Subscription {
-    pub(super) fn new(filter: Arc<str>, wanted: &v1::Subscription) -> Subscription {
-        let extras = || Extras {
-            share: share_of(wanted).map(Into::into),
-            limit: wanted.limit,
-        };
-        let is_ordinary = wanted.share.is_empty() && wanted.limit == 0;
-        Subscription {
-            filter,
-            options: wanted.options as u8,
-            id: wanted.id,
-            extras: (!is_ordinary).then(|| Box::new(extras())),
-        }
-    }
-
-    /// Share group; `None`: an ordinary subscription.
-    pub fn share(&self) -> Option<&Arc<str>> {
-        self.extras.as_ref()?.share.as_ref()
-    }
-
-    /// How many sessions may have such a subscription of this filter; 0: any number.
-    pub fn limit(&self) -> u32 {
-        self.extras.as_ref().map_or(0, |extras| extras.limit)
-    }
-
-    /// The subscription as input for the routing index.
-    pub(super) fn route<'a>(&'a self, client_id: &'a Arc<str>, node: NodeId) -> Route<'a> {
-        Route {
-            client_id,
-            node,
-            filter: &self.filter,
-            text: Some(&self.filter),
-            share: self.share().map(|share| &**share),
-            granted: Granted {
-                options: self.options,
-                id: self.id,
-            },
-            is_limited: self.limit() > 0,
-        }
-    }
-}
-
 /// The share group of a command's subscription.
 pub(super) fn share_of(wanted: &v1::Subscription) -> Option<&str> {
     Some(&*wanted.share).filter(|share| !share.is_empty())
 }
 
-/// A session.
+/// A session. With the counters of its `Arc` it fills the allocator's block of 160 bytes; the next has 192.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Session {
     /// Its id, which a resuming claim keeps.
@@ -119,7 +57,7 @@ pub struct Session {
     /// Unix milliseconds; 0: connected.
     pub disconnected_at_ms: u64,
     /// Why the last connection ended.
-    pub disconnected_reason: Box<str>,
+    pub disconnected_reason: Reason,
     pub(super) attributes: Attributes,
     pub(super) will: Option<Box<SessionWill>>,
     /// In order of (filter, share).
@@ -189,69 +127,87 @@ impl Session {
     }
 }
 
-type Shard = HashTable<Arc<Session>>;
+impl Keyed for Arc<Session> {
+    type Key = str;
 
-#[derive(Clone)]
+    #[inline]
+    fn key(&self) -> &str {
+        &self.client_id
+    }
+}
+
+/// The next deadline of a session.
+#[derive(Clone, Copy)]
+struct Due {
+    /// As bytes, because the alignment of a `u64` would add 4 bytes of padding.
+    at_ms: [u8; 8],
+    session: Handle,
+}
+
+impl Due {
+    fn at_ms(self) -> u64 {
+        u64::from_le_bytes(self.at_ms)
+    }
+}
+
+/// The sessions of a frozen table.
+pub(super) struct FrozenSessions {
+    all: Paged<Arc<Session>>,
+    order: Sorted<Handle>,
+}
+
+impl FrozenSessions {
+    /// By client identifier.
+    pub fn in_order(&self) -> impl Iterator<Item = &Session> {
+        self.order.iter().map(|handle| &*self.all[*handle])
+    }
+
+    /// Faster than [`FrozenSessions::in_order`], but the order differs between nodes.
+    pub fn unordered(&self) -> impl Iterator<Item = &Session> {
+        self.all.iter().map(Arc::as_ref)
+    }
+}
+
+#[derive(Clone, Default)]
 pub(super) struct Sessions {
-    shards: Vec<Arc<Shard>>,
-    order: BTreeSet<Arc<str>>,
-    due: BTreeSet<(u64, Arc<str>)>,
+    all: PagedMap<Arc<Session>>,
+    /// By client identifier.
+    order: Sorted<Handle>,
+    /// By deadline, then by client identifier.
+    due: Sorted<Due>,
     on_nodes: FxHashMap<NodeId, usize>,
     persistent: usize,
     /// Without the subscriptions.
     bytes: u64,
     pub kinds: ConnectionKinds,
+    pub reasons: Reasons,
     pub users: UserSessions,
     /// Every method that can change a session notes it here.
     pub candidates: Candidates,
 }
 
-impl Default for Sessions {
-    fn default() -> Self {
-        Self {
-            shards: vec![Arc::default(); SHARDS],
-            order: BTreeSet::new(),
-            due: BTreeSet::new(),
-            on_nodes: FxHashMap::default(),
-            persistent: 0,
-            bytes: 0,
-            kinds: ConnectionKinds::default(),
-            users: UserSessions::default(),
-            candidates: Candidates::default(),
-        }
-    }
-}
-
-fn hash_of(key: &str) -> u64 {
-    let mut hasher = FxHasher::default();
-    key.hash(&mut hasher);
-    hasher.finish()
-}
-
-fn shard_at(hash: u64) -> usize {
-    (hash >> 40) as usize % SHARDS
-}
-
 /// Which of the [`SHARDS`] holds a key.
 pub(super) fn shard_of(key: &str) -> usize {
-    shard_at(hash_of(key))
+    let mut hasher = FxHasher::default();
+    key.hash(&mut hasher);
+    (hasher.finish() >> 40) as usize % SHARDS
 }
 
 impl Sessions {
     pub fn get(&self, client_id: &str) -> Option<&Session> {
-        let hash = hash_of(client_id);
-        let shard = &self.shards[shard_at(hash)];
-        let found = shard.find(hash, |session| *session.client_id == *client_id);
-        found.map(Arc::as_ref)
+        self.all.get(client_id).map(Arc::as_ref)
     }
 
     /// For changing subscriptions only: this does not update the indexes.
     pub fn get_mut(&mut self, client_id: &str) -> Option<&mut Session> {
-        let hash = hash_of(client_id);
-        let shard = Arc::make_mut(&mut self.shards[shard_at(hash)]);
-        let session = shard.find_mut(hash, |session| *session.client_id == *client_id)?;
+        let handle = self.all.find(client_id)?;
+        Some(self.at_mut(handle))
+    }
+
+    fn at_mut(&mut self, handle: Handle) -> &mut Session {
+        let session = &mut self.all[handle];
         self.candidates.note(&session.client_id);
-        Some(Arc::make_mut(session))
+        Arc::make_mut(session)
     }
 
     /// Changes a session and updates the indexes.
@@ -260,7 +216,8 @@ impl Sessions {
         client_id: &str,
         change: impl FnOnce(&mut Session) -> T,
     ) -> Option<T> {
-        let session = self.get_mut(client_id)?;
+        let handle = self.all.find(client_id)?;
+        let session = self.at_mut(handle);
         let before = (session.due_ms(), session.node, session.is_persistent);
         let bytes_before = of_session(session);
         let from = connected_on(session);
@@ -271,9 +228,8 @@ impl Sessions {
         let bytes_after = of_session(session);
         let after = (session.due_ms(), session.node, session.is_persistent);
         if after != before {
-            let key = session.client_id.clone();
             self.count(Some(before.1), Some(after.1));
-            self.move_due(before.0, after.0, &key);
+            self.move_due(before.0, after.0, handle);
             self.persistent += usize::from(after.2);
             self.persistent -= usize::from(before.2);
         }
@@ -289,46 +245,41 @@ impl Sessions {
         let (key, after, node) = (session.client_id.clone(), session.due_ms(), session.node);
         self.candidates.note(&key);
         let session = Arc::new(session);
-        let hash = hash_of(&key);
-        let shard = Arc::make_mut(&mut self.shards[shard_at(hash)]);
-        let is_same = |known: &Arc<Session>| known.client_id == key;
-        let rehash = |known: &Arc<Session>| hash_of(&known.client_id);
-        let old = match shard.entry(hash, is_same, rehash) {
-            Entry::Occupied(mut known) => Some(std::mem::replace(known.get_mut(), session.clone())),
-            Entry::Vacant(place) => {
-                place.insert(session.clone());
-                None
+        let (handle, old) = match self.all.find(&*key) {
+            Some(handle) => {
+                let old = std::mem::replace(&mut self.all[handle], session.clone());
+                (handle, Some(old))
             }
+            None => (self.all.insert(session.clone()), None),
         };
         let before = old.as_ref().and_then(|old| old.due_ms());
         self.count(old.as_ref().map(|old| old.node), Some(node));
-        self.move_due(before, after, &key);
+        self.move_due(before, after, handle);
         self.persistent += usize::from(session.is_persistent);
         self.bytes += of_session(&session);
         if let Some(old) = old {
             self.users.remove(&old);
             self.bytes -= of_session(&old);
             self.persistent -= usize::from(old.is_persistent);
-        } else {
-            self.order.insert(key);
+        } else if let Err(at) = self.find_in_order(&key) {
+            self.order.insert(at, handle);
         }
         self.users.add(&session);
         session
     }
 
     pub fn remove(&mut self, client_id: &str) -> Option<Arc<Session>> {
-        self.get(client_id)?;
-        let hash = hash_of(client_id);
-        let shard = Arc::make_mut(&mut self.shards[shard_at(hash)]);
-        let found = shard.find_entry(hash, |session| *session.client_id == *client_id);
-        let (session, _) = found.ok()?.remove();
+        let handle = self.all.find(client_id)?;
+        self.move_due(self.all[handle].due_ms(), None, handle);
+        if let Ok(at) = self.find_in_order(client_id) {
+            self.order.remove(at);
+        }
+        let session = self.all.remove(handle);
         self.candidates.note(&session.client_id);
-        self.order.remove(client_id);
         self.users.remove(&session);
         self.bytes -= of_session(&session);
         self.persistent -= usize::from(session.is_persistent);
         self.count(Some(session.node), None);
-        self.move_due(session.due_ms(), None, &session.client_id);
         Some(session)
     }
 
@@ -378,44 +329,62 @@ impl Sessions {
         after: Option<&'a str>,
     ) -> impl Iterator<Item = &'a Session> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let range = self.order.range::<str, _>(direction.range(from));
-        direction.walk(range).filter_map(|id| self.get(id))
+        let is_reached = |handle: &Handle| direction.reaches(from, &self.all[*handle].client_id);
+        let start = self.order.start(direction, is_reached);
+        let handles = self.order.iter_at(direction, start);
+        handles.map(|handle| &*self.all[*handle])
     }
 
     /// All sessions. Faster than [`Sessions::behind`], but the order differs between nodes.
     pub fn unordered(&self) -> impl Iterator<Item = &Session> {
-        self.shards
-            .iter()
-            .flat_map(|shard| shard.iter())
-            .map(Arc::as_ref)
+        self.all.values().iter().map(Arc::as_ref)
     }
 
     /// The earliest deadline of any session expiry or will.
     pub fn first_due_ms(&self) -> Option<u64> {
-        self.due.first().map(|(due, _)| *due)
+        self.due.iter().next().map(|due| due.at_ms())
     }
 
     /// The first session whose expiry or will is due at `now_ms`.
     pub fn first_due(&self, now_ms: u64) -> Option<Arc<str>> {
-        self.due
-            .first()
-            .filter(|(due, _)| *due <= now_ms)
-            .map(|(_, client_id)| client_id.clone())
+        let first = self.due.iter().next().filter(|due| due.at_ms() <= now_ms)?;
+        Some(self.all[first.session].client_id.clone())
     }
 
-    pub fn shards(&self) -> Vec<Arc<Shard>> {
-        self.shards.clone()
+    /// Shares the sessions, and copies 4 bytes for each.
+    pub fn freeze(&self) -> FrozenSessions {
+        FrozenSessions {
+            all: self.all.values().clone(),
+            order: self.order.clone(),
+        }
     }
 
-    fn move_due(&mut self, before: Option<u64>, after: Option<u64>, key: &Arc<str>) {
+    fn find_in_order(&self, client_id: &str) -> Result<Position, Position> {
+        (self.order).find(|known| (*self.all[*known].client_id).cmp(client_id))
+    }
+
+    fn find_due(&self, at_ms: u64, session: Handle) -> Result<Position, Position> {
+        let client_id = |handle: Handle| &*self.all[handle].client_id;
+        self.due.find(|known| {
+            let order = known.at_ms().cmp(&at_ms);
+            order.then_with(|| client_id(known.session).cmp(client_id(session)))
+        })
+    }
+
+    fn move_due(&mut self, before: Option<u64>, after: Option<u64>, session: Handle) {
         if before == after {
             return;
         }
-        if let Some(before) = before {
-            self.due.remove(&(before, key.clone()));
+        if let Some(before) = before
+            && let Ok(at) = self.find_due(before, session)
+        {
+            self.due.remove(at);
         }
-        if let Some(after) = after {
-            self.due.insert((after, key.clone()));
+        if let Some(after) = after
+            && let Err(at) = self.find_due(after, session)
+        {
+            let at_ms = after.to_le_bytes();
+            self.due.insert(at, Due { at_ms, session });
         }
     }
 }

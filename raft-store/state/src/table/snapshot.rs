@@ -13,7 +13,6 @@ use std::hash::Hash;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use hashbrown::HashTable;
 use prost::Message as _;
 use raftmq_proto::v1::{
     self, Message, TableDelayed, TableHead, TableNode, TableOutgoing, TablePart, TableSession,
@@ -26,12 +25,12 @@ use super::{
     DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, SessionId,
     Table,
     accounts::Accounts,
-    attributes::{Attributes, ConnectionKinds},
+    attributes::Attributes,
     bans::Bans,
     connectors::Connectors,
     outbox::Outbox,
     parts::Parts,
-    sessions::SessionWill,
+    sessions::{FrozenSessions, SessionWill, Sessions},
     snapshot_format::{
         self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_CONNECTORS, WITHOUT_STREAMS, read_section,
         section,
@@ -65,7 +64,7 @@ pub struct Frozen {
     protocol_in_use: u32,
     nodes: Vec<(NodeId, NodeEntry)>,
     removed: Vec<u64>,
-    sessions: Vec<Arc<HashTable<Arc<Session>>>>,
+    sessions: FrozenSessions,
     pub(super) retained: Vec<Arc<FxHashMap<Arc<str>, Arc<Message>>>>,
     pub(super) bans: Arc<Bans>,
     pub(super) accounts: Accounts,
@@ -99,7 +98,7 @@ pub enum RestoreError {
 }
 
 impl Table {
-    /// Returns a point-in-time view. Takes microseconds, because the data is copied on write.
+    /// Returns a point-in-time view. Takes a few milliseconds for a million sessions: the data is copied on write.
     pub fn freeze(&self) -> Frozen {
         Frozen {
             protocol_in_use: self.protocol_in_use,
@@ -110,7 +109,7 @@ impl Table {
                 .map(|(id, entry)| (*id, entry.clone()))
                 .collect(),
             removed: self.removed.iter().copied().collect(),
-            sessions: self.sessions.shards(),
+            sessions: self.sessions.freeze(),
             retained: self.retained.shards(),
             bans: self.bans.clone(),
             accounts: self.accounts.clone(),
@@ -161,7 +160,7 @@ impl Table {
             kind::NODES => self.restore_node(TableNode::decode(record).map_err(damaged)?),
             kind::SESSIONS => {
                 let session = TableSession::decode(record).map_err(damaged)?;
-                let session = session_of(session, &mut self.sessions.kinds);
+                let session = session_of(session, &mut self.sessions);
                 self.sessions.insert(session);
             }
             kind::SUBSCRIPTIONS => {
@@ -253,7 +252,6 @@ impl Table {
                 "a subscription without its session".into(),
             ));
         };
-        session.subscriptions.reserve(record.subscriptions.len());
         for wanted in &record.subscriptions {
             if session.subscribe(&mut self.subscribers, wanted).is_none() {
                 return Err(RestoreError::Record(format!(
@@ -298,7 +296,7 @@ impl Frozen {
         for node in &self.nodes {
             visit(kind::NODES, &stored_node(node).encode_to_vec());
         }
-        for session in self.sessions.iter().flat_map(|shard| shard.iter()) {
+        for session in self.sessions.unordered() {
             visit(kind::SESSIONS, &stored_session(session).encode_to_vec());
             for part in stored_subscriptions(session) {
                 visit(kind::SUBSCRIPTIONS, &part.encode_to_vec());
@@ -331,11 +329,7 @@ impl Frozen {
     }
 
     pub(super) fn sessions_in_order(&self) -> impl Iterator<Item = &Session> {
-        self.sessions.iter().flat_map(|shard| {
-            let mut sessions: Vec<&Session> = shard.iter().map(Arc::as_ref).collect();
-            sessions.sort_unstable_by(|one, other| one.client_id.cmp(&other.client_id));
-            sessions
-        })
+        self.sessions.in_order()
     }
 
     /// Writes the table, in an order that depends on its content alone.
@@ -436,7 +430,7 @@ fn stored_session(session: &Session) -> TableSession {
     }
 }
 
-fn session_of(stored: TableSession, kinds: &mut ConnectionKinds) -> Session {
+fn session_of(stored: TableSession, sessions: &mut Sessions) -> Session {
     let due_ms = stored.will_due_ms;
     let will = |will| Box::new(SessionWill { will, due_ms });
     let (id, is_persistent) = match stored.id {
@@ -459,8 +453,8 @@ fn session_of(stored: TableSession, kinds: &mut ConnectionKinds) -> Session {
         in_memory: stored.in_memory,
         created_at_ms: stored.created_at_ms,
         disconnected_at_ms: stored.disconnected_at_ms,
-        disconnected_reason: stored.disconnected_reason.into(),
-        attributes: Attributes::new(&stored.attributes.unwrap_or_default(), kinds),
+        disconnected_reason: sessions.reasons.of(&stored.disconnected_reason),
+        attributes: Attributes::new(&stored.attributes.unwrap_or_default(), &mut sessions.kinds),
         will: stored.will.map(will),
         subscriptions: Default::default(),
     }

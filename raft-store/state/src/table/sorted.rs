@@ -1,4 +1,4 @@
-//! A sorted list that is as small as a `Vec` while it is short, and stays cheap to change when it is long.
+//! A sorted list that allocates only the bytes of its items, and stays cheap to change when it is long.
 
 use std::cmp::Ordering;
 use std::ops::{Index, IndexMut};
@@ -14,14 +14,14 @@ pub struct Sorted<T>(Form<T>);
 
 #[derive(Clone, Debug)]
 enum Form<T> {
-    Short(Vec<T>),
+    Short(Box<[T]>),
     Long(Box<Long<T>>),
 }
 
 /// At least two chunks, none of them empty.
 #[derive(Clone, Debug)]
 struct Long<T> {
-    chunks: Vec<Vec<T>>,
+    chunks: Vec<Box<[T]>>,
     len: usize,
 }
 
@@ -34,7 +34,7 @@ pub struct Position {
 
 impl<T> Default for Sorted<T> {
     fn default() -> Self {
-        Sorted(Form::Short(Vec::new()))
+        Sorted(Form::Short(Box::default()))
     }
 }
 
@@ -63,11 +63,21 @@ impl<T> Sorted<T> {
         direction: Direction,
         is_reached: F,
     ) -> impl Iterator<Item = &T> + use<'_, T, F> {
+        self.iter_at(direction, self.start(direction, is_reached))
+    }
+
+    /// The gap between the items that a reader in this direction has passed and those that it reaches.
+    pub(super) fn start(&self, direction: Direction, is_reached: impl Fn(&T) -> bool) -> Position {
         let order = |item: &T| match is_reached(item) {
             true => direction.of(Ordering::Greater),
             false => direction.of(Ordering::Less),
         };
         let (Ok(from) | Err(from)) = self.find(order);
+        from
+    }
+
+    /// The items in a direction, from a [`Sorted::start`] on.
+    pub(super) fn iter_at(&self, direction: Direction, from: Position) -> impl Iterator<Item = &T> {
         let chunks = self.chunks();
         let (lower, upper) = chunks[from.chunk].split_at(from.at);
         let (first, whole, last) = match direction {
@@ -92,6 +102,12 @@ impl<T> Sorted<T> {
         let (chunk, items) = match &self.0 {
             Form::Short(items) => (0, items),
             Form::Long(long) => {
+                // Snapshots and deadlines arrive in order, and then need no search.
+                let chunk = long.chunks.len() - 1;
+                let at = long.chunks[chunk].len();
+                if order(&long.chunks[chunk][at - 1]).is_lt() {
+                    return Err(Position { chunk, at });
+                }
                 let chunk = long.chunks[1..].partition_point(|items| order(&items[0]).is_le());
                 (chunk, &long.chunks[chunk])
             }
@@ -112,21 +128,18 @@ impl<T> Sorted<T> {
         if let Form::Long(long) = &mut self.0 {
             long.len += 1;
         }
-        let items = self.chunk_mut(position);
-        // Grow by a quarter instead of doubling: there may be millions of lists.
-        if items.len() == items.capacity() {
-            items.reserve_exact(items.len() / 4 + 1);
-        }
-        items.insert(position.at, item);
+        self.resize(position, |items| {
+            items.reserve_exact(1);
+            items.insert(position.at, item);
+        });
         position
     }
 
     /// Halves the chunk of `position`, and returns the same position afterwards.
     #[cold]
     fn split(&mut self, position: Position) -> Position {
-        let items = self.chunk_mut(position);
-        let upper = items.split_off(CHUNK_MAX / 2);
-        items.shrink_to_fit();
+        let upper = self.resize(position, |items| items.split_off(CHUNK_MAX / 2));
+        let upper = upper.into_boxed_slice();
         match &mut self.0 {
             Form::Long(long) => long.chunks.insert(position.chunk + 1, upper),
             Form::Short(lower) => {
@@ -142,11 +155,7 @@ impl<T> Sorted<T> {
 
     /// Removes an item, and frees the memory that the list no longer needs.
     pub(super) fn remove(&mut self, position: Position) -> T {
-        let items = self.chunk_mut(position);
-        let item = items.remove(position.at);
-        if items.len() < items.capacity() / 2 {
-            items.shrink_to_fit();
-        }
+        let item = self.resize(position, |items| items.remove(position.at));
         if let Form::Long(long) = &mut self.0 {
             long.len -= 1;
             if long.chunks[position.chunk].is_empty() {
@@ -159,21 +168,24 @@ impl<T> Sorted<T> {
         item
     }
 
-    /// Makes room for `count` more items, if they fit into a short list.
-    pub(super) fn reserve(&mut self, count: usize) {
-        if let Form::Short(items) = &mut self.0 {
-            items.reserve_exact(count.min(CHUNK_MAX - items.len()));
-        }
+    /// Changes the length of a chunk. The allocator moves it only when it leaves its size class.
+    #[inline]
+    fn resize<R>(&mut self, position: Position, change: impl FnOnce(&mut Vec<T>) -> R) -> R {
+        let chunk = self.chunk_mut(position);
+        let mut items = std::mem::take(chunk).into_vec();
+        let result = change(&mut items);
+        *chunk = items.into_boxed_slice();
+        result
     }
 
-    fn chunks(&self) -> &[Vec<T>] {
+    fn chunks(&self) -> &[Box<[T]>] {
         match &self.0 {
             Form::Short(items) => std::slice::from_ref(items),
             Form::Long(long) => &long.chunks,
         }
     }
 
-    fn chunk_mut(&mut self, position: Position) -> &mut Vec<T> {
+    fn chunk_mut(&mut self, position: Position) -> &mut Box<[T]> {
         match &mut self.0 {
             Form::Short(items) => items,
             Form::Long(long) => &mut long.chunks[position.chunk],
@@ -197,7 +209,7 @@ impl<T> IndexMut<Position> for Sorted<T> {
 
 impl<'a, T> IntoIterator for &'a Sorted<T> {
     type Item = &'a T;
-    type IntoIter = std::iter::Flatten<std::slice::Iter<'a, Vec<T>>>;
+    type IntoIter = std::iter::Flatten<std::slice::Iter<'a, Box<[T]>>>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.iter()
@@ -220,7 +232,7 @@ mod tests {
     fn a_list_has_the_items_of_a_set_in_small_chunks_while_it_grows_and_shrinks() {
         const COUNT: usize = 3_001;
         let (mut list, mut set) = (Sorted::<usize>::default(), BTreeSet::new());
-        assert_eq!(size_of_val(&list), size_of::<Vec<usize>>());
+        assert_eq!(size_of_val(&list), size_of::<Box<[usize]>>());
         // The count is prime, so each stride visits every number once. The first visit adds it, the next removes it.
         for stride in [1_237, 733, 1, COUNT - 1] {
             for number in (0..COUNT).map(|step| step * stride % COUNT) {
@@ -245,6 +257,6 @@ mod tests {
                 }
             }
         }
-        assert!(matches!(list.0, Form::Short(items) if items.capacity() < 2));
+        assert!(matches!(list.0, Form::Short(items) if items.is_empty()));
     }
 }

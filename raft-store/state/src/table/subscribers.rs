@@ -1,17 +1,16 @@
 //! The routing index: topic filters with their subscribers, grouped by node.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use raftmq_mqtt::topic::FilterTree;
 use rustc_hash::FxHashMap;
 
+use super::clients::{Clients, Ordinary};
 use super::share_groups::{Group, Groups, Member};
 use super::{Direction, NodeId, bytes, limits::Limits};
 
-/// Up to this many subscribers are kept in an unsorted list. More are kept sorted, so that listings can be paginated.
-const FEW: usize = 16;
+/// Bits of the subscription options, MQTT 5 §3.8.3.1.
+const QOS_BITS: u8 = 0b11;
 
 /// The options and identifier of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +24,8 @@ pub(super) struct Granted {
 pub(super) struct Route<'a> {
     pub client_id: &'a Arc<str>,
     pub node: NodeId,
+    /// The kind of the session. It is fixed from `FormQueues` on, which adds all subscriptions again.
+    pub is_persistent: bool,
     pub filter: &'a str,
     /// The session's own copy of the filter, if it has one, for reuse.
     pub text: Option<&'a Arc<str>>,
@@ -34,51 +35,10 @@ pub(super) struct Route<'a> {
     pub is_limited: bool,
 }
 
-/// Clients with an ordinary subscription to one filter on one node.
-#[derive(Clone)]
-pub(super) enum Clients {
-    Few(Vec<(Arc<str>, Granted)>),
-    Many(BTreeMap<Arc<str>, Granted>),
-}
-
-impl Clients {
-    fn insert(&mut self, client_id: Arc<str>, granted: Granted) {
-        match self {
-            Clients::Many(map) => {
-                map.insert(client_id, granted);
-            }
-            Clients::Few(list) => {
-                if let Some(known) = list.iter_mut().find(|(known, _)| *known == client_id) {
-                    known.1 = granted;
-                    return;
-                }
-                list.reserve_exact(1);
-                list.push((client_id, granted));
-                if list.len() > FEW {
-                    *self = Clients::Many(list.drain(..).collect());
-                }
-            }
-        }
-    }
-
-    fn remove(&mut self, client_id: &str) {
-        match self {
-            Clients::Few(list) => list.retain(|(known, _)| &**known != client_id),
-            Clients::Many(map) => {
-                map.remove(client_id);
-            }
-        }
-    }
-
-    fn len(&self) -> usize {
-        match self {
-            Clients::Few(list) => list.len(),
-            Clients::Many(map) => map.len(),
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.len() == 0
+impl Route<'_> {
+    /// Whether messages with QoS 1 and 2 go into a replicated queue.
+    fn is_queued(self) -> bool {
+        self.is_persistent && self.granted.options & QOS_BITS > 0
     }
 }
 
@@ -86,14 +46,23 @@ impl Clients {
 #[derive(Clone)]
 struct OnNode {
     node: NodeId,
-    clients: Clients,
+    /// The ordinary subscribers: the direct ones, then the [queued](Route::is_queued) ones.
+    lists: [Clients; 2],
     /// Members of share groups on this node.
     shared: u32,
 }
 
 impl OnNode {
+    fn list(&mut self, is_queued: bool) -> &mut Clients {
+        &mut self.lists[usize::from(is_queued)]
+    }
+
+    fn ordinary_count(&self) -> usize {
+        self.lists.iter().map(Clients::len).sum()
+    }
+
     fn is_over(&self) -> bool {
-        self.clients.is_empty() && self.shared == 0
+        self.ordinary_count() == 0 && self.shared == 0
     }
 }
 
@@ -110,6 +79,7 @@ enum FilterSubscribers {
         node: u16,
         options: u8,
         id: u32,
+        is_queued: bool,
     },
     Several(Box<Several>),
 }
@@ -147,6 +117,7 @@ impl FilterSubscribers {
             node,
             options: route.granted.options,
             id: route.granted.id,
+            is_queued: route.is_queued(),
         })
     }
 
@@ -159,10 +130,11 @@ impl FilterSubscribers {
                 node,
                 options,
                 id,
+                is_queued,
             } => {
                 let mut several = Box::<Several>::default();
                 let on = several.on(NodeId(node.into()));
-                on.clients.insert(client_id, Granted { options, id });
+                (on.list(is_queued)).insert(&client_id, Granted { options, id });
                 several
             }
         }
@@ -177,7 +149,7 @@ impl FilterSubscribers {
         let was_last = several.remove(route);
         if several.nodes.is_empty() {
             *self = FilterSubscribers::Nobody;
-        } else if let Some(one) = several.only(route.filter) {
+        } else if let Some(one) = several.only() {
             *self = one;
         }
         was_last
@@ -192,7 +164,7 @@ impl Several {
             self.nodes.reserve_exact(1);
             self.nodes.push(OnNode {
                 node,
-                clients: Clients::Few(Vec::new()),
+                lists: Default::default(),
                 shared: 0,
             });
             self.nodes.len() - 1
@@ -204,7 +176,12 @@ impl Several {
         let on = self.on(route.node);
         let is_first = on.is_over();
         match route.share {
-            None => on.clients.insert(route.client_id.clone(), route.granted),
+            None => {
+                if existed {
+                    on.list(!route.is_queued()).remove(route.client_id);
+                }
+                (on.list(route.is_queued())).insert(route.client_id, route.granted);
+            }
             Some(share) => {
                 on.shared += u32::from(!existed);
                 let member = Member {
@@ -221,7 +198,11 @@ impl Several {
     fn remove(&mut self, route: Route<'_>) -> bool {
         let on = self.on(route.node);
         match route.share {
-            None => on.clients.remove(route.client_id),
+            None => {
+                if !on.list(route.is_queued()).remove(route.client_id) {
+                    on.list(!route.is_queued()).remove(route.client_id);
+                }
+            }
             Some(share) => {
                 on.shared -= 1;
                 self.groups.leave(share, route.client_id);
@@ -233,24 +214,20 @@ impl Several {
     }
 
     /// The inline form, if only one ordinary subscription is left.
-    fn only(&self, filter: &str) -> Option<FilterSubscribers> {
+    fn only(&self) -> Option<FilterSubscribers> {
         let [on] = &self.nodes[..] else { return None };
-        let Clients::Few(list) = &on.clients else {
+        if on.shared > 0 || on.ordinary_count() != 1 {
             return None;
-        };
-        let [(client_id, granted)] = &list[..] else {
-            return None;
-        };
-        let route = Route {
-            client_id,
-            node: on.node,
-            filter,
-            text: None,
-            share: None,
-            granted: *granted,
-            is_limited: false,
-        };
-        FilterSubscribers::one(route).filter(|_| on.shared == 0)
+        }
+        let [direct, queued] = on.lists.each_ref().map(Clients::first);
+        let (client_id, granted) = direct.or(queued)?;
+        Some(FilterSubscribers::One {
+            client_id: client_id.clone(),
+            node: u16::try_from(on.node.0).ok()?,
+            options: granted.options,
+            id: granted.id,
+            is_queued: queued.is_some(),
+        })
     }
 }
 
@@ -264,6 +241,35 @@ pub(super) struct Entry<'a> {
 impl<'a> Entry<'a> {
     /// The nodes that have subscribers, each with its ordinary subscribers.
     pub fn nodes(self) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
+        self.lists(0, 2)
+    }
+
+    /// Like [`Entry::nodes`], without the [`Entry::queued`] subscribers.
+    #[allow(dead_code)]
+    pub fn direct(self) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
+        self.lists(0, 1)
+    }
+
+    /// Like [`Entry::nodes`], with only the subscriptions of persistent sessions that have QoS 1 or 2.
+    #[allow(dead_code)]
+    pub fn queued(self) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
+        self.lists(1, 2)
+    }
+
+    /// The number of [`Entry::queued`] subscribers. Equal on all nodes from `FormQueues` on.
+    #[allow(dead_code)]
+    pub fn queued_count(self) -> usize {
+        match self.subscribers {
+            FilterSubscribers::Nobody => 0,
+            FilterSubscribers::One { is_queued, .. } => usize::from(*is_queued),
+            FilterSubscribers::Several(several) => {
+                several.nodes.iter().map(|on| on.lists[1].len()).sum()
+            }
+        }
+    }
+
+    /// The subscribers in a range of [`OnNode::lists`].
+    fn lists(self, start: usize, end: usize) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
         let (one, several) = match self.subscribers {
             FilterSubscribers::Nobody => (None, &[][..]),
             FilterSubscribers::One {
@@ -271,16 +277,18 @@ impl<'a> Entry<'a> {
                 node,
                 options,
                 id,
+                is_queued,
             } => {
                 let (options, id) = (*options, *id);
                 let one = Ordinary::One(client_id, Granted { options, id });
-                (Some((NodeId((*node).into()), one)), &[][..])
+                let is_meant = (start..end).contains(&usize::from(*is_queued));
+                (is_meant.then_some((NodeId((*node).into()), one)), &[][..])
             }
             FilterSubscribers::Several(several) => (None, &several.nodes[..]),
         };
         let several = several
             .iter()
-            .map(|on| (on.node, Ordinary::All(&on.clients)));
+            .map(move |on| (on.node, Ordinary::Lists(&on.lists[start..end])));
         one.into_iter().chain(several)
     }
 
@@ -305,58 +313,8 @@ impl<'a> Entry<'a> {
             return (1, 0);
         };
         several.nodes.iter().fold((0, 0), |(ordinary, shared), on| {
-            (ordinary + on.clients.len(), shared + on.shared as usize)
+            (ordinary + on.ordinary_count(), shared + on.shared as usize)
         })
-    }
-}
-
-/// The ordinary subscribers of one filter on one node.
-#[derive(Clone, Copy)]
-pub(super) enum Ordinary<'a> {
-    One(&'a Arc<str>, Granted),
-    All(&'a Clients),
-}
-
-impl<'a> Ordinary<'a> {
-    pub fn is_empty(self) -> bool {
-        match self {
-            Ordinary::One(..) => false,
-            Ordinary::All(clients) => clients.is_empty(),
-        }
-    }
-
-    pub fn for_each(self, mut visit: impl FnMut(&'a Arc<str>, Granted)) {
-        match self {
-            Ordinary::One(client_id, granted) => visit(client_id, granted),
-            Ordinary::All(Clients::Few(list)) => list
-                .iter()
-                .for_each(|(client_id, granted)| visit(client_id, *granted)),
-            Ordinary::All(Clients::Many(map)) => map
-                .iter()
-                .for_each(|(client_id, granted)| visit(client_id, *granted)),
-        }
-    }
-
-    /// Client identifiers in a direction.
-    pub fn behind(
-        self,
-        direction: Direction,
-        from: Bound<&str>,
-    ) -> Box<dyn Iterator<Item = &'a Arc<str>> + 'a> {
-        match self {
-            Ordinary::All(Clients::Many(map)) => {
-                let range = map.range::<str, _>(direction.range(from));
-                Box::new(direction.walk(range).map(|(client_id, _)| client_id))
-            }
-            few => {
-                let mut behind = Vec::new();
-                few.for_each(|client_id, _| {
-                    behind.extend(Some(client_id).filter(|id| direction.reaches(from, id)));
-                });
-                behind.sort_unstable();
-                Box::new(direction.walk(behind.into_iter()))
-            }
-        }
     }
 }
 
@@ -419,6 +377,12 @@ impl Subscribers {
         if route.is_limited {
             self.limits.remove(route.filter, route.client_id);
         }
+    }
+
+    /// Moves a subscription that exists to another node.
+    pub fn move_to(&mut self, route: Route<'_>, node: NodeId) {
+        self.remove(route);
+        self.add(Route { node, ..route }, false);
     }
 
     /// See [`super::Table::bytes`].

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
-
 use super::sorted::Sorted;
 use super::{NodeId, Session, Table};
+use crate::collections::PagedMap;
 
 #[derive(Clone, Default)]
 pub(super) struct UserSessions {
-    by_name: FxHashMap<Box<str>, OfUser>,
+    by_name: PagedMap<(Box<str>, OfUser)>,
     /// The number of sessions that have a user name, but are not in this index.
     pub named_others: usize,
 }
@@ -31,7 +30,9 @@ impl OfUser {
             *count -= usize::from(Some(*node) == from);
         }
         self.connections.retain(|(_, count)| *count > 0);
-        let Some(to) = to else { return };
+        let Some(to) = to else {
+            return self.connections.shrink_to_fit();
+        };
         match self.connections.iter_mut().find(|(node, _)| *node == to) {
             Some((_, count)) => *count += 1,
             None => {
@@ -49,7 +50,10 @@ impl UserSessions {
             self.named_others += usize::from(!session.user_name().is_empty());
             return;
         }
-        let user = self.by_name.entry(session.user_name().into()).or_default();
+        let name = session.user_name();
+        let known = self.by_name.find(name);
+        let handle = known.unwrap_or_else(|| self.by_name.insert((name.into(), OfUser::default())));
+        let (_, user) = &mut self.by_name[handle];
         if let Err(at) = user.client_ids.find(|id| id.cmp(&session.client_id)) {
             user.client_ids.insert(at, session.client_id.clone());
         }
@@ -61,26 +65,28 @@ impl UserSessions {
             self.named_others -= usize::from(!session.user_name().is_empty());
             return;
         }
-        let Some(user) = self.by_name.get_mut(session.user_name()) else {
+        let Some(handle) = self.by_name.find(session.user_name()) else {
             return;
         };
+        let (_, user) = &mut self.by_name[handle];
         if let Ok(at) = user.client_ids.find(|id| id.cmp(&session.client_id)) {
             user.client_ids.remove(at);
         }
         user.move_connection(connected_on(session), None);
         if user.client_ids.is_empty() {
-            self.by_name.remove(session.user_name());
+            self.by_name.remove(handle);
         }
     }
 
     pub fn move_connection(&mut self, name: &str, from: Option<NodeId>, to: Option<NodeId>) {
-        if let Some(user) = self.by_name.get_mut(name) {
-            user.move_connection(from, to);
+        if let Some(handle) = self.by_name.find(name) {
+            self.by_name[handle].1.move_connection(from, to);
         }
     }
 
     fn connections(&self, name: &str) -> &[(NodeId, usize)] {
-        self.by_name.get(name).map_or(&[], |user| &user.connections)
+        let user = self.by_name.get(name);
+        user.map_or(&[], |(_, user)| &user.connections)
     }
 }
 
@@ -108,7 +114,7 @@ impl Table {
     /// The sessions of a user of the table, connected or not, by client identifier.
     pub fn sessions_of<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Session> + use<'a> {
         let user = self.sessions.users.by_name.get(user);
-        let client_ids = user.into_iter().flat_map(|user| &user.client_ids);
+        let client_ids = user.into_iter().flat_map(|(_, user)| &user.client_ids);
         client_ids.filter_map(|client_id| self.sessions.get(client_id))
     }
 }

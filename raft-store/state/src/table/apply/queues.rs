@@ -11,6 +11,12 @@ impl Run<'_> {
         if self.table.queues_formed.is_none() {
             let membership = self.to_keep(&op.membership);
             self.table.queues_formed = Some(QueuesFormed { epoch, membership });
+            // The kind of a session may have changed since it subscribed.
+            for session in self.table.sessions.unordered() {
+                for subscription in &session.subscriptions {
+                    (self.table.subscribers).add(subscription.route(session), true);
+                }
+            }
             // These became due while there was no outbox. They include the wills of restarted nodes.
             let due = self.table.delayed.due_where(|_| true);
             self.put_delayed_into_outbox(&due);

@@ -118,7 +118,7 @@ impl Run<'_> {
         session.is_restored = true;
         session.connected = false;
         session.disconnected_at_ms = saved.disconnected_at_ms;
-        session.disconnected_reason = "imported from a backup".into();
+        session.disconnected_reason = self.table.sessions.reasons.of("imported from a backup");
         // The removal of a user ends its sessions.
         let has_lost_user =
             session.is_of_table_user() && self.table.accounts.login(session.user_name()).is_none();

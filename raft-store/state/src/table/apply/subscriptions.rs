@@ -57,8 +57,11 @@ impl Run<'_> {
                 return false;
             };
             let subscription = session.subscriptions.remove(at);
-            subscribers.remove(subscription.route(&session.client_id, session.node));
-            self.applied.changed.filters.push(subscription.filter);
+            subscribers.remove(subscription.route(session));
+            self.applied
+                .changed
+                .filters
+                .push(subscription.filter.clone());
             true
         });
         Outcome::Unsubscribed {
@@ -94,6 +97,7 @@ impl Session {
         let route = Route {
             client_id: &self.client_id,
             node: self.node,
+            is_persistent: self.is_persistent,
             filter: &wanted.filter,
             text: None,
             share: share_of(wanted),
