@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 11] = [
+pub const VERSIONS: [Version; 12] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -95,8 +95,16 @@ pub const VERSIONS: [Version; 11] = [
         changes: "the table defines connectors, and the queues keep their progress and dead letters; nodes report their \
                   connectors and wanted members, send published messages to a watcher, and ask whether they may stop",
     },
+    Version {
+        number: 12,
+        since: "0.2.0",
+        changes: "large work has several log entries: the queues store a broadcast once and distribute it in slices, \
+                  and the table ends many sessions in slices",
+    },
 ];
 
+/// The version from which the table and the queues do large work in slices.
+pub const WITH_SLICES: u32 = 12;
 /// The version from which the cluster has connectors.
 pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.
@@ -207,7 +215,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 11,
+        newest: 12,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

@@ -2,7 +2,7 @@
 
 use crate::engine::Engine;
 use raftmq_proto::versions::{
-    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CONNECTORS, WITH_PUBLISHER_EPOCHS, WITH_STREAMS,
+    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CONNECTORS, WITH_PUBLISHER_EPOCHS, WITH_SLICES, WITH_STREAMS,
     WITH_USER_GUARDS,
 };
 use std::{
@@ -50,6 +50,7 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         raise_to(WITH_ACCOUNTS).await;
         raise_to(WITH_STREAMS).await;
         raise_to(WITH_CONNECTORS).await;
+        raise_to(WITH_SLICES).await;
         let version = store.table().read().protocol_in_use();
         tracing::info!(
             version,
