@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | [`clock`] | boot time and wall time of the simulated machine |
 //! | [`disk`] | files are real, and the simulation learns what is durable |
+//! | [`disposal`] | no thread: a removed file is freed at once |
 //! | [`worker`], [`spawn_blocking`] | tasks that wait for the simulated disk, in place of threads |
 //! | [`net`] | streams in memory |
 //!
@@ -13,6 +14,7 @@
 
 pub mod clock;
 pub mod disk;
+pub mod disposal;
 pub mod net;
 pub mod worker;
 

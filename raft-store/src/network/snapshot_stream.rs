@@ -13,11 +13,7 @@
 //! does the installation. Otherwise the receiver would stand for election, raise its term, and have to refuse the
 //! snapshot.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -147,11 +143,8 @@ async fn read_parts(
         let length = usize::try_from(file.length_bytes - offset)
             .unwrap_or(usize::MAX)
             .min(CHUNK_BYTES);
-        let file = Arc::clone(&file.file);
-        let reading = raftmq_platform::spawn_blocking(move || {
-            let mut chunk = vec![0; length];
-            file.read_exact_at(&mut chunk, offset).map(|()| chunk)
-        });
+        let file = file.clone();
+        let reading = raftmq_platform::spawn_blocking(move || file.read_at(offset, length));
         // Only the end of the runtime cancels the read, and that says nothing about the file.
         let Ok(chunk) = reading.await else {
             return Ok(());
@@ -176,11 +169,11 @@ async fn read_parts(
 }
 
 /// Removes a received file on drop. An installed file has been renamed by then.
-struct Incoming(PathBuf);
+struct Incoming(SnapshotFile);
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
+        let _ = std::fs::remove_file(&self.0.path);
     }
 }
 
@@ -201,7 +194,7 @@ pub(crate) async fn receive(
         .to_raft();
     let meta = meta.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let file = SnapshotFile::incoming(&group.snapshot_dir).map_err(internal)?;
-    let incoming = Incoming(file.path.clone());
+    let incoming = Incoming(file.clone());
     let sign = || match own_vote(raft) {
         own if vote < own => Err(own),
         _ => {
@@ -301,21 +294,20 @@ async fn fill(
     sign: impl Fn() -> Result<(), Vote>,
 ) -> Result<(SnapshotFile, FileCheck), Ended> {
     let mut check = FileCheck::new(length_bytes);
-    let mut offset = 0;
     loop {
         let part = next_part(&mut parts, &sign).await?;
         match part.and_then(|part| part.part) {
             Some(Part::Chunk(chunk)) => {
-                let length = chunk.len() as u64;
-                if offset + length > length_bytes {
+                if file.length_bytes + chunk.len() as u64 > length_bytes {
                     let longer = "the snapshot is longer than announced";
                     return Err(Status::invalid_argument(longer).into());
                 }
                 check.update(&chunk);
-                write_chunk(&file.file, chunk, offset).await?;
-                offset += length;
+                file = append(file, chunk).await?;
             }
-            Some(Part::End(end)) if offset == length_bytes && end.crc == check.crc_of_all() => {
+            Some(Part::End(end))
+                if file.length_bytes == length_bytes && end.crc == check.crc_of_all() =>
+            {
                 break;
             }
             Some(Part::End(_)) => {
@@ -327,7 +319,6 @@ async fn fill(
             }
         }
     }
-    file.length_bytes = length_bytes;
     Ok((file, check))
 }
 
@@ -353,9 +344,8 @@ async fn next_part(
     }
 }
 
-async fn write_chunk(file: &Arc<File>, chunk: Bytes, offset: u64) -> Result<(), Status> {
-    let file = Arc::clone(file);
-    let written = raftmq_platform::spawn_blocking(move || file.write_all_at(&chunk, offset)).await;
+async fn append(mut file: SnapshotFile, chunk: Bytes) -> Result<SnapshotFile, Status> {
+    let written = raftmq_platform::spawn_blocking(move || file.append(&chunk).map(|()| file)).await;
     written
         .map_err(|_| Status::internal("a task ended early"))?
         .map_err(internal)

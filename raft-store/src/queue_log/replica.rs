@@ -2,7 +2,7 @@
 //!
 //! Entries that are committed together share the last two steps, and so the writes to their subscribers.
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -189,7 +189,7 @@ impl Replicated for Replica {
     }
 
     fn read(input: &mut impl Read) -> Result<State, String> {
-        State::read_from(&mut BufReader::new(input)).map_err(|error| error.to_string())
+        State::read_from(input).map_err(|error| error.to_string())
     }
 
     /// A node that is up has missed the messages for its connected clients, and the outcomes of its proposals. So it

@@ -37,6 +37,8 @@ struct Place {
     group: u32,
     dir: PathBuf,
     current: CurrentSnapshot,
+    /// Held while a file is flushed and renamed. Raft's thread locks only `current`, and so never waits for the disk.
+    keeping: Arc<Mutex<()>>,
     durable: DurableSnapshot,
 }
 
@@ -68,6 +70,7 @@ impl<M: Replicated> StateMachine<M> {
             group,
             dir: dir.clone(),
             current: CurrentSnapshot::default(),
+            keeping: Arc::default(),
             durable,
         };
         let mut this = Self {
@@ -288,7 +291,8 @@ impl Place {
     /// Makes a finished file the current snapshot, unless the current one is newer: a snapshot may be received while
     /// another is being built.
     fn keep_latest(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
-        let mut current = self.current.lock();
+        let _alone = self.keeping.lock();
+        let current = self.current.lock().clone();
         if current
             .as_ref()
             .is_some_and(|(known, _)| known.last_log_id > meta.last_log_id)
@@ -296,10 +300,10 @@ impl Place {
             return std::fs::remove_file(&file.path);
         }
         let kept = file.keep(&self.dir, self.group, meta)?;
+        *self.current.lock() = Some((meta.clone(), kept.clone()));
         self.durable.reaches(meta.last_log_id.map(|id| id.index));
         self.durable.set_file(&kept);
-        snapshot::remove_others(&self.dir, self.group, Some(&kept.path))?;
-        *current = Some((meta.clone(), kept));
-        Ok(())
+        // `current` still holds the old file, which is therefore freed in steps.
+        snapshot::remove_others(&self.dir, self.group, Some(&kept.path))
     }
 }

@@ -327,10 +327,12 @@ impl LogStore {
                     entries.extend(slice.in_memory);
                     return Ok(entries);
                 }
-                // The entries were purged meanwhile, and their segment with them.
+                // The entries were purged meanwhile, and their segment is removed or shrinks.
                 Err(error)
-                    if error.kind() == io::ErrorKind::NotFound
-                        && self.memory.read().purged > purged => {}
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
+                    ) && self.memory.read().purged > purged => {}
                 Err(error) => {
                     self.shared.failure.set(&format!(
                         "the Raft log cannot be read: {error}. Start the node again. If it refuses its log, the file is damaged. {REPLACE}"

@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    fs::File,
     io,
     path::{Path, PathBuf},
 };
@@ -137,8 +138,14 @@ impl SegmentLog {
             if oldest >= number {
                 break;
             }
-            files::remove(&header::path_of(&self.dir, oldest))?;
+            let path = header::path_of(&self.dir, oldest);
+            // The open file keeps its blocks, so that the next batch does not wait while they are freed.
+            let held = File::options().write(true).open(&path);
+            files::remove(&path)?;
             files::sync_dir(&self.dir)?;
+            if let Ok(held) = held {
+                raftmq_platform::disposal::free_if_removed(&held);
+            }
             self.segments.pop_front();
         }
         Ok(())

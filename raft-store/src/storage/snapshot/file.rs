@@ -15,6 +15,8 @@ use crate::raft::wire::{ToRaft, ToWire};
 
 const MAGIC: [u8; 8] = *b"RMQSNAP\x01";
 const CRC_BYTES: u64 = 4;
+/// The states read and write a few bytes at a time, and the checksum is much faster on large pieces.
+const BUFFER_BYTES: usize = 256 << 10;
 const META_BYTES_MAX: u32 = 16 << 20;
 
 /// Why a snapshot file cannot be read.
@@ -30,17 +32,17 @@ pub(crate) enum SnapshotReadError {
     Damaged(String),
 }
 
-/// Writes the frozen state to a temporary file.
+/// Writes the frozen state to a temporary file. [`SnapshotFile::keep`] makes it durable.
 pub(crate) fn write<M: Replicated>(
     dir: &Path,
     meta: &SnapshotMeta,
     state: &M::Frozen,
 ) -> io::Result<SnapshotFile> {
-    let unfinished = SnapshotFile::incoming(dir)?;
-    let mut out = CrcWriter {
-        inner: BufWriter::with_capacity(1 << 20, &*unfinished.file),
+    let mut writer = CrcWriter {
+        file: SnapshotFile::incoming(dir)?,
         crc: crc32fast::Hasher::new(),
     };
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, &mut writer);
     let meta = meta.to_wire().encode_to_vec();
     out.write_all(&MAGIC)?;
     out.write_all(
@@ -50,16 +52,11 @@ pub(crate) fn write<M: Replicated>(
     )?;
     out.write_all(&meta)?;
     M::write(state, &mut out)?;
-    let crc = out.crc.clone().finalize();
-    out.inner.write_all(&crc.to_be_bytes())?;
-    out.inner.flush()?;
+    out.flush()?;
     drop(out);
-    raftmq_platform::disk::sync_all(&unfinished.file)?;
-    let length_bytes = unfinished.file.metadata()?.len();
-    Ok(SnapshotFile {
-        length_bytes,
-        ..unfinished
-    })
+    let CrcWriter { mut file, crc } = writer;
+    file.append(&crc.finalize().to_be_bytes())?;
+    Ok(file)
 }
 
 /// Whether this program knows the formats of a file and of the state in it. Reads only their first bytes.
@@ -90,20 +87,19 @@ pub(crate) fn read_start<T>(
 pub(crate) fn read<M: Replicated>(
     path: &Path,
 ) -> Result<(SnapshotMeta, M::Restored), SnapshotReadError> {
-    let file = File::open(path)?;
+    let mut file = File::open(path)?;
     let body = file
         .metadata()?
         .len()
         .checked_sub(CRC_BYTES)
         .ok_or(SnapshotReadError::UnknownFormat)?;
-    let mut file = BufReader::with_capacity(1 << 20, file);
-    let mut input = CrcReader {
+    let mut reader = CrcReader {
         inner: (&mut file).take(body),
         crc: crc32fast::Hasher::new(),
     };
-    let parts = read_parts::<M>(&mut input);
-    io::copy(&mut input, &mut io::sink())?;
-    let crc = input.crc.finalize();
+    let parts = read_parts::<M>(&mut BufReader::with_capacity(BUFFER_BYTES, &mut reader));
+    io::copy(&mut reader, &mut io::sink())?;
+    let crc = reader.crc.finalize();
     let mut stored = [0; 4];
     file.read_exact(&mut stored)?;
     if matches!(parts, Err(SnapshotReadError::UnknownFormat)) || crc == u32::from_be_bytes(stored) {
@@ -177,20 +173,20 @@ impl FileCheck {
     }
 }
 
-struct CrcWriter<W> {
-    inner: W,
+struct CrcWriter {
+    file: SnapshotFile,
     crc: crc32fast::Hasher,
 }
 
-impl<W: Write> Write for CrcWriter<W> {
+impl Write for CrcWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.inner.write(bytes)?;
-        self.crc.update(&bytes[..written]);
-        Ok(written)
+        self.file.append(bytes)?;
+        self.crc.update(bytes);
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
+        Ok(())
     }
 }
 

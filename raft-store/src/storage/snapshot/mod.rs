@@ -3,12 +3,15 @@
 //! A snapshot is written from a frozen view while the state keeps changing. It is written under a temporary name and
 //! then renamed, so a crash leaves either the old snapshot or the new one. It is never held in memory as a whole, and
 //! is sent as a stream (`network::snapshot_stream`).
+//!
+//! The flushes of the log wait behind other work on their disk. So a snapshot is flushed and freed in small steps.
 
 mod durable;
 mod file;
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,12 +19,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) use self::durable::DurableSnapshot;
 pub(crate) use self::file::{FileCheck, is_of_known_format, read, read_start, write};
 use crate::raft::types::SnapshotMeta;
+use crate::storage::segments;
+
+/// A file that is being written is flushed after so many bytes. A virtual SSD needs up to 20 ms for them.
+const FLUSH_BYTES: u64 = 4 << 20;
+
+/// The only descriptor that this process keeps for a snapshot.
+#[derive(Debug)]
+struct Descriptor(File);
+
+impl Drop for Descriptor {
+    fn drop(&mut self) {
+        raftmq_platform::disposal::free_if_removed(&self.0);
+    }
+}
 
 /// A snapshot on disk. The open descriptor keeps it readable when a newer one replaces it.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotFile {
     pub(crate) path: PathBuf,
-    pub(crate) file: Arc<File>,
+    file: Arc<Descriptor>,
     pub(crate) length_bytes: u64,
     /// Clones share it.
     is_damaged: Arc<AtomicBool>,
@@ -29,11 +46,13 @@ pub(crate) struct SnapshotFile {
 
 impl SnapshotFile {
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
-        let file = File::open(&path)?;
+        // Only freeing the file in steps needs the right to write.
+        let writable = File::options().read(true).write(true).open(&path);
+        let file = writable.or_else(|_| File::open(&path))?;
         let length_bytes = file.metadata()?.len();
         Ok(Self {
             path,
-            file: Arc::new(file),
+            file: Arc::new(Descriptor(file)),
             length_bytes,
             is_damaged: Arc::default(),
         })
@@ -49,10 +68,30 @@ impl SnapshotFile {
             .open(&path)?;
         Ok(Self {
             path,
-            file: Arc::new(file),
+            file: Arc::new(Descriptor(file)),
             length_bytes: 0,
             is_damaged: Arc::default(),
         })
+    }
+
+    /// Adds bytes at the end of an [incoming](Self::incoming) file. Blocks.
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        for step in bytes.chunks(FLUSH_BYTES as usize) {
+            let at = self.length_bytes;
+            segments::write_at(&self.file.0, &self.path, at, step)?;
+            self.length_bytes += step.len() as u64;
+            if self.length_bytes / FLUSH_BYTES > at / FLUSH_BYTES {
+                segments::sync(&self.file.0, &self.path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a part of the file. Blocks.
+    pub(crate) fn read_at(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; length];
+        self.file.0.read_exact_at(&mut bytes, offset)?;
+        Ok(bytes)
     }
 
     /// Whether a reader has found the file damaged. Compaction then writes a new snapshot from the state in memory.
@@ -73,11 +112,14 @@ impl SnapshotFile {
 
     /// Durably renames the file to its final name in `dir`.
     pub(crate) fn keep(&self, dir: &Path, group: u32, meta: &SnapshotMeta) -> io::Result<Self> {
-        raftmq_platform::disk::sync_all(&self.file)?;
+        raftmq_platform::disk::sync_all(&self.file.0)?;
         let path = dir.join(name(group, meta));
         fs::rename(&self.path, &path)?;
         raftmq_platform::disk::sync_all(&File::open(dir)?)?;
-        Self::open(path)
+        Ok(Self {
+            path,
+            ..self.clone()
+        })
     }
 }
 
@@ -132,4 +174,59 @@ fn names(dir: &Path, group: u32) -> io::Result<Vec<String>> {
     }
     names.sort_unstable();
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+    use crate::storage::segments::power_cut::{Change, recorded};
+
+    #[test]
+    fn no_flush_of_a_large_file_has_much_to_write() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let mut file = SnapshotFile::incoming(dir.path())?;
+        let lengths = [1, 3 << 20, 3 << 20, 13 << 20, 5];
+        let append = |length: &usize| file.append(&vec![7; *length]);
+        let (appended, changes) = recorded(|| lengths.iter().try_for_each(append));
+        appended?;
+        let mut unflushed = 0;
+        for change in changes {
+            match change {
+                Change::Write(_, _, bytes) => unflushed += bytes.len() as u64,
+                _ => unflushed = 0,
+            }
+            assert!(unflushed < 2 * FLUSH_BYTES);
+        }
+        assert!(fs::read(&file.path)? == vec![7; lengths.iter().sum()]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_file_is_freed_only_when_it_has_neither_a_name_nor_a_reader() -> io::Result<()> {
+        const BYTES: usize = 9 << 20;
+        let dir = tempfile::tempdir()?;
+        let (mut files, mut witnesses) = (Vec::new(), Vec::new());
+        for _ in 0..3 {
+            let mut file = SnapshotFile::incoming(dir.path())?;
+            file.append(&vec![7; BYTES])?;
+            witnesses.push(File::open(&file.path)?);
+            files.push(file);
+        }
+        fs::hard_link(&files[0].path, dir.path().join("backup"))?;
+        let reader = files[1].clone();
+        for file in files {
+            fs::remove_file(&file.path)?;
+        }
+        // Files are freed in order, so the others have had their turn then.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while witnesses[2].metadata()?.len() > 0 {
+            assert!(Instant::now() < deadline, "the removed file stays");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        assert_eq!(witnesses[0].metadata()?.len(), BYTES as u64);
+        assert_eq!(reader.read_at(BYTES as u64 - 1, 1)?, [7]);
+        Ok(())
+    }
 }
