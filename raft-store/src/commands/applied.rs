@@ -220,6 +220,8 @@ impl Replicated for Followers {
     type Frozen = Frozen;
     type Restored = Table;
 
+    const NAME: &'static str = "the table";
+
     fn apply(&self, index: u64, command: Bytes) -> io::Result<()> {
         let entry = decode_entry(command, |encoded| self.in_flight.take(encoded))?;
         let ops = entry.batches.iter().flat_map(|batch| &batch.ops);

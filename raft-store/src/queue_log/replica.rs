@@ -123,6 +123,8 @@ impl Replicated for Replica {
     type Frozen = State;
     type Restored = State;
 
+    const NAME: &'static str = "the queues";
+
     fn apply(&self, index: u64, command: Bytes) -> io::Result<()> {
         let batches = QueueEntry::decode(command)?.batches;
         let is_checkpoint = batches.iter().any(|batch| batch.is_checkpoint);

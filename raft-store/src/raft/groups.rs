@@ -128,10 +128,11 @@ async fn start<M: Replicated>(
     config: openraft::Config,
     network: Network,
     log: LogStore,
-    state_machine: StateMachine<M>,
+    mut state_machine: StateMachine<M>,
 ) -> Result<Raft, OpenError> {
     let raft_id = network.local.raft_id;
     log.forget_leadership(raft_id);
+    state_machine.begin_replay(&log);
     let raft = Raft::new(raft_id, Arc::new(config), network, log, state_machine).await;
     raft.map_err(|error| OpenError::Raft(error.to_string()))
 }
@@ -168,6 +169,8 @@ mod tests {
     impl Replicated for Text {
         type Frozen = Vec<u8>;
         type Restored = Vec<u8>;
+
+        const NAME: &'static str = "the text";
 
         fn apply(&self, _index: u64, command: Bytes) -> io::Result<()> {
             if command == "slow" {

@@ -15,6 +15,9 @@ pub(crate) trait Replicated: Send + Sync + 'static {
     /// The state of a snapshot.
     type Restored: Send + 'static;
 
+    /// The state in a log line, such as "the table".
+    const NAME: &'static str;
+
     /// Applies the command of a log entry. An error means that this program cannot decode it. The node must then stop,
     /// because skipping the command would make the replicas diverge.
     fn apply(&self, index: u64, command: Bytes) -> io::Result<()>;

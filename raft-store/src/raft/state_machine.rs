@@ -21,6 +21,8 @@ use crate::raft::types::{
     TypeConfig,
 };
 use crate::storage::failure::Failure;
+use crate::storage::loading::Loading;
+use crate::storage::log::{LogStore, entry_bytes};
 use crate::storage::snapshot::{self, DurableSnapshot, SnapshotFile};
 
 /// A node that catches up applies many entries at once. After this time it lets its thread send and answer heartbeats.
@@ -49,6 +51,8 @@ pub(crate) struct StateMachine<M> {
     failure: Failure,
     applied: Option<LogId>,
     membership: StoredMembership,
+    /// The replay at the start, with its last index.
+    replay: Option<(Loading, u64)>,
 }
 
 impl<M: Replicated> StateMachine<M> {
@@ -79,6 +83,7 @@ impl<M: Replicated> StateMachine<M> {
             failure,
             applied: None,
             membership: StoredMembership::default(),
+            replay: None,
         };
         if let Some(path) = snapshot::latest(&dir, group).map_err(io_error)? {
             let unreadable = |reason: String| OpenError::Snapshot {
@@ -105,6 +110,16 @@ impl<M: Replicated> StateMachine<M> {
         self.applied.map(|id| id.index)
     }
 
+    /// Logs the progress through the committed entries behind the snapshot. Call this before Raft starts.
+    pub(crate) fn begin_replay(&mut self, log: &LogStore) {
+        let (applied, committed) = (self.applied_index(), log.committed_index());
+        self.replay = committed.filter(|_| committed > applied).map(|last| {
+            let bytes = log.bytes_after(applied) - log.bytes_after(committed);
+            let work = format!("replaying the log of {}", M::NAME);
+            (Loading::begin(work, bytes), last)
+        });
+    }
+
     fn report_applied(&self) {
         if let Some(index) = self.applied_index() {
             self.state.applied_up_to(index);
@@ -113,6 +128,9 @@ impl<M: Replicated> StateMachine<M> {
 
     fn apply_entry(&mut self, entry: LogEntry) -> Result<(), StorageError> {
         let log_id = entry.log_id;
+        if let Some((loading, _)) = &mut self.replay {
+            loading.advance(entry_bytes(&entry));
+        }
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(command) => self.apply_command(log_id, &command)?,
@@ -121,6 +139,9 @@ impl<M: Replicated> StateMachine<M> {
             }
         }
         self.applied = Some(log_id);
+        if let Some((loading, _)) = self.replay.take_if(|(_, last)| *last <= log_id.index) {
+            loading.finish();
+        }
         Ok(())
     }
 

@@ -16,8 +16,9 @@ use super::record::{self, Record};
 use super::state::{PURGED, State, VOTE};
 use crate::raft::types::{LogEntry, LogId, TABLE_GROUP, Vote};
 use crate::raft::wire::{ToRaft, ToWire};
+use crate::storage::loading::Loading;
 use crate::storage::segments::{
-    Format, Found, Growth, Owner, SegmentError, SegmentLog, path_of, recover,
+    Format, Found, Growth, Owner, SegmentError, SegmentLog, numbers, path_of, recover,
 };
 
 /// Relative to the data directory.
@@ -81,10 +82,13 @@ impl LogDisk {
             memories.insert(*group, Memory::new(vote, None, purged));
         }
         let mut spans = Spans::default();
+        let mut loading = Loading::begin("checking the Raft log".into(), bytes_in(path));
         let recovered = recover(path, FORMAT, &owner, |found| {
+            loading.advance(found.records.len());
             replay(found, &mut memories, &mut spans)
         });
         let recovered = recovered.map_err(|error| unusable(path, error))?;
+        loading.finish();
         for memory in memories.values() {
             check_beginning(path, memory)?;
         }
@@ -302,6 +306,13 @@ impl Group {
     fn write_acked(&self) -> io::Result<()> {
         self.acked_file.write(self.acked)
     }
+}
+
+/// The size of the segments, for a log line. The recovery reports a file that cannot be read.
+fn bytes_in(path: &Path) -> u64 {
+    let numbers = numbers(path).unwrap_or_default().into_iter();
+    let files = numbers.filter_map(|number| path_of(path, number).metadata().ok());
+    files.map(|facts| facts.len()).sum()
 }
 
 pub(super) fn unusable(path: &Path, error: SegmentError) -> LogOpenError {

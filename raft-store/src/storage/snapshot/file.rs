@@ -12,6 +12,7 @@ use super::SnapshotFile;
 use crate::raft::replicated::Replicated;
 use crate::raft::types::SnapshotMeta;
 use crate::raft::wire::{ToRaft, ToWire};
+use crate::storage::loading::Loading;
 
 const MAGIC: [u8; 8] = *b"RMQSNAP\x01";
 const CRC_BYTES: u64 = 4;
@@ -95,10 +96,12 @@ pub(crate) fn read<M: Replicated>(
         .ok_or(SnapshotReadError::UnknownFormat)?;
     let mut reader = CrcReader {
         inner: (&mut file).take(body),
+        loading: Loading::begin(format!("loading the snapshot of {}", M::NAME), body),
         crc: crc32fast::Hasher::new(),
     };
     let parts = read_parts::<M>(&mut BufReader::with_capacity(BUFFER_BYTES, &mut reader));
     io::copy(&mut reader, &mut io::sink())?;
+    reader.loading.finish();
     let crc = reader.crc.finalize();
     let mut stored = [0; 4];
     file.read_exact(&mut stored)?;
@@ -192,6 +195,7 @@ impl Write for CrcWriter {
 
 struct CrcReader<R> {
     inner: R,
+    loading: Loading,
     crc: crc32fast::Hasher,
 }
 
@@ -199,6 +203,7 @@ impl<R: Read> Read for CrcReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(bytes)?;
         self.crc.update(&bytes[..read]);
+        self.loading.advance(read);
         Ok(read)
     }
 }
