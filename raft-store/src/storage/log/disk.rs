@@ -42,6 +42,7 @@ pub(super) struct LogDisk {
     groups: BTreeMap<u32, Group>,
     staged: Vec<Staged>,
     has_unflushed_vote: bool,
+    has_obsolete: bool,
 }
 
 #[derive(Debug)]
@@ -109,6 +110,7 @@ impl LogDisk {
             groups: opened,
             staged: Vec::new(),
             has_unflushed_vote: false,
+            has_obsolete: false,
         };
         Ok((disk, memories))
     }
@@ -205,11 +207,20 @@ impl LogDisk {
         }
     }
 
-    /// Starts a new segment if the last one is full, and removes obsolete segments.
-    pub(super) fn roll_and_trim(&mut self, segment_bytes: u64) -> io::Result<()> {
+    /// Starts a new segment if the last one is full, and removes up to `removals` obsolete segments. A new segment
+    /// allows two more, so that they vanish faster than they arise.
+    pub(super) fn roll_and_trim(&mut self, segment_bytes: u64, removals: u64) -> io::Result<()> {
+        let last = self.last_segment();
         self.segments.begin_segment_when_full(segment_bytes)?;
+        let end = self.segments.first_segment() + removals + 2 * (self.last_segment() - last);
         let needed = self.spans.first_needed(self.segments.last_segment());
-        self.segments.remove_before(needed)
+        self.has_obsolete = end < needed;
+        self.segments.remove_before(needed.min(end))
+    }
+
+    /// Whether [`LogDisk::roll_and_trim`] has left obsolete segments.
+    pub(super) fn has_obsolete(&self) -> bool {
+        self.has_obsolete
     }
 
     /// Ends the active segment early. Returns the number of the next one.
@@ -227,7 +238,7 @@ impl LogDisk {
         self.segments.last_segment()
     }
 
-    /// The number of the oldest remaining segment.
+    /// The number of the oldest segment that is needed.
     pub(super) fn first_segment(&self) -> u64 {
         self.spans
             .first()

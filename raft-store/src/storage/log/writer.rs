@@ -30,8 +30,8 @@ use crate::storage::snapshot::DurableSnapshot;
 
 /// A committed index that no later batch has carried to the disk is written after this time.
 const COMMITTED_FLUSH: Duration = Duration::from_millis(500);
-/// Polling interval while a purge waits for its snapshot.
-const SNAPSHOT_LOOK: Duration = Duration::from_millis(10);
+/// Polling interval while a purge waits for its snapshot, or segments for their removal.
+const PURGE_LOOK: Duration = Duration::from_millis(10);
 
 type Done = oneshot::Sender<io::Result<()>>;
 
@@ -111,14 +111,17 @@ impl Worker for Writer {
     }
 
     fn patience(&self) -> Option<Duration> {
-        match self.is_held() {
-            true => Some(SNAPSHOT_LOOK),
+        match self.is_held() || self.has_obsolete() {
+            true => Some(PURGE_LOOK),
             false => (!self.is_idle).then_some(COMMITTED_FLUSH),
         }
     }
 
     /// Runs purges that have become due, or writes any new committed index.
     fn idle(&mut self) {
+        if self.has_obsolete() {
+            let _ = self.guarded(Self::roll_and_trim);
+        }
         if self.is_held() {
             let groups: Vec<u32> = self.groups.keys().copied().collect();
             groups
@@ -148,6 +151,10 @@ impl Worker for Writer {
 impl Writer {
     fn is_held(&self) -> bool {
         self.groups.values().any(|group| !group.held.is_empty())
+    }
+
+    fn has_obsolete(&self) -> bool {
+        self.disk.has_obsolete() && self.failure.reason().is_none()
     }
 
     fn run_held_jobs(&mut self, group: u32) {
@@ -246,8 +253,10 @@ impl Writer {
         Ok(())
     }
 
+    /// Each removal takes a flush, and one purge can free hundreds of segments. So batches get their turn in between.
     fn roll_and_trim(&mut self) -> io::Result<()> {
-        self.disk.roll_and_trim(self.segment_bytes)?;
+        let removals = u64::from(!raftmq_platform::disposal::is_busy());
+        self.disk.roll_and_trim(self.segment_bytes, removals)?;
         self.disk_bytes.store(self.disk.bytes(), Ordering::Relaxed);
         self.reader.forget_before(self.disk.first_segment());
         Ok(())

@@ -129,6 +129,11 @@ impl SegmentLog {
         self.segments.back().map_or(0, |(number, _)| *number)
     }
 
+    /// Number of the oldest file.
+    pub fn first_segment(&self) -> u64 {
+        self.segments.front().map_or(0, |(number, _)| *number)
+    }
+
     /// Removes the segments before `number`, durably and oldest first, so that a crash leaves no gap.
     ///
     /// # Errors

@@ -57,7 +57,7 @@ impl History {
         let disk = self.disk.as_mut().ok_or("the log is closed")?;
         change(disk, &mut self.groups[group as usize])?;
         disk.commit()?;
-        Ok(disk.roll_and_trim(crate::segments::SEGMENT_BYTES)?)
+        Ok(disk.roll_and_trim(crate::segments::SEGMENT_BYTES, 1)?)
     }
 
     fn append(&mut self, group: u32, count: u64) -> TestResult {
@@ -152,6 +152,28 @@ fn a_log_opens_when_its_oldest_segment_begins_amid_truncated_entries() -> TestRe
     history.append(0, 3)?;
     history.purge(0, 11)?;
     assert_eq!(numbers(&history.dir.path().join(RAFT_DIR))?, [2]);
+    history.reopen()
+}
+
+#[test]
+fn a_large_purge_removes_one_segment_between_two_batches() -> TestResult {
+    let mut history = History::new()?;
+    for _ in 0..5 {
+        history.append(0, 1)?;
+        history.begin_segment()?;
+    }
+    history.purge(0, 4)?;
+    for first in 2..=6 {
+        assert_eq!(
+            numbers(&history.dir.path().join(RAFT_DIR))?,
+            Vec::from_iter(first..=6)
+        );
+        assert_eq!(
+            history.disk.as_ref().map(LogDisk::has_obsolete),
+            Some(first < 6)
+        );
+        history.append(0, 1)?;
+    }
     history.reopen()
 }
 
