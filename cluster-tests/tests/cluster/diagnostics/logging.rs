@@ -180,3 +180,43 @@ async fn a_client_that_loses_messages_is_in_the_log_and_found_by_the_doctor() {
     assert_eq!(finding["evidence"]["client_id"], "sleeper", "{finding}");
     assert_eq!(finding["evidence"]["messages"], 35, "{finding}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_with_much_data_logs_its_progress() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.connect(1, "publisher").open().await;
+    let payload = bytes::Bytes::from(vec![b'x'; 512 << 10]);
+    let retain = async |count: usize| {
+        for number in 0..count {
+            let topic = format!("large/{}", number % 40);
+            let answer = client.publish_retained(&topic, 1, payload.clone()).await;
+            assert_eq!(answer, Ok(0));
+        }
+    };
+    // Node 1 takes a snapshot after 72 MiB.
+    retain(146).await;
+    let snapshots = cluster.node(1).data_dir().join("snapshots");
+    eventually("a snapshot", START, async || {
+        let mut files = snapshots.read_dir().expect("a folder").flatten();
+        let found = files.find(|file| file.path().extension().is_none());
+        found.map(drop).ok_or("there is none".to_owned())
+    })
+    .await;
+    retain(20).await;
+    assert_eq!(lines(&cluster, 1, "percent="), [""; 0], "a small start");
+    cluster.node_mut(1).restart();
+    cluster.all_ready().await;
+    for (work, least) in [
+        ("checking the Raft log", 4),
+        ("loading the snapshot of the table", 4),
+        ("replaying the log of the table", 3),
+    ] {
+        let found = lines(&cluster, 1, work);
+        assert!((least..=6).contains(&found.len()), "{work}: {found:#?}");
+        assert!(found[0].contains("percent=0 "), "{found:#?}");
+        assert!(
+            found[found.len() - 1].contains("percent=100 "),
+            "{found:#?}"
+        );
+    }
+}
