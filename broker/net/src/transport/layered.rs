@@ -1,25 +1,23 @@
 //! A TCP socket with TLS, WebSocket, or WebSocket over TLS, driven directly by the caller.
 //!
 //! All decoding happens in the caller's buffer: ciphertext is read into its upper part, plaintext is written to its
-//! start, and frames are decoded in place. No decoded data stays in a layer between two reads (rustls holds at most
-//! part of a record). So the socket's readiness is the stream's readiness, and an idle connection holds no buffer of
-//! ours (rustls keeps 4 KiB for the next record).
+//! start, and frames are decoded in place. No decoded data stays in a layer between two reads (TLS holds at most
+//! part of a record). So the socket's readiness is the stream's readiness, and an idle connection holds no buffer.
 //!
 //! A write accepts at most [`WRITE_BYTES_MAX`], and nothing while earlier bytes are unsent. This bounds the memory that
 //! a layer uses for a slow reader.
 
 use super::{
     short_read::ShortRead,
-    tls::{InForce, Shaken, Voucher},
+    tls::{InForce, Records, Shaken, Voucher},
     websocket::{
         Control, Decoder,
         frame::{self, NORMAL_CLOSURE},
     },
 };
 use parking_lot::Mutex;
-use rustls::ServerConnection;
 use std::{
-    io::{self, ErrorKind, IoSlice, Read, Write},
+    io::{self, ErrorKind},
     task::{Context, Poll},
     time::{Duration, Instant},
 };
@@ -40,12 +38,12 @@ pub struct Layered {
 
 /// The layers without their socket.
 pub struct Layers {
-    tls: Option<Box<ServerConnection>>,
+    tls: Option<Box<Records>>,
     voucher: Option<Voucher>,
     websocket: Option<Decoder>,
     /// The payload of the latest ping that arrived while output was pending.
     ping: Option<Box<[u8]>>,
-    /// Frames not yet written to the socket. Used only without TLS.
+    /// Records or frames not yet written to the socket.
     out: Vec<u8>,
     /// One side has sent a TLS close_notify or a WebSocket Close frame, so nothing more is read.
     is_over: bool,
@@ -68,7 +66,7 @@ impl Layers {
 
     pub fn tls(shaken: Shaken) -> Layers {
         Layers {
-            tls: Some(Box::new(shaken.tls)),
+            tls: Some(shaken.tls),
             voucher: shaken.voucher,
             ..Layers::plain()
         }
@@ -79,8 +77,8 @@ impl Layers {
     fn take_in(&mut self, buffer: &mut [u8], from: usize, to: usize) -> io::Result<usize> {
         let n = match &mut self.tls {
             Some(tls) => {
-                let (n, is_over) = decrypt(tls, buffer, from, to)?;
-                self.is_over |= is_over;
+                let n = tls.decrypt(buffer, from, to, &mut self.out)?;
+                self.is_over |= tls.has_peer_closed();
                 n
             }
             None => to,
@@ -129,7 +127,7 @@ impl Layers {
             self.push(&frame::close(status));
         }
         if let Some(tls) = &mut self.tls {
-            tls.send_close_notify();
+            tls.close(&mut self.out);
         }
     }
 
@@ -142,8 +140,7 @@ impl Layers {
     /// Queues bytes without adding WebSocket framing.
     fn push(&mut self, bytes: &[u8]) {
         match &mut self.tls {
-            // rustls has no buffer limit here and accepts everything. `try_write` enforces the bound.
-            Some(tls) => drop(tls.writer().write(bytes)),
+            Some(tls) => tls.encrypt(bytes, &mut self.out),
             None => self.out.extend_from_slice(bytes),
         }
     }
@@ -158,10 +155,7 @@ impl Layers {
         let header = frame::binary_header(bytes.len());
         match &mut self.tls {
             // Write header and payload together, so that they share a TLS record.
-            Some(tls) => {
-                let parts = [IoSlice::new(header.as_slice()), IoSlice::new(bytes)];
-                drop(tls.writer().write_vectored(&parts));
-            }
+            Some(tls) => tls.encrypt(&[header.as_slice(), bytes].concat(), &mut self.out),
             None => {
                 self.out
                     .reserve_exact(header.as_slice().len() + bytes.len());
@@ -172,7 +166,7 @@ impl Layers {
     }
 
     fn is_flushed(&self) -> bool {
-        self.out.is_empty() && self.tls.as_ref().is_none_or(|tls| !tls.wants_write())
+        self.out.is_empty()
     }
 
     /// Writes the pending output, and then the pong that has waited for it.
@@ -186,9 +180,6 @@ impl Layers {
     }
 
     fn write_out(&mut self, socket: &TcpStream) -> io::Result<()> {
-        if let Some(tls) = &mut self.tls {
-            return flush_tls(tls, socket);
-        }
         let mut sent = 0;
         let result = loop {
             if sent == self.out.len() {
@@ -205,61 +196,6 @@ impl Layers {
         }
         result
     }
-}
-
-/// Writes the pending TLS data to the socket.
-///
-/// # Errors
-/// `WouldBlock` if data remains. Any other error means that the socket failed.
-pub(super) fn flush_tls(tls: &mut ServerConnection, socket: &TcpStream) -> io::Result<()> {
-    while tls.wants_write() {
-        tls.write_tls(&mut Outlet(socket))?;
-    }
-    Ok(())
-}
-
-/// Adapts a socket to the `Write` trait for rustls.
-struct Outlet<'s>(&'s TcpStream);
-
-impl Write for Outlet<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
-    }
-
-    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(parts)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Decrypts `buffer[at..end]` to the start of `buffer`. The ciphertext must be preceded by [`RECORD_BYTES_MAX`] free
-/// bytes: the plaintext never exceeds the consumed ciphertext plus one buffered record. Returns the length of the
-/// plaintext, and whether the client has sent close_notify.
-fn decrypt(
-    tls: &mut ServerConnection,
-    buffer: &mut [u8],
-    mut at: usize,
-    end: usize,
-) -> io::Result<(usize, bool)> {
-    let mut out = 0;
-    let mut is_over = false;
-    while at < end && !is_over {
-        at += tls.read_tls(&mut &buffer[at..end])?;
-        let state = tls
-            .process_new_packets()
-            .map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
-        is_over = state.peer_has_closed();
-        let mut left = state.plaintext_bytes_to_read();
-        while left > 0 {
-            let n = tls.reader().read(&mut buffer[out..at])?;
-            out += n;
-            left = left.saturating_sub(n.max(1));
-        }
-    }
-    Ok((out, is_over))
 }
 
 impl Layered {
@@ -355,7 +291,7 @@ impl Layered {
             return false;
         }
         let began = Instant::now();
-        let is_admitted = in_force.renew(voucher, tls.peer_certificates().unwrap_or_default());
+        let is_admitted = in_force.renew(voucher, tls.state().peer_certificates().unwrap_or_default());
         *time_left = time_left.saturating_sub(began.elapsed());
         !is_admitted
     }

@@ -142,7 +142,7 @@ async fn over_tls(
         }
         None => not_tls(error),
     })?;
-    let named = tls::named(shaken.tls.peer_certificates(), listener.certificate_name);
+    let named = tls::named(shaken.certificates(), listener.certificate_name);
     Ok(Opened {
         transport: Transport::tls(socket, shaken),
         bytes,

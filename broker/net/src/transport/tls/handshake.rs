@@ -1,15 +1,15 @@
 //! The server's side of the handshake over TCP.
 
-use super::{TlsSource, Voucher, hello};
+use super::{TlsSource, Voucher, hello, records::{PARTIAL_BYTES_MAX, Records}};
 use crate::{
     connection_memory::ConnectionMemory,
     listener::gate::{Gate, Turn},
     time_limit::TimeLimit,
     transport::short_read::ShortRead,
 };
-use rustls::{HandshakeKind, ServerConfig, ServerConnection};
+use rustls::{HandshakeKind, pki_types::CertificateDer};
 use std::{
-    io::{self, ErrorKind, Read},
+    io::{self, ErrorKind},
     sync::Arc,
 };
 use tokio::net::TcpStream;
@@ -19,10 +19,16 @@ const HANDSHAKE_READ_BYTES: usize = 4 * 1024;
 
 /// The result of a handshake.
 pub struct Shaken {
-    /// The state of the connection.
-    pub tls: ServerConnection,
+    pub(in crate::transport) tls: Box<Records>,
     /// Present if the client has a certificate.
-    pub voucher: Option<Voucher>,
+    pub(in crate::transport) voucher: Option<Voucher>,
+}
+
+impl Shaken {
+    /// The client's certificate and its chain, if it has one.
+    pub fn certificates(&self) -> Option<&[CertificateDer<'static>]> {
+        self.tls.state().peer_certificates()
+    }
 }
 
 /// The limits under which a handshake runs.
@@ -81,7 +87,7 @@ pub async fn handshake(
     {
         Arc::make_mut(&mut config).max_fragment_size = Some(size);
     }
-    let mut tls = connection(&config)?;
+    let mut tls = Box::new(Records::new(config.clone())?);
     let mut plaintext = Vec::new();
     let (mut received_bytes, mut reserved, mut is_checked) = (0, None, false);
     loop {
@@ -90,71 +96,55 @@ pub async fn handshake(
         if received_bytes > USUAL_HANDSHAKE_BYTES && reserved.is_none() {
             // The room may be long in coming.
             drop(turn.take());
-            let reserving = admission.memory.reserve(HANDSHAKE_MESSAGE_BYTES_MAX);
+            let reserving = admission.memory.reserve(PARTIAL_BYTES_MAX);
             reserved = reserving.await.map_err(io::Error::other)?;
         }
-        let mut fed = feed(&mut tls, &bytes, &mut plaintext);
+        let mut out = Vec::new();
+        let mut fed = tls.feed(&bytes, &mut plaintext, &mut out);
         // rustls takes the certificate of a resumed session from the ticket, and does not check it.
-        if fed.is_ok() && !is_checked && tls.handshake_kind() == Some(HandshakeKind::Resumed) {
+        if fed.is_ok() && !is_checked && tls.state().handshake_kind() == Some(HandshakeKind::Resumed) {
             is_checked = true;
-            match in_force.verify(tls.peer_certificates()) {
+            match in_force.verify(tls.state().peer_certificates()) {
                 Ok(()) => {}
                 // Nothing is sent yet, so a full handshake can take over. The client may have a renewed certificate.
                 Err(_) if is_first => {
                     super::refuse_resumption(Arc::make_mut(&mut config));
-                    tls = connection(&config)?;
-                    fed = feed(&mut tls, &bytes, &mut plaintext);
+                    *tls = Records::new(config.clone())?;
+                    out.clear();
+                    fed = tls.feed(&bytes, &mut plaintext, &mut out);
                 }
                 Err(error) => return Err(io::Error::new(ErrorKind::InvalidData, error)),
             }
         }
         drop(turn.take());
         // Flush before checking the result, so that an alert reaches the client.
-        flush(&mut tls, socket).await?;
+        send(socket, out).await?;
         fed?;
-        if !tls.is_handshaking() {
-            let voucher = tls.peer_certificates().and_then(|_| in_force.voucher());
+        if !tls.state().is_handshaking() {
+            let voucher = tls.state().peer_certificates().and_then(|_| in_force.voucher());
             return Ok((Shaken { tls, voucher }, plaintext));
         }
-        bytes.clear();
+        if tls.has_peer_closed() {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        bytes = Vec::new();
         receive(socket, &mut bytes).await?;
     }
 }
 
-fn connection(config: &Arc<ServerConfig>) -> io::Result<ServerConnection> {
-    let mut tls = ServerConnection::new(config.clone())
-        .map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
-    tls.set_buffer_limit(None);
-    Ok(tls)
-}
-
 /// A client that sends more than this in its handshake needs a reservation of memory.
 const USUAL_HANDSHAKE_BYTES: usize = 8 << 10;
-/// The longest handshake message that rustls collects.
-const HANDSHAKE_MESSAGE_BYTES_MAX: usize = 0xFFFF;
 
-fn feed(tls: &mut ServerConnection, mut bytes: &[u8], plaintext: &mut Vec<u8>) -> io::Result<()> {
-    while !bytes.is_empty() {
-        if tls.read_tls(&mut bytes)? == 0 {
-            return Err(ErrorKind::UnexpectedEof.into());
+async fn send(socket: &TcpStream, bytes: Vec<u8>) -> io::Result<()> {
+    let mut rest = &bytes[..];
+    while !rest.is_empty() {
+        match socket.try_write(rest) {
+            Ok(n) => rest = &rest[n..],
+            Err(error) if error.kind() == ErrorKind::WouldBlock => socket.writable().await?,
+            Err(error) => return Err(error),
         }
-        let state = tls
-            .process_new_packets()
-            .map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
-        let at = plaintext.len();
-        plaintext.resize(at + state.plaintext_bytes_to_read(), 0);
-        tls.reader().read_exact(&mut plaintext[at..])?;
     }
     Ok(())
-}
-
-async fn flush(tls: &mut ServerConnection, socket: &TcpStream) -> io::Result<()> {
-    loop {
-        match crate::transport::layered::flush_tls(tls, socket) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => socket.writable().await?,
-            result => return result,
-        }
-    }
 }
 
 /// Waits for bytes, and appends them. A connection that waits holds no buffer for the read.

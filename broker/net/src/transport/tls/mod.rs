@@ -6,6 +6,7 @@
 mod client;
 mod handshake;
 mod hello;
+mod records;
 mod subject;
 
 use raftmq_config::{ClientCertificates, ListenerConfig, TlsVersion, TransportKind};
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 
 pub use client::{Named, named};
 pub use handshake::{Admission, Shaken, handshake};
+pub(super) use records::Records;
 
 /// The reloadable TLS configuration of a listener.
 pub struct TlsSource {
