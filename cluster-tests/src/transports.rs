@@ -110,9 +110,23 @@ impl Authority {
         self.issue(file, &params)
     }
 
+    /// Like `sign`, with a key of RSA 2048 in place of P-256.
+    ///
+    /// # Panics
+    /// When a name is invalid.
+    pub fn sign_rsa(&self, file: &str, names: &[&str]) -> Certificate {
+        let names = names.iter().map(|name| (*name).to_owned());
+        let params = CertificateParams::new(names.collect::<Vec<_>>()).expect("names");
+        let key = KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).expect("a key");
+        self.issue_for(file, &params, &key)
+    }
+
     fn issue(&self, file: &str, params: &CertificateParams) -> Certificate {
-        let key = KeyPair::generate().expect("a key");
-        let signed = params.signed_by(&key, &self.issuer).expect("signed");
+        self.issue_for(file, params, &KeyPair::generate().expect("a key"))
+    }
+
+    fn issue_for(&self, file: &str, params: &CertificateParams, key: &KeyPair) -> Certificate {
+        let signed = params.signed_by(key, &self.issuer).expect("signed");
         let files = Certificate {
             certificate: self.path(&format!("{file}.pem")),
             key: self.path(&format!("{file}.key")),

@@ -18,10 +18,10 @@ use std::net::IpAddr;
 
 use futures::{future::BoxFuture, stream::BoxStream};
 pub use raftmq_proto::v1::{
-    AclVerdict, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply, ExplainReply,
-    ExplainedGroup, ExplainedStream, ExplainedSubscriber, FlushState, InspectReply, LinkState,
-    LiveSubscriber, MemberState, MemoryPart, MemoryState, QueueMark, QueuesState, ShareMemberState,
-    TakeoverCount,
+    AclVerdict, Arrivals, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply,
+    ExplainReply, ExplainedGroup, ExplainedStream, ExplainedSubscriber, FlushState, InspectReply,
+    LinkState, LiveSubscriber, MemberState, MemoryPart, MemoryState, QueueMark, QueuesState,
+    ShareMemberState, TakeoverCount,
 };
 pub use raftmq_proto::v1::{
     AdminPublication, BrokerReply, ClientFilter, ClientPlace, ClientRow, FeaturesReply, LinkVitals,

@@ -2,6 +2,7 @@
 
 mod account_series;
 mod accounts;
+mod arrival_series;
 pub(crate) mod backup;
 mod banned;
 mod bridge_series;

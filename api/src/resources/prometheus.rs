@@ -13,6 +13,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::Response;
 
 use super::account_series::tell_accounts;
+use super::arrival_series::tell_arrivals;
 use super::bridge_series::tell_bridges;
 use super::certificate_series::tell_certificates;
 use super::connectors::tell_connectors;
@@ -231,6 +232,9 @@ fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     }
     if let Some(backlog) = &told.vitals.backlog {
         tell_backlog(exposition, &of_node(id), backlog);
+    }
+    if let Some(arrivals) = &told.vitals.arrivals {
+        tell_arrivals(exposition, &of_node(id), arrivals);
     }
     tell_certificates(exposition, &of_node(id), &told.vitals.tls_usages);
     tell_bridges(exposition, &of_node(id), &told.plugins);

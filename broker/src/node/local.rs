@@ -332,7 +332,7 @@ impl Node for LocalNode {
             let phase = *self.phase.borrow();
             Ok(vitals::vitals(
                 &self.engine,
-                self.sampler.backlog(),
+                &self.sampler,
                 phase,
                 self.started.elapsed(),
                 self.started_at_ms,

@@ -108,6 +108,7 @@ impl LocalNode {
             queues: Some(queue_view::state(engine)),
             memory: Some(budget_watch::state(engine)),
             backlog: Some(self.sampler.backlog()),
+            arrivals: Some(self.sampler.arrivals()),
             delayed_messages: delayed_messages(engine),
             delayed_messages_max: engine.settings.delayed_messages_max,
         }

@@ -3,7 +3,7 @@
 use super::budget_watch::{self, BudgetWatch};
 use futures::future::join_all;
 use parking_lot::Mutex;
-use raftmq_api::node::Backlog;
+use raftmq_api::node::{Arrivals, Backlog};
 use raftmq_engine::{BacklogScan, PIECES_PER_SECOND};
 use raftmq_engine::{Engine, count_loss};
 use raftmq_telemetry::clock::wall_clock_ms;
@@ -31,6 +31,8 @@ pub(super) struct Sampler {
 /// Handshakes up to the last measurement of their rate.
 struct Handshakes {
     begun: u64,
+    admitted: u64,
+    admitted_per_second: u64,
     measured: Instant,
 }
 
@@ -38,6 +40,8 @@ impl Sampler {
     pub fn new(engine: Arc<Engine>) -> Sampler {
         let handshakes = Handshakes {
             begun: 0,
+            admitted: 0,
+            admitted_per_second: 0,
             measured: Instant::now(),
         };
         Sampler {
@@ -73,6 +77,18 @@ impl Sampler {
     /// The extremes of the queues, as the last complete round has found them.
     pub fn backlog(&self) -> Backlog {
         self.backlog.lock().clone()
+    }
+
+    /// The clients that are on their way into the node.
+    pub fn arrivals(&self) -> Arrivals {
+        let handshakes = self.engine.gates.counts();
+        Arrivals {
+            handshakes_waiting: handshakes.waiting,
+            handshakes_begun: handshakes.begun,
+            handshakes_abandoned: handshakes.abandoned,
+            logins_waiting: self.engine.gauges.get(Stat::HandshakingsActive),
+            admitted_per_second: self.handshakes.lock().admitted_per_second,
+        }
     }
 
     async fn scan_queues(&self, scan: &mut BacklogScan) {
@@ -128,13 +144,19 @@ impl Sampler {
         if elapsed < SAMPLE_INTERVAL {
             return;
         }
-        let begun = self.engine.counters.metrics()[Metric::ClientConnect];
-        let rate = (begun - handshakes.begun) as f64 / elapsed.as_secs_f64();
-        self.engine
-            .gauges
-            .set(Stat::HandshakingsRate, rate.round() as u64);
+        let metrics = self.engine.counters.metrics();
+        let begun = metrics[Metric::ClientConnect];
+        let admitted =
+            metrics[Metric::ClientConnack].saturating_sub(metrics[Metric::ClientConnackError]);
+        let rate = |now: u64, before| {
+            (now.saturating_sub(before) as f64 / elapsed.as_secs_f64()).round() as u64
+        };
+        let gauges = &self.engine.gauges;
+        gauges.set(Stat::HandshakingsRate, rate(begun, handshakes.begun));
         *handshakes = Handshakes {
             begun,
+            admitted,
+            admitted_per_second: rate(admitted, handshakes.admitted),
             measured: Instant::now(),
         };
     }

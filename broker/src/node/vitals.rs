@@ -1,9 +1,9 @@
 //! A node's readiness and features, for the HTTP API.
 
-use super::{budget_watch, certificates, queue_view};
+use super::{budget_watch, certificates, queue_view, sampling::Sampler};
 use raftmq_api::{
     Phase,
-    node::{Backlog, FeaturesReply, LinkVitals, VitalsReply},
+    node::{FeaturesReply, LinkVitals, VitalsReply},
 };
 use raftmq_config::Durability;
 use raftmq_engine::Engine;
@@ -18,7 +18,7 @@ const DRAINING: &str = "draining: an operator wants this node's clients on other
 /// This node's readiness and the main figures that operators monitor.
 pub(super) fn vitals(
     engine: &Engine,
-    backlog: Backlog,
+    sampler: &Sampler,
     phase: Phase,
     uptime: Duration,
     started_at_ms: u64,
@@ -44,7 +44,8 @@ pub(super) fn vitals(
         started_at_ms,
         queues: Some(queue_view::state(engine)),
         memory: Some(budget_watch::state(engine)),
-        backlog: Some(backlog),
+        backlog: Some(sampler.backlog()),
+        arrivals: Some(sampler.arrivals()),
         draining: phase == Phase::Draining || engine.draining.order().is_some(),
     }
 }

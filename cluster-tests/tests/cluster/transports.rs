@@ -7,6 +7,7 @@ mod load_balancer;
 mod mosquitto_clients;
 mod openssl;
 mod rumqttc_client;
+mod storms;
 mod version_1;
 mod websocket;
 

@@ -31,6 +31,7 @@ mod queues;
 mod quorum;
 mod settings;
 mod share_groups;
+mod storms;
 mod streams;
 mod table_hashes;
 mod takeovers;
@@ -165,7 +166,7 @@ const OF_MEMBERS: [Rule; 14] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 12] = [
+const OF_NODES: [Rule; 13] = [
     flushes::findings,
     plugin_notices::findings,
     takeovers::findings,
@@ -176,6 +177,7 @@ const OF_NODES: [Rule; 12] = [
     backlog::findings,
     exposure::findings,
     connections::findings,
+    storms::findings,
     certificates::findings,
     share_groups::findings,
 ];

@@ -291,7 +291,8 @@ impl Layered {
             return false;
         }
         let began = Instant::now();
-        let is_admitted = in_force.renew(voucher, tls.state().peer_certificates().unwrap_or_default());
+        let is_admitted =
+            in_force.renew(voucher, tls.state().peer_certificates().unwrap_or_default());
         *time_left = time_left.saturating_sub(began.elapsed());
         !is_admitted
     }

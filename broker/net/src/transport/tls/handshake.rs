@@ -1,6 +1,9 @@
 //! The server's side of the handshake over TCP.
 
-use super::{TlsSource, Voucher, hello, records::{PARTIAL_BYTES_MAX, Records}};
+use super::{
+    TlsSource, Voucher, hello,
+    records::{PARTIAL_BYTES_MAX, Records},
+};
 use crate::{
     connection_memory::ConnectionMemory,
     listener::gate::{Gate, Turn},
@@ -102,7 +105,10 @@ pub async fn handshake(
         let mut out = Vec::new();
         let mut fed = tls.feed(&bytes, &mut plaintext, &mut out);
         // rustls takes the certificate of a resumed session from the ticket, and does not check it.
-        if fed.is_ok() && !is_checked && tls.state().handshake_kind() == Some(HandshakeKind::Resumed) {
+        if fed.is_ok()
+            && !is_checked
+            && tls.state().handshake_kind() == Some(HandshakeKind::Resumed)
+        {
             is_checked = true;
             match in_force.verify(tls.state().peer_certificates()) {
                 Ok(()) => {}
@@ -121,7 +127,10 @@ pub async fn handshake(
         send(socket, out).await?;
         fed?;
         if !tls.state().is_handshaking() {
-            let voucher = tls.state().peer_certificates().and_then(|_| in_force.voucher());
+            let voucher = tls
+                .state()
+                .peer_certificates()
+                .and_then(|_| in_force.voucher());
             return Ok((Shaken { tls, voucher }, plaintext));
         }
         if tls.has_peer_closed() {

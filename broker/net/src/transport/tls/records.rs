@@ -53,14 +53,25 @@ impl Records {
     }
 
     /// Takes bytes from the client, and appends their plaintext.
-    pub fn feed(&mut self, bytes: &[u8], plaintext: &mut Vec<u8>, out: &mut Vec<u8>) -> io::Result<()> {
+    pub fn feed(
+        &mut self,
+        bytes: &[u8],
+        plaintext: &mut Vec<u8>,
+        out: &mut Vec<u8>,
+    ) -> io::Result<()> {
         self.partial.extend_from_slice(bytes);
         self.process_partial(plaintext, out)
     }
 
     /// Takes `buffer[at..end]` from the client, and writes the plaintext to the start of `buffer`. Returns its length.
     /// `at` must be at least the size of the largest record.
-    pub fn decrypt(&mut self, buffer: &mut [u8], mut at: usize, end: usize, out: &mut Vec<u8>) -> io::Result<usize> {
+    pub fn decrypt(
+        &mut self,
+        buffer: &mut [u8],
+        mut at: usize,
+        end: usize,
+        out: &mut Vec<u8>,
+    ) -> io::Result<usize> {
         if !self.partial.is_empty() {
             self.partial.extend_from_slice(&buffer[at..end]);
             let (size, mut room) = (buffer.len(), buffer);
@@ -106,7 +117,12 @@ impl Records {
     }
 
     /// Handles at most one record of data. Returns the bytes that are used up, and whether rustls needs more input.
-    fn step(&mut self, input: &mut [u8], plaintext: &mut impl Write, out: &mut Vec<u8>) -> io::Result<(usize, bool)> {
+    fn step(
+        &mut self,
+        input: &mut [u8],
+        plaintext: &mut impl Write,
+        out: &mut Vec<u8>,
+    ) -> io::Result<(usize, bool)> {
         if self.has_failed {
             return Err(invalid("the connection has failed"));
         }
@@ -117,7 +133,12 @@ impl Records {
         stepped
     }
 
-    fn try_step(&mut self, input: &mut [u8], plaintext: &mut impl Write, out: &mut Vec<u8>) -> io::Result<(usize, bool)> {
+    fn try_step(
+        &mut self,
+        input: &mut [u8],
+        plaintext: &mut impl Write,
+        out: &mut Vec<u8>,
+    ) -> io::Result<(usize, bool)> {
         let UnbufferedStatus { mut discard, state } = self.tls.process_tls_records(input);
         match state.map_err(invalid)? {
             ConnectionState::ReadTraffic(mut traffic) => {
@@ -147,7 +168,9 @@ impl Records {
 
     /// Encrypts plaintext for the client. Does nothing after an error, or after both sides have closed.
     pub fn encrypt(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
-        self.write(bytes.len(), out, |traffic, room| traffic.encrypt(bytes, room));
+        self.write(bytes.len(), out, |traffic, room| {
+            traffic.encrypt(bytes, room)
+        });
     }
 
     /// Sends close_notify.
@@ -159,7 +182,10 @@ impl Records {
         &mut self,
         data_bytes: usize,
         out: &mut Vec<u8>,
-        write: impl Fn(&mut WriteTraffic<'_, ServerConnectionData>, &mut [u8]) -> Result<usize, EncryptError>,
+        write: impl Fn(
+            &mut WriteTraffic<'_, ServerConnectionData>,
+            &mut [u8],
+        ) -> Result<usize, EncryptError>,
     ) {
         if self.has_failed {
             return;
@@ -169,8 +195,12 @@ impl Records {
         let Ok(ConnectionState::WriteTraffic(mut traffic)) = status.state else {
             return;
         };
-        let mut written = append(out, data_bytes + OVERHEAD_BYTES, |room| write(&mut traffic, room));
-        if let Err(EncryptError::InsufficientSize(InsufficientSizeError { required_size })) = written {
+        let mut written = append(out, data_bytes + OVERHEAD_BYTES, |room| {
+            write(&mut traffic, room)
+        });
+        if let Err(EncryptError::InsufficientSize(InsufficientSizeError { required_size })) =
+            written
+        {
             written = append(out, required_size, |room| write(&mut traffic, room));
         }
         // The keys of TLS 1.2 are used up, and rustls closes the connection.
@@ -181,7 +211,11 @@ impl Records {
 }
 
 /// Lets `write` append at most `bytes_max` bytes.
-fn append<E>(out: &mut Vec<u8>, bytes_max: usize, write: impl FnOnce(&mut [u8]) -> Result<usize, E>) -> Result<(), E> {
+fn append<E>(
+    out: &mut Vec<u8>,
+    bytes_max: usize,
+    write: impl FnOnce(&mut [u8]) -> Result<usize, E>,
+) -> Result<(), E> {
     let at = out.len();
     out.resize(at + bytes_max, 0);
     let written = write(&mut out[at..]);
@@ -216,17 +250,28 @@ mod tests {
 
     impl Pair {
         /// Both sides send records of at most `record_bytes`.
-        fn new(version: &'static SupportedProtocolVersion, piece_bytes: usize, record_bytes: Option<usize>) -> Pair {
-            let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+        fn new(
+            version: &'static SupportedProtocolVersion,
+            piece_bytes: usize,
+            record_bytes: Option<usize>,
+        ) -> Pair {
+            let own = rcgen::generate_simple_self_signed(["localhost".to_owned()])
+                .expect("a certificate");
             let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
             let mut roots = RootCertStore::empty();
             roots.add(own.cert.der().clone()).expect("a root");
             let server = ServerConfig::builder_with_provider(default_provider().into());
-            let server = server.with_protocol_versions(&[version]).expect("a version");
-            let server = server.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key);
+            let server = server
+                .with_protocol_versions(&[version])
+                .expect("a version");
+            let server = server
+                .with_no_client_auth()
+                .with_single_cert(vec![own.cert.der().clone()], key);
             let mut server = server.expect("a pair");
             let client = ClientConfig::builder_with_provider(default_provider().into());
-            let client = client.with_protocol_versions(&[version]).expect("a version");
+            let client = client
+                .with_protocol_versions(&[version])
+                .expect("a version");
             let mut client = client.with_root_certificates(roots).with_no_client_auth();
             (server.max_fragment_size, client.max_fragment_size) = (record_bytes, record_bytes);
             let name = "localhost".try_into().expect("a name");
@@ -286,7 +331,12 @@ mod tests {
     fn data_passes_however_it_is_cut_and_an_idle_connection_holds_no_bytes() {
         let data: Vec<u8> = (0..70_000_u32).map(|n| (n % 251) as u8).collect();
         for version in [&TLS12, &TLS13] {
-            for (piece_bytes, record_bytes) in [(7, Some(64)), (1_000, None), (12 << 10, Some(512)), (44 << 10, None)] {
+            for (piece_bytes, record_bytes) in [
+                (7, Some(64)),
+                (1_000, None),
+                (12 << 10, Some(512)),
+                (44 << 10, None),
+            ] {
                 let mut pair = Pair::new(version, piece_bytes, record_bytes);
                 for _ in 0..2 {
                     pair.client.writer().write_all(&data).expect("written");
