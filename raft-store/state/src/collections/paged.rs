@@ -75,6 +75,11 @@ impl<T> Paged<T> {
         page.values.get(handle.position())?.as_ref()
     }
 
+    /// The values of one page, which can be empty; `None` behind the last page.
+    pub fn page(&self, number: usize) -> Option<impl Iterator<Item = &T>> {
+        Some(self.pages.get(number)?.values.iter().flatten())
+    }
+
     /// All values, in an order that differs between nodes.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &T> {
         let pages = self.pages.iter();
@@ -104,6 +109,11 @@ impl<T: Clone> Paged<T> {
         }
         self.len += 1;
         Handle((number << POSITION_BITS) | position)
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        let pages = self.pages.iter_mut().filter(|page| page.taken != 0);
+        pages.flat_map(|page| Arc::make_mut(&mut page.values).iter_mut().flatten())
     }
 
     #[cold]
@@ -217,6 +227,24 @@ mod tests {
             paged.remove(*handle);
         }
         assert_eq!(pages_with_memory(&paged), 2);
+    }
+
+    #[test]
+    fn a_walk_through_the_pages_sees_every_value_that_stays() {
+        let (mut paged, mut seen) = (Paged::default(), Vec::<usize>::new());
+        let handles = Vec::from_iter((0..COUNT).map(|number| paged.insert(number)));
+        let mut leaving = handles.iter().step_by(2);
+        for number in 0.. {
+            match paged.page(number) {
+                Some(page) => seen.extend(page.filter(|value| **value % 2 == 1)),
+                None => break,
+            }
+            for handle in leaving.by_ref().take(100) {
+                paged.remove(*handle);
+                paged.insert(0);
+            }
+        }
+        assert!(seen.into_iter().eq((1..COUNT).step_by(2)));
     }
 
     #[test]

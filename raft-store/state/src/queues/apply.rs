@@ -1,7 +1,5 @@
 //! The effect of each record.
 
-use std::sync::Arc;
-
 use rustc_hash::FxHashSet;
 
 use super::counts::Sums;
@@ -10,12 +8,11 @@ use super::messages::Proposal;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
 use super::reader::{Malformed, Reader};
+use super::session_map::SessionMap;
 use super::{
     Claim, DropPolicy, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
     SessionId, Source, Stage, TABLE_LOG, Target,
 };
-
-type Sessions = super::SessionMap<Arc<Queue>>;
 
 /// Why a record changed nothing.
 enum Refusal {
@@ -91,7 +88,7 @@ impl Queues {
             Record::Released { claim, packet_id } => {
                 self.sums
                     .change(owned(&mut self.sessions, claim)?, |queue| {
-                        queue.unreleased.remove(&packet_id)
+                        queue.unreleased_mut().remove(&packet_id)
                     });
             }
             Record::Received { claim, number } => self
@@ -110,8 +107,8 @@ impl Queues {
             }
             Record::Ended(session) => self.end(session, effects),
             Record::Reassigned { number, targets } => {
-                let at = self.orphans.binary_search_by_key(&number, |d| d.number);
-                if let Some(orphan) = at.ok().and_then(|at| self.orphans.remove(at)) {
+                let at = self.orphans.position_of(number, |d| d.number);
+                if let Some(orphan) = at.and_then(|at| self.orphans.remove(at)) {
                     self.distribute(orphan.slot, targets, Overflow::Stay, effects)?;
                     self.messages.finish(orphan);
                 }
@@ -202,7 +199,7 @@ impl Queues {
         Ok(packet_id == 0
             || self
                 .sums
-                .change(queue, |queue| queue.unreleased.insert(packet_id)))
+                .change(queue, |queue| queue.unreleased_mut().insert(packet_id)))
     }
 
     /// Refuses a message that a later connection of its client has overtaken (G6).
@@ -224,7 +221,7 @@ impl Queues {
     /// Messages of share groups go to other members, except QoS 2 messages that the client may have [MQTT-4.8.2-5].
     fn end(&mut self, session: SessionId, effects: &mut dyn Effects) {
         self.streams.end_session(session);
-        let Some(mut queue) = self.sessions.remove(&session).map(Arc::unwrap_or_clone) else {
+        let Some(mut queue) = self.sessions.remove(&session) else {
             return;
         };
         self.sums.subtract(&queue);
@@ -266,14 +263,14 @@ impl Queues {
         }
         self.sums.subtract(queue);
         // Several journals can have messages for one session. Only their times relate them.
-        let mut present = Vec::from(queue.take_all());
+        let mut present = Vec::from_iter(queue.take_all());
         present.sort_by_key(|delivery| self.messages.get(delivery.slot).at_ms);
         let begun = present
             .iter()
             .filter(|delivery| delivery.stage != Stage::Waiting);
         let used: FxHashSet<u16> = begun.map(|delivery| delivery.packet_id).collect();
         queue
-            .unreleased
+            .unreleased_mut()
             .extend(unreleased.iter().map(|id| u16::from_le_bytes(*id)));
         let (mut from, mut all) = (Reader(deliveries), Vec::new());
         while !from.is_empty() {
@@ -339,24 +336,24 @@ impl Queues {
     }
 }
 
-fn owned(sessions: &mut Sessions, claim: Claim) -> Result<&mut Queue, Refusal> {
+fn owned(sessions: &mut SessionMap, claim: Claim) -> Result<&mut Queue, Refusal> {
     let queue = sessions.get_mut(&claim.session);
     let queue = queue.filter(|queue| queue.epoch() == claim.epoch);
-    queue.map(Arc::make_mut).ok_or(Refusal::Stale(claim))
+    queue.ok_or(Refusal::Stale(claim))
 }
 
 /// The queue of a session, created if there is none.
 pub(super) fn created<'q>(
-    sessions: &'q mut Sessions,
+    sessions: &'q mut SessionMap,
     sums: &mut Sums,
     session: SessionId,
     client_id: &str,
     effects: &mut dyn Effects,
 ) -> &'q mut Queue {
-    Arc::make_mut(sessions.get_or_insert_with(session, || {
+    sessions.get_or_insert_with(session, || {
         effects.created(session);
         let queue = Queue::unclaimed(client_id);
         sums.add(&queue);
-        Arc::new(queue)
-    }))
+        queue
+    })
 }

@@ -48,7 +48,7 @@ impl Queue {
             sessions_with_messages: u64::from(all > 0),
             in_flight: in_flight as u64,
             waiting: (all - in_flight) as u64,
-            unreleased: self.unreleased.len() as u64,
+            unreleased: self.held.unreleased.len() as u64,
         }
     }
 }

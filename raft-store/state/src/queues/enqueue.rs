@@ -1,7 +1,5 @@
 //! Whether a message enters the queues of its targets, and what gives way to it.
 
-use std::sync::Arc;
-
 use super::apply::created;
 use super::messages::Slot;
 use super::quota::weight_of;
@@ -171,7 +169,6 @@ impl Queues {
                     .shrink(session, wanted, loss, effects)
                     .is_some_and(|left| before - left >= needed);
         }
-        let queue = Arc::make_mut(queue);
         let displaced = self
             .sums
             .change(queue, |queue| queue.displace(qos, &self.messages));
@@ -191,7 +188,7 @@ impl Queues {
             },
             messages,
         ) = (target, &mut self.messages);
-        let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) else {
+        let Some(queue) = self.sessions.get_mut(&session) else {
             return;
         };
         self.sums.change(queue, |queue| {

@@ -53,7 +53,7 @@ impl Fed {
 impl Queue {
     /// The deliveries that come from streams.
     pub fn fed(&self) -> Fed {
-        self.fed.as_deref().copied().unwrap_or_default()
+        self.held.fed.as_deref().copied().unwrap_or_default()
     }
 
     pub(super) fn push_fed(&mut self, mut delivery: Delivery, messages: &Messages) {

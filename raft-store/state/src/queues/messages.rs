@@ -7,16 +7,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::pages::Slots;
 use super::reader::{Malformed, Reader};
 use super::{Frame, Options};
+use crate::collections::{Handle, Paged};
 
 /// The memory of a message beside its frame, and of a delivery beside its rare options.
 pub(super) const MESSAGE_BYTES: u64 = 64;
 pub(super) const DELIVERY_BYTES: u64 = 32;
-
-/// The most free slots that remain allocated when no message is stored.
-const SLOTS_KEPT: usize = 65_536;
 
 /// The memory of all blocks, which [`Messages::bytes`] does not count.
 const BLOCKS_BYTES_MAX: usize = 4 << 20;
@@ -114,18 +111,12 @@ impl Delivery {
 
 /// The place of a message in [`Messages`]. It differs between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Slot(u32);
-
-impl Slot {
-    fn key(self) -> usize {
-        self.0 as usize
-    }
-}
+pub(super) struct Slot(Handle);
 
 /// All messages, each with the number of its holders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Messages {
-    slots: Slots<(Message, u32)>,
+    slots: Paged<(Message, u32)>,
     bytes: u64,
     /// Consecutive deliveries of one share group share this allocation.
     last_rare: Option<Arc<RareOptions>>,
@@ -162,7 +153,7 @@ impl Messages {
     pub fn insert(&mut self, frame: &[u8], at_ms: u64) -> Slot {
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
         let frame = Frame::copy_of(frame);
-        Slot(self.slots.insert((Message { frame, at_ms }, 1)) as u32)
+        Slot(self.slots.insert((Message { frame, at_ms }, 1)))
     }
 
     /// Like `insert`, for a frame that is a part of the proposal's records.
@@ -178,7 +169,7 @@ impl Messages {
         };
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
         let frame = Frame::part_of(&block.bytes, records, frame);
-        let slot = Slot(self.slots.insert((Message { frame, at_ms }, 1)) as u32);
+        let slot = Slot(self.slots.insert((Message { frame, at_ms }, 1)));
         block.slots.push(slot);
         slot
     }
@@ -191,10 +182,9 @@ impl Messages {
                 break;
             }
             for slot in oldest.slots.iter().take_while(|_| is_used) {
-                if let Some((Message { frame, .. }, _)) = self.slots.get_mut(slot.key())
-                    && frame.is_part_of(&oldest.bytes)
-                {
-                    frame.detach();
+                let stored = self.slots.get(slot.0);
+                if stored.is_some_and(|(message, _)| message.frame.is_part_of(&oldest.bytes)) {
+                    self.slots[slot.0].0.frame.detach();
                 }
             }
             self.blocks_bytes -= oldest.bytes.len();
@@ -207,7 +197,7 @@ impl Messages {
     }
 
     pub fn get(&self, slot: Slot) -> &Message {
-        &self.slots[slot.key()].0
+        &self.slots[slot.0].0
     }
 
     /// The memory of a delivery, with the whole of its message.
@@ -218,22 +208,19 @@ impl Messages {
 
     /// Returns the memory of the message, whether or not it has other holders.
     pub fn release(&mut self, slot: Slot) -> u64 {
-        let (message, holders) = &mut self.slots[slot.key()];
+        let (message, holders) = &mut self.slots[slot.0];
         let bytes = MESSAGE_BYTES + message.frame.len() as u64;
         *holders -= 1;
         if *holders == 0 {
             self.bytes -= bytes;
-            self.slots.remove(slot.key());
-            if self.slots.is_empty() && self.slots.capacity() > SLOTS_KEPT {
-                self.slots = Slots::default();
-            }
+            self.slots.remove(slot.0);
         }
         bytes
     }
 
     /// A delivery without a number. It holds the message until [`Messages::finish`].
     pub fn delivery(&mut self, slot: Slot, options: Options<'_>) -> Delivery {
-        self.slots[slot.key()].1 += 1;
+        self.slots[slot.0].1 += 1;
         let is_rare = options.packed_ids.len() > 1 || !options.group.is_empty();
         let delivery = Delivery {
             number: 0,
@@ -282,16 +269,6 @@ impl Messages {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_slots_of_a_backlog_are_freed_with_its_last_message() {
-        let mut messages = Messages::default();
-        let slots: Vec<_> = (0..=SLOTS_KEPT).map(|_| messages.insert(b"m", 0)).collect();
-        slots
-            .into_iter()
-            .for_each(|slot| _ = messages.release(slot));
-        assert_eq!(messages.slots.capacity(), 0);
-    }
 
     /// Stores a proposal of 100 frames, each of 100 equal bytes.
     fn propose(messages: &mut Messages, first_byte: u8) -> Vec<Slot> {

@@ -16,7 +16,7 @@
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
-//! | `pages` | containers that a snapshot shares with the live state |
+//! | `session_map`, `held` | the compact storage of the queues, which a snapshot shares with the live state |
 //! | `counts` | message counts for operators |
 //! | `snapshot`, `backup` | the state as bytes; one queue in a backup |
 
@@ -27,10 +27,10 @@ mod counts;
 mod enqueue;
 mod fed;
 mod frame;
+mod held;
 mod limits;
 mod messages;
 mod packet_ids;
-mod pages;
 mod queue;
 mod quota;
 mod reader;
@@ -39,14 +39,14 @@ mod record;
 mod records;
 mod removal;
 mod room;
+mod session_map;
 mod snapshot;
 pub mod streams;
 mod target;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 pub use self::batches::{BatchId, Batches};
 pub use self::counts::Counts;
@@ -57,7 +57,6 @@ pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
 pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;
-use self::pages::SessionMap;
 pub use self::queue::Queue;
 pub use self::quota::Quota;
 pub use self::reader::Malformed;
@@ -66,10 +65,12 @@ pub use self::record::{Claim, ImportedDelivery, Owner, Record, Source};
 pub use self::records::Records;
 use self::room::Pressure;
 pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
+use self::session_map::SessionMap;
 pub use self::snapshot::QUEUES_FORMAT;
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
+use crate::collections::Chunked;
 pub use crate::table::SessionId;
 
 /// The `log` of [`Source::Carried`] for wills and delayed messages.
@@ -78,10 +79,10 @@ pub const TABLE_LOG: u64 = 0;
 /// The state. A clone shares the queues and the message bodies until they change.
 #[derive(Clone, Debug, Default)]
 pub struct Queues {
-    sessions: SessionMap<Arc<Queue>>,
+    sessions: SessionMap,
     messages: Messages,
     /// Deliveries of share groups whose chosen member has ended or is full, by ascending number.
-    orphans: VecDeque<Delivery>,
+    orphans: Chunked<Delivery>,
     last_orphan: u64,
     /// The last place that was carried from each log.
     carried: BTreeMap<u64, u64>,
@@ -158,7 +159,7 @@ impl Queues {
 
     /// The queue of a session.
     pub fn queue(&self, session: SessionId) -> Option<&Queue> {
-        self.sessions.get(&session).map(Arc::as_ref)
+        self.sessions.get(&session)
     }
 
     /// The queue of a session, if the connection of this claim may be served from it.
@@ -169,14 +170,13 @@ impl Queues {
 
     /// All queues, in an order that differs between nodes.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Queue)> {
-        self.sessions.iter().map(|(id, queue)| (*id, &**queue))
+        self.sessions.iter()
     }
 
-    /// A few hundred queues at most; `None` behind the last page. A walk from page 0 on sees each queue that stays at
+    /// At most 63 queues; `None` behind the last page. A walk from page 0 on sees each queue that stays at
     /// least once, also if the state changes between two pages.
     pub fn page(&self, number: usize) -> Option<impl Iterator<Item = (SessionId, &Queue)>> {
-        let page = self.sessions.page(number)?;
-        Some(page.map(|(id, queue)| (*id, &**queue)))
+        self.sessions.page(number)
     }
 
     /// The message of a delivery of this state.

@@ -7,9 +7,8 @@
 //! A full queue can drop a QoS 1 delivery that is in flight, and later reuse its identifier. So the serving node holds a
 //! delivery back while its connection still awaits an acknowledgement under that identifier.
 
-use std::collections::VecDeque;
-
 use super::Delivery;
+use crate::collections::Chunked;
 
 /// The packet identifiers of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +42,7 @@ impl IdCounter {
     }
 
     /// The next identifier that no delivery has.
-    pub fn next(&mut self, deliveries: &VecDeque<Delivery>, space: IdSpace) -> u16 {
+    pub fn next(&mut self, deliveries: &Chunked<Delivery>, space: IdSpace) -> u16 {
         if self.free == 0 {
             self.skip_used(deliveries, space);
         }
@@ -52,7 +51,7 @@ impl IdCounter {
         self.last
     }
 
-    fn skip_used(&mut self, deliveries: &VecDeque<Delivery>, space: IdSpace) {
+    fn skip_used(&mut self, deliveries: &Chunked<Delivery>, space: IdSpace) {
         let (count, last) = (
             u32::from(space.highest),
             u32::from(self.last % space.highest),

@@ -5,14 +5,16 @@
 //! `window` QoS 2 messages whose PUBREC is not recorded. So the state knows which messages these can be.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::held::Held;
 use super::messages::Messages;
 use super::packet_ids::IdCounter;
 use super::quota::StoredQuota;
 use super::{Delivery, DropPolicy, Fed, Growth, IdSpace, Owner, QueueLimits, Stage};
+use crate::collections::Chunked;
 
 /// The queue of a client that keeps up may grow to this multiple of its limit. Messages arrive by the commit, and those
 /// of a whole election arrive at once.
@@ -25,11 +27,8 @@ const BURST_MS: u64 = 3_000;
 /// allocation. No account has it, so it stays well below the fixed cost of the connection.
 const CAPACITY_KEPT: usize = 32;
 
-/// A queue with more capacity than a burst needs gives it back while its client reads, not only when it is empty.
-const CAPACITY_LARGE: usize = 32_768;
-
-/// A smaller queue gives its capacity back when it uses this part of it. One unacknowledged message would otherwise
-/// keep the capacity of a whole burst, which no account has.
+/// A queue gives its capacity back when it uses this part of it. One unacknowledged message would otherwise keep
+/// the capacity of a whole burst, which no account has.
 const CAPACITY_PARTS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,14 +47,8 @@ pub struct Queue {
     epoch: u64,
     pub(super) limits: QueueLimits,
     pub(super) quota: Option<Box<StoredQuota>>,
-    /// `None` until the first delivery from a stream.
-    pub(super) fed: Option<Box<Fed>>,
     pub(super) presence: Presence,
-    pub(super) unreleased: BTreeSet<u16>,
-    /// By ascending number. While the client is offline, those with `Stage::Waiting` come last.
-    deliveries: VecDeque<Delivery>,
-    qos_0_count: usize,
-    bytes: u64,
+    pub(super) held: Held,
     pub(super) last_number: u64,
     pub(super) ids: IdCounter,
 }
@@ -74,12 +67,8 @@ impl Queue {
                 growth: Growth::Unstated,
             },
             quota: None,
-            fed: None,
             presence: Presence::Offline,
-            unreleased: BTreeSet::new(),
-            deliveries: VecDeque::new(),
-            qos_0_count: 0,
-            bytes: 0,
+            held: Held::default(),
             last_number: 0,
             ids: IdCounter::default(),
         }
@@ -107,7 +96,7 @@ impl Queue {
 
     /// The memory of the deliveries. A message that several queues share counts in full for each.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.held.bytes
     }
 
     /// The number of the latest delivery, which may have left the queue.
@@ -122,21 +111,29 @@ impl Queue {
 
     /// The identifiers of the client's QoS 2 messages between PUBLISH and PUBREL, ascending.
     pub fn unreleased(&self) -> impl ExactSizeIterator<Item = u16> {
-        self.unreleased.iter().copied()
+        self.held.unreleased.iter().copied()
+    }
+
+    #[inline]
+    pub(super) fn unreleased_mut(&mut self) -> &mut BTreeSet<u16> {
+        &mut self.held.change().unreleased
     }
 
     /// The deliveries with numbers above `number`, in order.
     pub fn after(&self, number: u64) -> impl ExactSizeIterator<Item = &Delivery> {
-        self.deliveries.range(self.count_upto(number)..)
+        self.held
+            .deliveries
+            .range(self.count_upto(number)..self.held.deliveries.len())
     }
 
     /// The number of the last QoS 0 delivery.
     pub fn last_qos_0(&self) -> Option<u64> {
         let mut newest_first = self
+            .held
             .deliveries
             .iter()
             .rev()
-            .take_while(|_| self.qos_0_count > 0);
+            .take_while(|_| self.held.qos_0_count > 0);
         newest_first.find(|d| d.qos == 0).map(|d| d.number)
     }
 
@@ -144,30 +141,32 @@ impl Queue {
     pub fn begun(&self) -> usize {
         // The usual case needs no search.
         if self
+            .held
             .deliveries
             .front()
             .is_none_or(|d| d.stage == Stage::Waiting)
         {
             return 0;
         }
-        self.deliveries
+        self.held
+            .deliveries
             .partition_point(|d| d.stage != Stage::Waiting)
     }
 
     pub(super) fn delivery_count(&self) -> usize {
-        self.deliveries.len()
+        self.held.deliveries.len()
     }
 
     fn count_upto(&self, number: u64) -> usize {
         // Usually the later numbers have no gap. A search would cost a cache miss for each step.
         let later = self.last_number.saturating_sub(number);
-        let guess = (self.deliveries.len() as u64).checked_sub(later);
+        let guess = (self.held.deliveries.len() as u64).checked_sub(later);
         let is_right = |at: &usize| {
-            let next = self.deliveries.get(*at);
+            let next = self.held.deliveries.get(*at);
             next.is_none_or(|d| d.number == number + 1)
         };
         (guess.map(|at| at as usize).filter(is_right))
-            .unwrap_or_else(|| self.deliveries.partition_point(|d| d.number <= number))
+            .unwrap_or_else(|| self.held.deliveries.partition_point(|d| d.number <= number))
     }
 
     pub(super) fn set_owner(&mut self, owner: &Owner<'_>) {
@@ -190,26 +189,32 @@ impl Queue {
             Some(number) => (self.count_upto(number), Stage::Sent),
             None => (self.reach(), Stage::MaybeSent),
         };
-        let sent = self.deliveries.range_mut(..count);
-        sent.filter(|d| matches!(d.stage, Stage::Waiting | Stage::MaybeSent))
-            .for_each(|d| d.stage = stage);
-        if self.qos_0_count > 0 {
-            // A QoS 0 message must not come twice.
-            for delivery in self.take_all() {
-                match delivery.qos == 0 && delivery.stage != Stage::Waiting {
-                    true => _ = messages.finish(delivery),
-                    false => self.restore(delivery, messages),
+        if count > 0 {
+            let deliveries = &mut self.held.change().deliveries;
+            for at in 0..count {
+                let delivery = &mut deliveries[at];
+                if matches!(delivery.stage, Stage::Waiting | Stage::MaybeSent) {
+                    delivery.stage = stage;
                 }
+            }
+        }
+        if self.held.qos_0_count > 0 {
+            // A QoS 0 message must not come twice.
+            let all = self.held.deliveries.iter().enumerate();
+            let sent = all.filter(|(_, d)| d.qos == 0 && d.stage != Stage::Waiting);
+            let positions: Vec<_> = sent.map(|(at, _)| at).collect();
+            for delivery in self.extract(&positions, messages) {
+                messages.finish(delivery);
             }
             self.assign_ids(space);
         }
-        self.deliveries.shrink_to_fit();
+        self.held.trim();
     }
 
     /// The number of deliveries at the front that the connection may have been sent.
     pub(super) fn reach(&self) -> usize {
-        let sendable = self.deliveries.partition_point(|d| d.packet_id != 0);
-        let front = self.deliveries.range(..sendable).enumerate();
+        let sendable = self.held.deliveries.partition_point(|d| d.packet_id != 0);
+        let front = self.held.deliveries.range(0..sendable).enumerate();
         let mut open = front.filter(|(_, d)| d.qos == 2 && d.stage != Stage::Received);
         let beyond = open.nth(self.limits.window.into());
         beyond.map_or(sendable, |(at, _)| at)
@@ -227,7 +232,7 @@ impl Queue {
 
     /// Whether a message that arrives at `now_ms` exceeds the limit.
     pub(super) fn is_full(&self, now_ms: u64, messages: &Messages) -> bool {
-        self.deliveries.len() >= self.limits.waiting_max as usize
+        self.held.deliveries.len() >= self.limits.waiting_max as usize
             && self.places(now_ms, messages) == 0
     }
 
@@ -237,10 +242,10 @@ impl Queue {
             return usize::MAX;
         }
         let keeps_up = self.presence == Presence::Acknowledging
-            && !self.deliveries.is_empty()
+            && !self.held.deliveries.is_empty()
             && self.is_up_to_date(now_ms, messages);
         let most = self.limits.waiting_max as usize + self.in_flight();
-        let limited = self.deliveries.len() - self.fed().count;
+        let limited = self.held.deliveries.len() - self.fed().count;
         (most * if keeps_up { BURST_FACTOR } else { 1 }).saturating_sub(limited)
     }
 
@@ -250,6 +255,7 @@ impl Queue {
         // A message from a stream is old when it enters the queue.
         self.is_connected()
             && self
+                .held
                 .deliveries
                 .iter()
                 .find(|d| !d.is_fed)
@@ -258,20 +264,20 @@ impl Queue {
 
     /// Whether there is a QoS 0 delivery that may be dropped.
     pub(super) fn has_qos_0(&self) -> bool {
-        self.qos_0_count > self.fed().qos_0_count
+        self.held.qos_0_count > self.fed().qos_0_count
     }
 
     /// The ascending positions of at least one delivery, and of about `bytes`, that give way when memory is short: QoS
     /// 0 first, then as the policy says.
     pub(super) fn victims(&self, bytes: u64, messages: &Messages) -> Vec<usize> {
-        let (reach, len) = (self.lazy_reach(), self.deliveries.len());
+        let (reach, len) = (self.lazy_reach(), self.held.deliveries.len());
         let is_removable = |at: &usize| self.is_droppable(*at, &reach);
         let enough = |all: &mut dyn Iterator<Item = usize>| {
             let (mut positions, mut freed) = (Vec::new(), 0);
             while freed < bytes.max(1)
                 && let Some(at) = all.next()
             {
-                freed += messages.weight(&self.deliveries[at]);
+                freed += messages.weight(&self.held.deliveries[at]);
                 positions.push(at);
             }
             positions.sort_unstable();
@@ -281,7 +287,7 @@ impl Queue {
             return enough(
                 &mut (0..len)
                     .rev()
-                    .filter(|at| is_droppable_qos_0(&self.deliveries[*at])),
+                    .filter(|at| is_droppable_qos_0(&self.held.deliveries[*at])),
             );
         }
         let waiting = match self.limits.policy {
@@ -298,19 +304,22 @@ impl Queue {
     /// Removes the delivery that gives way to a new one with this QoS. `None`: the new one is dropped.
     pub(super) fn displace(&mut self, qos: u8, messages: &Messages) -> Option<Delivery> {
         let at = match self.limits.policy {
-            _ if qos > 0 && self.has_qos_0() => self.deliveries.iter().position(is_droppable_qos_0),
+            _ if qos > 0 && self.has_qos_0() => {
+                self.held.deliveries.iter().position(is_droppable_qos_0)
+            }
             DropPolicy::Newest | DropPolicy::Refuse => None,
             DropPolicy::Oldest => self
                 .oldest()
-                .filter(|at| qos > 0 || self.deliveries[*at].qos == 0),
+                .filter(|at| qos > 0 || self.held.deliveries[*at].qos == 0),
         };
         self.remove(at?, messages)
     }
 
     fn remove(&mut self, at: usize, messages: &Messages) -> Option<Delivery> {
-        let removed = self.deliveries.remove(at)?;
-        self.qos_0_count -= usize::from(removed.qos == 0);
-        self.bytes -= messages.weight(&removed);
+        let held = self.held.change();
+        let removed = held.deliveries.remove(at)?;
+        held.qos_0_count -= usize::from(removed.qos == 0);
+        held.bytes -= messages.weight(&removed);
         Some(removed)
     }
 
@@ -324,7 +333,7 @@ impl Queue {
         let end = self.count_upto(*numbers.end()).max(start);
         let reach = self.lazy_reach();
         (start..end)
-            .zip(self.deliveries.range(start..end))
+            .zip(self.held.deliveries.range(start..end))
             .filter(move |(at, _)| self.is_removable(*at, &reach))
     }
 
@@ -342,35 +351,29 @@ impl Queue {
     }
 
     fn is_removable(&self, at: usize, reach: &LazyCell<usize, impl FnOnce() -> usize>) -> bool {
-        let delivery = &self.deliveries[at];
+        let delivery = &self.held.deliveries[at];
         let is_unsent = || delivery.packet_id == 0 || at >= **reach;
         delivery.qos < 2 || (delivery.stage == Stage::Waiting && is_unsent())
     }
 
     fn is_droppable(&self, at: usize, reach: &LazyCell<usize, impl FnOnce() -> usize>) -> bool {
-        !self.deliveries[at].is_fed && self.is_removable(at, reach)
+        !self.held.deliveries[at].is_fed && self.is_removable(at, reach)
     }
 
     /// Removes the deliveries at these ascending positions, in one pass.
     pub(super) fn extract(&mut self, positions: &[usize], messages: &Messages) -> Vec<Delivery> {
-        let (Some(&first), Some(&last)) = (positions.first(), positions.last()) else {
+        if positions.is_empty() {
             return Vec::new();
-        };
-        let (mut kept, mut leaving) = (first, positions.iter().peekable());
-        for at in first..=last {
-            if leaving.next_if_eq(&&at).is_none() {
-                self.deliveries.swap(kept, at);
-                kept += 1;
-            }
         }
-        let mut removed: Vec<_> = self.deliveries.drain(kept..=last).collect();
+        let held = self.held.change();
+        let mut removed = held.deliveries.extract(positions);
         removed.sort_unstable_by_key(|delivery| delivery.number);
-        if let Some(fed) = &mut self.fed {
+        if let Some(fed) = &mut held.fed {
             fed.subtract(&removed, messages);
         }
         for delivery in &removed {
-            self.qos_0_count -= usize::from(delivery.qos == 0);
-            self.bytes -= messages.weight(delivery);
+            held.qos_0_count -= usize::from(delivery.qos == 0);
+            held.bytes -= messages.weight(delivery);
         }
         self.free_spare_capacity();
         removed
@@ -382,16 +385,20 @@ impl Queue {
         } else {
             0
         };
-        if self.deliveries.capacity() > kept.max(4 * self.deliveries.len()) {
-            self.deliveries
-                .shrink_to(kept.max(2 * self.deliveries.len()));
+        let head = self.held.deliveries.head();
+        let (len, capacity) = (head.len(), head.capacity());
+        if len == 0 && kept == 0 {
+            self.held.trim();
+        } else if capacity > kept.max(4 * len) {
+            let deliveries = &mut self.held.change().deliveries;
+            deliveries.shrink_head_to(kept.max(2 * len));
         }
     }
 
     /// The position of the oldest delivery that may be dropped.
     fn oldest(&self) -> Option<usize> {
         let reach = self.lazy_reach();
-        (self.in_flight()..self.deliveries.len()).find(|at| self.is_droppable(*at, &reach))
+        (self.in_flight()..self.held.deliveries.len()).find(|at| self.is_droppable(*at, &reach))
     }
 
     /// Appends a delivery under the next number.
@@ -403,54 +410,67 @@ impl Queue {
 
     /// Appends a delivery that has its number.
     pub(super) fn restore(&mut self, delivery: Delivery, messages: &Messages) {
-        self.bytes += messages.weight(&delivery);
-        self.qos_0_count += usize::from(delivery.qos == 0);
+        let held = self.held.change();
+        held.bytes += messages.weight(&delivery);
+        held.qos_0_count += usize::from(delivery.qos == 0);
         if delivery.is_fed {
-            Fed::add(&mut self.fed, &delivery, messages);
+            Fed::add(&mut held.fed, &delivery, messages);
         }
-        self.deliveries.push_back(delivery);
+        held.deliveries.push_back(delivery);
     }
 
-    pub(super) fn take_all(&mut self) -> VecDeque<Delivery> {
-        (self.qos_0_count, self.bytes) = (0, 0);
-        if let Some(fed) = &mut self.fed {
-            **fed = Fed::none_after(fed.last_number);
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Delivery> + use<> {
+        let mut all = Chunked::<Delivery>::new();
+        if !self.held.deliveries.is_empty() {
+            let held = self.held.change();
+            (held.qos_0_count, held.bytes) = (0, 0);
+            if let Some(fed) = &mut held.fed {
+                **fed = Fed::none_after(fed.last_number);
+            }
+            std::mem::swap(&mut all, &mut held.deliveries);
         }
-        std::mem::take(&mut self.deliveries)
+        all.into_items()
     }
 
     /// Gives packet identifiers to the deliveries that have reached the front. Returns whether there were any.
     pub(super) fn assign_ids(&mut self, space: IdSpace) -> bool {
-        let end = self.deliveries.len().min(space.front);
-        let front = self.deliveries.range(..end);
+        let end = self.held.deliveries.len().min(space.front);
+        let front = self.held.deliveries.range(0..end);
         let lacking = front.rev().take_while(|d| d.packet_id == 0).count();
-        for at in end - lacking..end {
-            self.deliveries[at].packet_id = self.ids.next(&self.deliveries, space);
+        if lacking == 0 {
+            return false;
         }
-        lacking > 0
+        let deliveries = &mut self.held.change().deliveries;
+        for at in end - lacking..end {
+            let packet_id = self.ids.next(deliveries, space);
+            deliveries[at].packet_id = packet_id;
+        }
+        true
     }
 
     pub(super) fn received(&mut self, number: u64) {
-        if let Ok(at) = self.deliveries.binary_search_by_key(&number, |d| d.number) {
-            self.deliveries[at].stage = Stage::Received;
+        if let Some(at) = self.held.deliveries.position_of(number, |d| d.number) {
+            self.held.change().deliveries[at].stage = Stage::Received;
         }
     }
 
     pub(super) fn done(&mut self, first: u64, last: u64, messages: &mut Messages) {
         let end = self.count_upto(last);
         let start = self.count_upto(first.saturating_sub(1)).min(end);
-        if let Some(fed) = &mut self.fed {
-            fed.subtract(self.deliveries.range(start..end), messages);
+        let held = self.held.change();
+        if let Some(fed) = &mut held.fed {
+            fed.subtract(held.deliveries.range(start..end), messages);
         }
-        for delivery in self.deliveries.drain(start..end) {
-            self.qos_0_count -= usize::from(delivery.qos == 0);
-            self.bytes -= messages.finish(delivery);
-        }
+        held.deliveries.drain(start..end, |delivery| {
+            held.qos_0_count -= usize::from(delivery.qos == 0);
+            held.bytes -= messages.finish(delivery);
+        });
+        let head = held.deliveries.head();
+        let is_sparse = head.len() <= head.capacity() / CAPACITY_PARTS;
         if self.is_connected() {
             self.presence = Presence::Acknowledging;
         }
-        let capacity = self.deliveries.capacity();
-        if self.deliveries.len() <= capacity / CAPACITY_PARTS || capacity > CAPACITY_LARGE {
+        if is_sparse {
             self.free_spare_capacity();
         }
     }

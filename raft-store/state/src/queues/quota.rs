@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
-
 use super::messages::{DELIVERY_BYTES, MESSAGE_BYTES};
 use super::reader::{Malformed, Reader, put_bytes, put_u64};
 use super::{Effects, Queue, Queues, SessionId};
+use crate::collections::BytesByName;
 
 /// The queue of a client that keeps up takes messages until its user has this multiple of the quota. So the user's
 /// abandoned sessions do not stop its connected clients.
@@ -58,23 +57,20 @@ impl Queue {
 }
 
 /// The bytes of the queues that have a quota, by user. A user without messages has no entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct UserBytes(FxHashMap<Arc<str>, u64>);
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct UserBytes(BytesByName);
 
 impl UserBytes {
     #[inline(never)]
     pub fn add(&mut self, quota: &StoredQuota, bytes: u64) {
         if bytes > 0 {
-            *self.0.entry(quota.user.clone()).or_default() += bytes;
+            self.0.add(quota.user.clone(), bytes);
         }
     }
 
     #[inline(never)]
     pub fn subtract(&mut self, quota: &StoredQuota, bytes: u64) {
-        match self.0.get_mut(&quota.user) {
-            Some(sum) if *sum > bytes => *sum -= bytes,
-            _ => _ = self.0.remove(&quota.user),
-        }
+        self.0.subtract(&quota.user, bytes);
     }
 }
 
@@ -86,7 +82,7 @@ pub(super) fn weight_of(frame_bytes: u64) -> u64 {
 impl Queues {
     /// The sum of [`Queue::bytes`] over the queues that have a quota of this user.
     pub fn bytes_of_user(&self, user: &str) -> u64 {
-        self.sums.users.0.get(user).copied().unwrap_or(0)
+        self.sums.users.0.get(user)
     }
 
     /// A lower quota drops nothing that the queue holds already.
@@ -96,7 +92,7 @@ impl Queues {
         quota: Option<Quota<'_>>,
         effects: &mut dyn Effects,
     ) {
-        if let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) {
+        if let Some(queue) = self.sessions.get_mut(&session) {
             self.sums.change(queue, |queue| queue.set_quota(quota));
             effects.quota_set(session);
         }

@@ -1,7 +1,5 @@
 //! Records that take waiting deliveries out of a queue before its client has them.
 
-use std::sync::Arc;
-
 use super::messages::Slot;
 use super::reader::{Malformed, Reader};
 use super::{Claim, Effects, Loss, Path, Queue, Queues, SessionId, Target};
@@ -17,7 +15,7 @@ impl Queues {
     }
 
     pub(super) fn end_part(&mut self, session: SessionId, upto: u64, effects: &mut dyn Effects) {
-        let Some(queue) = self.sessions.get_mut(&session).map(Arc::make_mut) else {
+        let Some(queue) = self.sessions.get_mut(&session) else {
             return;
         };
         let positions: Vec<_> = queue.unsent(0..=upto).map(|(at, _)| at).collect();
@@ -126,7 +124,7 @@ impl Queues {
         effects: &mut dyn Effects,
     ) {
         let queue = self.sessions.get_mut(&session);
-        let Some(queue) = queue.filter(|_| !positions.is_empty()).map(Arc::make_mut) else {
+        let Some(queue) = queue.filter(|_| !positions.is_empty()) else {
             return;
         };
         for delivery in self

@@ -5,7 +5,6 @@
 //! the space above the mark serves the clients that keep up.
 
 use std::collections::BinaryHeap;
-use std::sync::Arc;
 
 use super::messages::Messages;
 use super::reader::{Malformed, Reader, put_u64};
@@ -26,7 +25,8 @@ pub(super) const STEPS_MAX: u64 = 256;
 const SPARED_PARTS: u64 = 8;
 /// Messages that cannot be dropped later may take this multiple of the space that remains below the mark.
 const FREE_FACTOR: u64 = 4;
-/// The memory of an empty queue: itself, a short client identifier, and its entry in the map.
+/// The memory of a queue without its deliveries: itself, a short client identifier, and its entry in the map. An empty
+/// queue of an offline client takes half of it. The value decides which messages are dropped, so it cannot change.
 const QUEUE_BYTES: u64 = 256;
 
 /// The settings of the leader that all nodes apply to the queues.
@@ -191,7 +191,7 @@ impl Queues {
                 .values_mut()
                 .filter(|queue| queue.epoch() != 0)
             {
-                Arc::make_mut(queue).limits = room.complete(queue.limits);
+                queue.limits = room.complete(queue.limits);
             }
         }
         let pressure = self.pressure.get_or_insert_default();

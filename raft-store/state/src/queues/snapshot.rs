@@ -114,7 +114,7 @@ impl Queues {
             if queue.quota().is_some() {
                 writer.item(QUOTA, |out| Quota::append(queue.quota(), out))?;
             }
-            if let Some(fed) = &queue.fed {
+            if let Some(fed) = &queue.held.fed {
                 writer.item(LAST_FED, |out| put_u64(out, fed.last_number))?;
             }
             queue
@@ -227,7 +227,7 @@ fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
     queue.last_number = read_counter(from)?;
     queue.ids = IdCounter::after(from.u16()?);
     while !from.is_empty() {
-        queue.unreleased.insert(from.u16()?);
+        queue.unreleased_mut().insert(from.u16()?);
     }
     Ok((owner.claim.session, queue))
 }
@@ -246,7 +246,8 @@ struct Loader {
     previous_number: u64,
     state: Queues,
     slots: Vec<Slot>,
-    queues: Vec<(SessionId, Queue)>,
+    /// The queue that the next items belong to. The earlier ones are in the state.
+    last: Option<(SessionId, Queue)>,
 }
 
 impl Loader {
@@ -258,17 +259,17 @@ impl Loader {
             PRESSURE => self.state.pressure = Some(Pressure::read(from)?),
             QUEUE => self.queue(from)?,
             QUOTA => {
-                let (_, queue) = self.queues.last_mut().ok_or(Malformed)?;
+                let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
                 queue.set_quota(Quota::read(from)?);
             }
             STREAMS => self.state.streams.read_item(from)?,
             LAST_FED => {
                 let (_, queue) = self
-                    .queues
-                    .last_mut()
-                    .filter(|(_, queue)| queue.fed.is_none())
+                    .last
+                    .as_mut()
+                    .filter(|(_, queue)| queue.held.fed.is_none())
                     .ok_or(Malformed)?;
-                queue.fed = Some(Box::new(Fed::none_after(from.u64()?)));
+                queue.held.change().fed = Some(Box::new(Fed::none_after(from.u64()?)));
             }
             MESSAGE => {
                 let at_ms = from.u64()?;
@@ -276,7 +277,7 @@ impl Loader {
                     .push(self.state.messages.insert(from.bytes()?, at_ms));
             }
             DELIVERY => self.delivery(DELIVERY, from)?,
-            FED_DELIVERY if !self.queues.is_empty() => self.delivery(FED_DELIVERY, from)?,
+            FED_DELIVERY if self.last.is_some() => self.delivery(FED_DELIVERY, from)?,
             _ => return Err(Malformed),
         }
         if from.is_empty() {
@@ -298,15 +299,25 @@ impl Loader {
     fn queue(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
         let (session, queue) = read_queue(from)?;
         if self
-            .queues
-            .last()
+            .last
+            .as_ref()
             .is_some_and(|(previous, _)| *previous >= session)
         {
             return Err(Malformed);
         }
-        self.queues.push((session, queue));
+        self.finish_queue();
+        self.last = Some((session, queue));
         self.previous_number = 0;
         Ok(())
+    }
+
+    fn finish_queue(&mut self) {
+        if let Some((session, mut queue)) = self.last.take() {
+            queue.held.trim();
+            self.state.sums.add(&queue);
+            self.state.has_refusing |= queue.limits().policy == DropPolicy::Refuse;
+            self.state.sessions.get_or_insert_with(session, || queue);
+        }
     }
 
     fn delivery(&mut self, tag: u8, from: &mut Reader<'_>) -> Result<(), Malformed> {
@@ -317,14 +328,14 @@ impl Loader {
         delivery.packet_id = from.u16()?;
         delivery.stage = Stage::read(from)?;
         let highest = self
-            .queues
-            .last()
+            .last
+            .as_ref()
             .map_or(self.state.last_orphan, |(_, queue)| queue.last_number);
         if delivery.number <= self.previous_number || delivery.number > highest {
             return Err(Malformed);
         }
         self.previous_number = delivery.number;
-        match self.queues.last_mut() {
+        match self.last.as_mut() {
             Some((_, queue)) => queue.restore(delivery, &self.state.messages),
             None => self.state.orphans.push_back(delivery),
         }
@@ -349,15 +360,10 @@ impl Loader {
     }
 
     fn finish(mut self) -> Queues {
+        self.finish_queue();
         for slot in self.slots {
             self.state.messages.release(slot);
         }
-        for (_, queue) in &self.queues {
-            self.state.sums.add(queue);
-            self.state.has_refusing |= queue.limits().policy == DropPolicy::Refuse;
-        }
-        let queues = self.queues.into_iter();
-        self.state.sessions = queues.map(|(id, queue)| (id, Arc::new(queue))).collect();
         self.state
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 use super::super::messages::Slot;
 use super::super::reader::{Malformed, Reader as Fields};
@@ -288,7 +287,6 @@ impl Queues {
         if has_moved.is_none() && !filter.is_empty() {
             return Ok(());
         }
-        let queue = Arc::make_mut(queue);
         for fed in &all {
             // No other member may get the delivery when the session ends.
             let options = Options {
