@@ -5,9 +5,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use raftmq_proto::v1::{Message, TableDelayed};
-use rustc_hash::FxHashMap;
 
-use super::{NodeId, bytes::of_message, sessions::SHARDS};
+use super::{NodeId, bytes::of_message};
+use crate::collections::{Paged, PagedMap};
 
 /// A message that is to be published later.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,38 +38,17 @@ pub(super) enum Due {
 /// Limit on the messages that one entry makes due, so that applying it stays fast. The rest wait for the next `Tick`.
 const DUE_AT_ONCE_MAX: usize = 4096;
 
-type Shard = FxHashMap<u64, Arc<DelayedMessage>>;
-
 /// The publication order: (due time, log position).
 type Order = BTreeSet<(u64, u64)>;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Delayed {
-    shards: Vec<Arc<Shard>>,
+    all: PagedMap<(u64, Arc<DelayedMessage>)>,
     waiting: Order,
     due: BTreeMap<Option<NodeId>, Order>,
-    len: usize,
     bytes: u64,
     /// The last entry that changed `waiting`; `None` until that entry has been applied.
     pub changed_at: Option<u64>,
-}
-
-impl Default for Delayed {
-    fn default() -> Self {
-        Self {
-            shards: vec![Arc::default(); SHARDS],
-            waiting: Order::new(),
-            due: BTreeMap::new(),
-            len: 0,
-            bytes: 0,
-            changed_at: None,
-        }
-    }
-}
-
-/// Which of the [`SHARDS`] holds a message. Adjacent log positions map to different shards.
-fn shard_of(id: u64) -> usize {
-    (id ^ id >> 12) as usize % SHARDS
 }
 
 impl Delayed {
@@ -79,19 +58,15 @@ impl Delayed {
         self.bytes += message.bytes();
         self.order_of(message.due)
             .insert((message.due_ms, message.id));
-        let shard = Arc::make_mut(&mut self.shards[shard_of(message.id)]);
-        shard.insert(message.id, Arc::new(message));
-        self.len += 1;
+        self.all.insert((message.id, Arc::new(message)));
     }
 
     fn remove(&mut self, id: u64) -> Option<Arc<DelayedMessage>> {
-        // Check first, so that a miss does not copy a shard that is shared with a frozen table.
-        self.get(id)?;
-        let message = Arc::make_mut(&mut self.shards[shard_of(id)]).remove(&id)?;
+        let handle = self.all.find(&id)?;
+        let (_, message) = self.all.remove(handle);
         self.order_of(message.due)
             .remove(&(message.due_ms, message.id));
         self.due.retain(|_, order| !order.is_empty());
-        self.len -= 1;
         self.bytes -= message.bytes();
         Some(message)
     }
@@ -146,7 +121,7 @@ impl Delayed {
     }
 
     pub fn get(&self, id: u64) -> Option<&Arc<DelayedMessage>> {
-        self.shards[shard_of(id)].get(&id)
+        self.all.get(&id).map(|(_, message)| message)
     }
 
     pub fn first_due_ms(&self) -> Option<u64> {
@@ -159,11 +134,11 @@ impl Delayed {
     }
 
     pub fn len(&self) -> usize {
-        self.len
+        self.all.len()
     }
 
-    pub fn shards(&self) -> Vec<Arc<Shard>> {
-        self.shards.clone()
+    pub fn unordered(&self) -> &Paged<(u64, Arc<DelayedMessage>)> {
+        self.all.values()
     }
 
     fn order_of(&mut self, due: Due) -> &mut Order {

@@ -3,13 +3,14 @@
 //! The leader of the queues carries them over in the order of their places, and then proposes `ForgetOutgoing`. The
 //! queues remember the last place, so each message arrives once, whichever node leads.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use raftmq_proto::v1::{Message, TableOutgoing};
 
 use super::{RestoreError, Table, bytes::of_message};
+use crate::collections::Chunked;
 
 /// A message in the outbox.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,7 +41,7 @@ impl Table {
     pub fn outbox_after(&self, place: u64) -> impl Iterator<Item = &Outgoing> {
         let messages = &self.outbox.messages;
         let first = messages.partition_point(|outgoing| outgoing.place <= place);
-        messages.range(first..)
+        messages.range(first..messages.len())
     }
 
     /// The place of a client's latest will, while that is in the outbox.
@@ -53,8 +54,7 @@ impl Table {
 pub(super) struct Outbox {
     /// The place before the first message.
     forgotten: u64,
-    /// Shared with frozen tables until it is changed.
-    messages: Arc<VecDeque<Outgoing>>,
+    messages: Chunked<Outgoing>,
     /// The place of each client's latest will.
     wills: BTreeMap<String, u64>,
     bytes: u64,
@@ -78,7 +78,7 @@ impl Outbox {
             self.wills.insert(message.client_id.clone(), place);
         }
         // The many wills of a dead node mostly have the same targets, and then share them.
-        let targets = match self.messages.back() {
+        let targets = match self.messages.iter().next_back() {
             Some(last) if *last.targets == *targets => last.targets.clone(),
             _ => {
                 self.bytes += targets.len() as u64;
@@ -86,7 +86,7 @@ impl Outbox {
             }
         };
         self.bytes += of_message(&message);
-        Arc::make_mut(&mut self.messages).push_back(Outgoing {
+        self.messages.push_back(Outgoing {
             place,
             message,
             kind,
@@ -96,10 +96,10 @@ impl Outbox {
 
     /// Removes the messages up to and including a place.
     pub fn forget(&mut self, upto: u64) {
-        let messages = Arc::make_mut(&mut self.messages);
+        let messages = &mut self.messages;
         let count = messages.partition_point(|outgoing| outgoing.place <= upto);
         for _ in 0..count {
-            let Some(outgoing) = messages.pop_front() else {
+            let Some(outgoing) = messages.remove(0) else {
                 break;
             };
             let is_shared = |next: &Outgoing| next.targets.as_ptr() == outgoing.targets.as_ptr();
@@ -114,7 +114,7 @@ impl Outbox {
             }
         }
         if messages.is_empty() {
-            messages.shrink_to_fit();
+            messages.shrink_head_to(0);
         }
     }
 
@@ -132,7 +132,7 @@ impl Outbox {
         self.forgotten
     }
 
-    pub fn shared(&self) -> Arc<VecDeque<Outgoing>> {
+    pub fn shared(&self) -> Chunked<Outgoing> {
         self.messages.clone()
     }
 

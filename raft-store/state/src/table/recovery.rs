@@ -67,9 +67,8 @@ impl Table {
     pub fn newest_ms(&self) -> u64 {
         let sessions = self.sessions_from(None);
         let sessions = sessions.map(|s| s.disconnected_at_ms.max(s.attributes().connected_at_ms));
-        let shards = self.retained.shards();
-        let retained = shards.iter().flat_map(|shard| shard.values());
-        let retained = retained.map(|message| message.received_at_ms);
+        let retained = self.retained.unordered().iter();
+        let retained = retained.map(|(_, message)| message.received_at_ms);
         let nodes = self.nodes.values().map(|node| node.since_ms);
         sessions.chain(retained).chain(nodes).max().unwrap_or(0)
     }

@@ -5,40 +5,23 @@ use std::sync::Arc;
 
 use raftmq_mqtt::topic::{TopicError, validate_name};
 use raftmq_proto::v1::Message;
-use rustc_hash::FxHashMap;
 
-use super::{
-    Direction, Table,
-    bytes::of_retained,
-    retained_search,
-    sessions::{SHARDS, shard_of},
-};
+use super::{Direction, Table, bytes::of_retained, retained_search};
+use crate::collections::{BytesByName, Paged, PagedMap};
 
-type Shard = FxHashMap<Arc<str>, Arc<Message>>;
+/// A message under its topic.
+pub(super) type Stored = (Arc<str>, Arc<Message>);
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Retained {
-    shards: Vec<Arc<Shard>>,
+    all: PagedMap<Stored>,
     order: BTreeSet<Arc<str>>,
     expiring: BTreeSet<(u64, Arc<str>)>,
     bytes: u64,
     /// The [`owned_bytes`] of each owner.
-    owned: FxHashMap<Box<str>, u64>,
+    owned: BytesByName,
     /// The last entry that changed the topics or their expiry; `None` until that entry has been applied.
     pub changed_at: Option<u64>,
-}
-
-impl Default for Retained {
-    fn default() -> Self {
-        Self {
-            shards: vec![Arc::default(); SHARDS],
-            order: BTreeSet::new(),
-            expiring: BTreeSet::new(),
-            bytes: 0,
-            owned: FxHashMap::default(),
-            changed_at: None,
-        }
-    }
 }
 
 /// When a message expires, Unix milliseconds.
@@ -60,21 +43,16 @@ pub fn owned_bytes(message: &Message) -> u64 {
         + (message.topic.len() + message.payload.len() + message.properties.len()) as u64
 }
 
-fn disown(owned: &mut FxHashMap<Box<str>, u64>, message: &Message) {
-    if !message.owner.is_empty()
-        && let Some(bytes) = owned.get_mut(&*message.owner)
-    {
-        *bytes -= owned_bytes(message);
-        if *bytes == 0 {
-            owned.remove(&*message.owner);
-        }
+fn disown(owned: &mut BytesByName, message: &Message) {
+    if !message.owner.is_empty() {
+        owned.subtract(&message.owner, owned_bytes(message));
     }
 }
 
 impl Table {
     /// The [`owned_bytes`] of the retained messages that name this user as their owner.
     pub fn retained_bytes_of(&self, user: &str) -> u64 {
-        self.retained.owned.get(user).copied().unwrap_or(0)
+        self.retained.owned.get(user)
     }
 
     /// Whether `owner` may set a retained message of these [`owned_bytes`]. A message that is no larger than the owner's
@@ -112,16 +90,15 @@ impl Retained {
             self.delete(&message.topic);
             return Ok(());
         }
-        let shard = Arc::make_mut(&mut self.shards[shard_of(&message.topic)]);
         let after = expires_at_ms(&message);
         self.bytes += of_retained(&message);
         if !message.owner.is_empty() {
-            *self.owned.entry(message.owner.as_str().into()).or_default() += owned_bytes(&message);
+            (self.owned).add(message.owner.as_str(), owned_bytes(&message));
         }
-        let before = match shard.get_mut(&*message.topic) {
+        let before = match self.all.find(message.topic.as_str()) {
             // Most messages replace an earlier one on their topic, which leaves `order` unchanged.
-            Some(known) => {
-                let old = std::mem::replace(known, message.clone());
+            Some(handle) => {
+                let old = std::mem::replace(&mut self.all[handle].1, message.clone());
                 self.bytes -= of_retained(&old);
                 disown(&mut self.owned, &old);
                 expires_at_ms(&old)
@@ -130,7 +107,7 @@ impl Retained {
                 let key: Arc<str> = message.topic.as_str().into();
                 self.order.insert(key.clone());
                 self.changed_at = None;
-                shard.insert(key, message.clone());
+                self.all.insert((key, message.clone()));
                 None
             }
         };
@@ -146,9 +123,10 @@ impl Retained {
     }
 
     fn delete(&mut self, topic: &str) {
-        let Some(old) = self.get(topic).cloned() else {
+        let Some(handle) = self.all.find(topic) else {
             return;
         };
+        let (_, old) = self.all.remove(handle);
         if let Some(at) = expires_at_ms(&old) {
             self.expiring.remove(&(at, topic.into()));
         }
@@ -156,7 +134,6 @@ impl Retained {
         disown(&mut self.owned, &old);
         self.changed_at = None;
         self.bytes -= of_retained(&old);
-        Arc::make_mut(&mut self.shards[shard_of(topic)]).remove(topic);
     }
 
     /// Deletes the messages that have expired at `now_ms`.
@@ -174,7 +151,7 @@ impl Retained {
     }
 
     pub fn get(&self, topic: &str) -> Option<&Arc<Message>> {
-        self.shards[shard_of(topic)].get(topic)
+        self.all.get(topic).map(|(_, message)| message)
     }
 
     /// See [`super::Table::retained_found`].
@@ -204,7 +181,7 @@ impl Retained {
         self.order.len()
     }
 
-    pub fn shards(&self) -> Vec<Arc<Shard>> {
-        self.shards.clone()
+    pub fn unordered(&self) -> &Paged<Stored> {
+        self.all.values()
     }
 }

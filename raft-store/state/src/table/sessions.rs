@@ -1,11 +1,10 @@
 //! Sessions, indexed by client identifier (hashed and sorted) and by their next deadline.
 
-use std::hash::{Hash, Hasher};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use raftmq_proto::v1::{self, ClientAttributes, Will};
-use rustc_hash::{FxHashMap, FxHasher};
+use rustc_hash::FxHashMap;
 
 use super::attributes::{Attributes, ConnectionKinds};
 use super::candidates::Candidates;
@@ -17,8 +16,6 @@ use crate::collections::{Handle, Keyed, Paged, PagedMap};
 
 /// The Session Expiry Interval that means "never expires" (MQTT 5 §3.1.2.11.2).
 pub(super) const NEVER: u32 = u32::MAX;
-/// Number of copy-on-write partitions, which a frozen table shares with the live one.
-pub(super) const SHARDS: usize = 256;
 
 /// The share group of a command's subscription.
 pub(super) fn share_of(wanted: &v1::Subscription) -> Option<&str> {
@@ -184,13 +181,6 @@ pub(super) struct Sessions {
     pub users: UserSessions,
     /// Every method that can change a session notes it here.
     pub candidates: Candidates,
-}
-
-/// Which of the [`SHARDS`] holds a key.
-pub(super) fn shard_of(key: &str) -> usize {
-    let mut hasher = FxHasher::default();
-    key.hash(&mut hasher);
-    (hasher.finish() >> 40) as usize % SHARDS
 }
 
 impl Sessions {

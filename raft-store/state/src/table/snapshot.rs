@@ -8,8 +8,6 @@
 //!
 //! Integers are little endian. Indexes are not written; they are built again from the records.
 
-use std::collections::VecDeque;
-use std::hash::Hash;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -19,7 +17,6 @@ use raftmq_proto::v1::{
     TableSubscriptions,
 };
 use raftmq_proto::versions::WITH_ACCOUNTS;
-use rustc_hash::FxHashMap;
 
 use super::{
     DelayedMessage, Drain, Epoch, NodeEntry, NodeId, Outgoing, QueuesFormed, Session, SessionId,
@@ -37,6 +34,7 @@ use super::{
     },
     streams::Streams,
 };
+use crate::collections::{Chunked, Paged};
 
 const FIRST_FORMAT_WITH_OUTBOX: u32 = 3;
 /// Subscriptions in one record.
@@ -65,16 +63,16 @@ pub struct Frozen {
     nodes: Vec<(NodeId, NodeEntry)>,
     removed: Vec<u64>,
     sessions: FrozenSessions,
-    pub(super) retained: Vec<Arc<FxHashMap<Arc<str>, Arc<Message>>>>,
+    pub(super) retained: Paged<super::retained::Stored>,
     pub(super) bans: Arc<Bans>,
     pub(super) accounts: Accounts,
     pub(super) streams: Arc<Streams>,
     pub(super) connectors: Arc<Connectors>,
-    pub(super) delayed: Vec<Arc<FxHashMap<u64, Arc<DelayedMessage>>>>,
+    pub(super) delayed: Paged<(u64, Arc<DelayedMessage>)>,
     parts: Parts,
     queues_formed: Option<QueuesFormed>,
     outbox_forgotten: u64,
-    outbox: Arc<VecDeque<Outgoing>>,
+    outbox: Chunked<Outgoing>,
 }
 
 /// Why a snapshot cannot be read.
@@ -110,12 +108,12 @@ impl Table {
                 .collect(),
             removed: self.removed.iter().copied().collect(),
             sessions: self.sessions.freeze(),
-            retained: self.retained.shards(),
+            retained: self.retained.unordered().clone(),
             bans: self.bans.clone(),
             accounts: self.accounts.clone(),
             streams: self.streams.clone(),
             connectors: self.connectors.clone(),
-            delayed: self.delayed.shards(),
+            delayed: self.delayed.unordered().clone(),
             parts: self.parts.clone(),
             queues_formed: self.queues_formed.clone(),
             outbox_forgotten: self.outbox.forgotten(),
@@ -302,13 +300,13 @@ impl Frozen {
                 visit(kind::SUBSCRIPTIONS, &part.encode_to_vec());
             }
         }
-        for message in self.retained.iter().flat_map(|shard| shard.values()) {
+        for (_, message) in self.retained.iter() {
             visit(kind::RETAINED, &message.encode_to_vec());
         }
         for ban in self.bans.iter() {
             visit(kind::BANS, &ban.stored().encode_to_vec());
         }
-        for delayed in self.delayed.iter().flat_map(|shard| shard.values()) {
+        for (_, delayed) in self.delayed.iter() {
             visit(kind::DELAYED, &delayed.stored().encode_to_vec());
         }
         for outgoing in self.outbox.iter() {
@@ -376,16 +374,10 @@ impl Frozen {
     }
 }
 
-pub(super) fn in_order<K: Ord + Hash, T>(
-    shards: &[Arc<FxHashMap<K, Arc<T>>>],
-) -> impl Iterator<Item = &T> {
-    shards.iter().flat_map(|shard| {
-        let mut keys: Vec<_> = shard.keys().collect();
-        keys.sort_unstable();
-        keys.into_iter()
-            .filter_map(|key| shard.get(key))
-            .map(Arc::as_ref)
-    })
+pub(super) fn in_order<K: Ord, T>(all: &Paged<(K, Arc<T>)>) -> impl Iterator<Item = &T> {
+    let mut all = Vec::from_iter(all.iter());
+    all.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+    all.into_iter().map(|(_, value)| &**value)
 }
 
 fn stored_node((id, entry): &(NodeId, NodeEntry)) -> TableNode {
