@@ -7,9 +7,9 @@ use crowd::Crowd;
 const CLIENTS: usize = 1_000;
 const FILTERS: usize = 100;
 /// Bytes per session, including its 17-byte client identifier.
-const SESSION_BYTES_MAX: i64 = 300;
+const SESSION_BYTES_MAX: i64 = 290;
 /// Bytes per subscription, including its 28-byte topic filter.
-const SUBSCRIPTION_BYTES_MAX: i64 = 145;
+const SUBSCRIPTION_BYTES_MAX: i64 = 137;
 
 #[test]
 fn a_session_and_a_subscription_take_little_memory() {

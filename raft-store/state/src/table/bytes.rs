@@ -6,17 +6,21 @@ use raftmq_proto::v1::{ClaimSession, ClientAttributes, Message};
 use super::{Session, Table};
 
 /// A session with its entries in all indexes.
-const SESSION_BYTES: u64 = 420;
-/// A subscription in its session and in the routing index.
-const SUBSCRIPTION_BYTES: u64 = 190;
+const SESSION_BYTES: u64 = 280;
+/// A subscription in its session and among the subscribers of its filter.
+const SUBSCRIBER_BYTES: u64 = 56;
+/// A filter in the tree of the routing index.
+const FILTER_BYTES: u64 = 135;
+/// A filter without the inline form has this for its list of nodes, and again for each node.
+pub(super) const LIST_BYTES: u64 = 64;
 /// The additional memory of a shared subscription. A member that is alone in its group needs the most.
-const SHARED_BYTES: u64 = 400;
+const SHARED_BYTES: u64 = 220;
 /// The entry of a limited subscription among the holders of its filter.
 pub(super) const LIMITED_BYTES: u64 = 320;
 /// A message or ban with its entries in all indexes.
 const ITEM_BYTES: u64 = 400;
 /// The entry of a user in the index of sessions or of retained bytes, without its name.
-const USER_ENTRY_BYTES: u64 = 200;
+const USER_ENTRY_BYTES: u64 = 140;
 
 /// The allocator rounds a block up by an eighth on average.
 pub(super) fn allocated(bytes: usize) -> u64 {
@@ -55,10 +59,20 @@ fn of_user_entry(name: &str) -> u64 {
     USER_ENTRY_BYTES + allocated(name.len())
 }
 
-/// The routing index can hold half of a filter a second time, as a prefix that two filters share.
+/// A subscription to a new filter.
 pub(super) fn of_subscription(filter: &str, share: Option<&str>) -> u64 {
+    of_subscriber(filter, share) + of_filter(filter)
+}
+
+/// Subscribers share the text of their filter. It counts for each, because a snapshot has it for each.
+pub(super) fn of_subscriber(filter: &str, share: Option<&str>) -> u64 {
     let shared = share.map_or(0, |share| SHARED_BYTES + allocated(2 * share.len()));
-    SUBSCRIPTION_BYTES + allocated(filter.len() * 3 / 2) + shared
+    SUBSCRIBER_BYTES + allocated(filter.len()) + shared
+}
+
+/// The routing index can hold half of a filter a second time, as a prefix that two filters share.
+pub(super) fn of_filter(filter: &str) -> u64 {
+    FILTER_BYTES + allocated(filter.len() / 2)
 }
 
 pub(super) fn of_ban(who: &str, by: &str, reason: &str) -> u64 {

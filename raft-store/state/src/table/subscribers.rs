@@ -108,6 +108,17 @@ impl FilterSubscribers {
         is_first
     }
 
+    /// The memory of the filter, without that of each subscriber.
+    fn bytes(&self, filter: &str) -> u64 {
+        match self {
+            FilterSubscribers::Nobody => 0,
+            FilterSubscribers::One { .. } => bytes::of_filter(filter),
+            FilterSubscribers::Several(several) => {
+                bytes::of_filter(filter) + bytes::LIST_BYTES * (1 + several.nodes.len() as u64)
+            }
+        }
+    }
+
     /// The inline form; `None` if the subscription needs `Several`.
     fn one(route: Route<'_>) -> Option<FilterSubscribers> {
         let is_ordinary = route.share.is_none();
@@ -347,11 +358,13 @@ impl Subscribers {
         let (filter, subscribers) = place.ok()?;
         let numbers = self.numbers.entry(route.node).or_default();
         if !existed {
-            self.bytes += bytes::of_subscription(route.filter, route.share);
+            self.bytes += bytes::of_subscriber(route.filter, route.share);
             numbers.subscriptions += 1;
             numbers.shared += usize::from(route.share.is_some());
         }
+        self.bytes -= subscribers.bytes(route.filter);
         numbers.routes += usize::from(subscribers.add(route, existed));
+        self.bytes += subscribers.bytes(route.filter);
         if route.is_limited {
             self.limits.add(filter, route.client_id);
         } else if existed && route.share.is_none() {
@@ -367,10 +380,12 @@ impl Subscribers {
             return;
         };
         let numbers = self.numbers.entry(route.node).or_default();
-        self.bytes -= bytes::of_subscription(route.filter, route.share);
+        self.bytes -= bytes::of_subscriber(route.filter, route.share);
         numbers.subscriptions -= 1;
         numbers.shared -= usize::from(route.share.is_some());
+        self.bytes -= subscribers.bytes(route.filter);
         numbers.routes -= usize::from(subscribers.remove(route));
+        self.bytes += subscribers.bytes(route.filter);
         if matches!(subscribers, FilterSubscribers::Nobody) {
             self.tree.remove(route.filter);
         }
