@@ -7,6 +7,7 @@ mod address;
 mod broker;
 mod client;
 mod failover;
+mod fleet;
 mod growth;
 pub(crate) mod http;
 mod latency;
@@ -60,7 +61,10 @@ pub async fn run(options: &Options) -> Result<String, Failure> {
 
 async fn measure(options: &Options) -> Result<Report, Failure> {
     let programs = programs::find(options).await?;
-    let report = Report::new(Machine::read(&programs)?, options);
+    let mut report = Report::new(Machine::read(&programs)?, options);
+    if options.parts == [Part::Fleet] && Report::is_in(&options.output) {
+        report.measurements = Report::read(&options.output)?.measurements;
+    }
     let mut bench = Bench::new(options, programs, report);
     for part in &options.parts {
         match part {
@@ -71,6 +75,7 @@ async fn measure(options: &Options) -> Result<Report, Failure> {
             Part::Persistent => persistent::measure(&mut bench).await?,
             Part::Failover => failover::measure(&mut bench).await?,
             Part::Streams => Box::pin(streams::measure(&mut bench)).await?,
+            Part::Fleet => Box::pin(fleet::measure(&mut bench)).await?,
             Part::Growth => growth::measure(&mut bench).await?,
         }
     }

@@ -85,7 +85,7 @@ fn session(device: u64, left_at_ms: u64) -> Fields {
         .bytes(3, peer)
         .bytes(4, "127.0.0.1:1883")
         .number(6, left_at_ms)
-        .bytes(8, "default");
+        .bytes(8, "mqtt");
     let mut session = Fields::default()
         .bytes(1, client_id(device))
         .number(2, EXPIRY_SECONDS.into())

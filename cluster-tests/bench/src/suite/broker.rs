@@ -20,7 +20,8 @@ pub(super) const NATS: &str = "nats-server";
 const MQTT_PORT: u16 = 21_000;
 const HTTP_PORT: u16 = 22_000;
 const RPC_PORT: u16 = 23_000;
-const START_MAX: Duration = Duration::from_secs(60);
+/// Enough for three nodes that load millions of sessions on two cores.
+const START_MAX: Duration = Duration::from_secs(180);
 /// The longest wait for one answer.
 const PROBE_MAX: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
@@ -62,12 +63,8 @@ impl Broker {
 
     /// Starts all processes and waits until they serve.
     pub(super) async fn start(&self) -> Result<Running, Failure> {
-        let mut running = Running {
-            nodes: Vec::new(),
-            folder: tempfile::tempdir()?,
-            address: Loopback::reserve()?,
-        };
-        let mqtt = running.address.port(MQTT_PORT);
+        let mut running = Running::new()?;
+        let mqtt = running.first_mqtt();
         match self {
             Self::WireLimit(program, nodes) => {
                 for node in 0..*nodes {
@@ -80,7 +77,7 @@ impl Broker {
             }
             Self::Mosquitto(mosquitto) => {
                 let file = running.folder.path().join("mosquitto.conf");
-                std::fs::write(&file, configuration(mqtt))?;
+                std::fs::write(&file, mosquitto_configuration(mqtt))?;
                 let mut command = Command::new(&mosquitto.program);
                 command.arg("-c").arg(file);
                 running.start(command)?;
@@ -104,7 +101,7 @@ impl Broker {
 }
 
 /// Raises mosquitto's default limits, which would otherwise determine the results.
-fn configuration(address: SocketAddr) -> String {
+pub(super) fn mosquitto_configuration(address: SocketAddr) -> String {
     format!(
         "listener {} {}\nallow_anonymous true\nuser root\npersistence false\n\
          max_inflight_messages 1000\nmax_queued_messages 100000\n",
@@ -122,6 +119,45 @@ pub(super) struct Running {
 }
 
 impl Running {
+    /// A folder and an address, without a process.
+    pub(super) fn new() -> Result<Self, Failure> {
+        Ok(Self {
+            nodes: Vec::new(),
+            folder: tempfile::tempdir()?,
+            address: Loopback::reserve()?,
+        })
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    pub(super) fn data_dir(&self, node: u16) -> PathBuf {
+        self.folder().join(format!("node-{node}"))
+    }
+
+    pub(super) fn port(&self, port: u16) -> SocketAddr {
+        self.address.port(port)
+    }
+
+    pub(super) fn first_mqtt(&self) -> SocketAddr {
+        self.port(MQTT_PORT)
+    }
+
+    pub(super) fn rpc(&self, node: u16) -> SocketAddr {
+        self.port(RPC_PORT + node)
+    }
+
+    /// Ends all nodes but the first `count` with SIGKILL. Their data stays.
+    pub(super) fn truncate(&mut self, count: usize) {
+        self.nodes.truncate(count);
+    }
+
+    /// An error with the end of its log if a process has ended.
+    pub(super) fn check(&mut self) -> Result<(), Failure> {
+        self.nodes.iter_mut().try_for_each(Process::check)
+    }
+
     /// The MQTT address of each node.
     pub(super) fn mqtt(&self) -> Vec<SocketAddr> {
         self.addresses(MQTT_PORT)
@@ -179,14 +215,14 @@ impl Running {
         ports.map(|port| self.address.port(port)).collect()
     }
 
-    fn start(&mut self, command: Command) -> Result<(), Failure> {
+    pub(super) fn start(&mut self, command: Command) -> Result<(), Failure> {
         let log = self.folder.path().join(format!("{}.log", self.nodes.len()));
         self.nodes.push(Process::start(command, &log)?);
         Ok(())
     }
 
     /// The command that starts a node of RaftMQ.
-    fn node(&self, program: &Path, node: u16, nodes: u16) -> Command {
+    pub(super) fn node(&self, program: &Path, node: u16, nodes: u16) -> Command {
         let peer = |node| format!("{}@{}", node + 1, self.address.port(RPC_PORT + node));
         let peers: Vec<_> = (0..nodes).map(peer).collect();
         let mut command = Command::new(program);
@@ -201,7 +237,7 @@ impl Running {
             .current_dir(self.folder.path())
             .args(["run", "--id", &(node + 1).to_string()])
             .arg("--data-dir")
-            .arg(self.folder.path().join(format!("node-{node}")))
+            .arg(self.data_dir(node))
             .args(["--peers", &peers.join(",")]);
         let listeners = [
             ("--mqtt-addr", MQTT_PORT),
@@ -223,7 +259,7 @@ impl Running {
         let mut command = Command::new(program);
         command
             .args(["--name", &node.to_string(), "--jetstream", "--store_dir"])
-            .arg(self.folder.path().join(format!("node-{node}")))
+            .arg(self.data_dir(node))
             .args(["--addr", &clients.ip().to_string()])
             .args(["--port", &clients.port().to_string()])
             .args(["--cluster_name", "bench", "--cluster", &route(node)])
@@ -232,7 +268,7 @@ impl Running {
     }
 
     /// Waits until the latest node accepts connections.
-    async fn accepts(&mut self) -> Result<(), Failure> {
+    pub(super) async fn accepts(&mut self) -> Result<(), Failure> {
         let address = self.mqtt().pop().ok_or("no node was started")?;
         self.until(async || {
             TcpStream::connect(address).await?;
@@ -242,7 +278,7 @@ impl Running {
     }
 
     /// Waits until all nodes of RaftMQ serve, and are connected with each other.
-    async fn serves(&mut self) -> Result<(), Failure> {
+    pub(super) async fn serves(&mut self) -> Result<(), Failure> {
         let nodes = self.addresses(HTTP_PORT);
         let serve = async || {
             for &node in &nodes {
@@ -272,7 +308,7 @@ impl Running {
                 Ok(Err(reason)) => reason,
                 Err(late) => late.into(),
             };
-            self.nodes.iter_mut().try_for_each(Process::check)?;
+            self.check()?;
             if begun.elapsed() > START_MAX {
                 return Err(format!("a broker does not serve: {reason}").into());
             }

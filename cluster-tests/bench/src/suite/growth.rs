@@ -4,7 +4,6 @@
 //! machine in the same state, and neither has to be filled more than once.
 
 mod curves;
-mod estimate;
 mod generator;
 mod page;
 mod plot;
@@ -17,19 +16,15 @@ pub(super) use plot::curves as plot;
 use super::broker::Broker;
 use super::report::Part;
 use super::rounds::{Bench, CLIENTS, TRAFFIC, WINDOW_BYTES, across_nodes, in_turn};
-use super::{Failure, Options, machine};
+use super::{Failure, Options};
 use crate::load::Quantity;
-use curves::{
-    CONNECTIONS, CPU, CURVES, Curve, MEMORY, NODES, RAFTMQ, SOCKETS, SUBSCRIPTIONS, TABLE,
-};
+use curves::{CONNECTIONS, CPU, CURVES, Curve, MEMORY, NODES, RAFTMQ};
 use generator::Generator;
 
-/// The subscriptions of a client, when its cost to a cluster is measured and calculated.
+/// The subscriptions of a client, when its cost to a cluster is measured.
 const SUBSCRIPTIONS_PER_CLIENT: usize = 4;
 /// Open files that a process needs beside its connections.
 const OTHER_FILES: usize = 500;
-/// The largest size at which the table of a cluster is measured, which fills more slowly than that of one node.
-const TABLE_SIZE_MAX: usize = 500_000;
 
 pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<(), Failure> {
     let connections = CONNECTIONS.sizes(bench.options).iter().max();
@@ -47,8 +42,6 @@ pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<(), Failure> {
             None => clusters(bench).await?,
         }
     }
-    table(bench, &CONNECTIONS, Quantity::Connections).await?;
-    table(bench, &SUBSCRIPTIONS, Quantity::Subscriptions).await?;
     Ok(())
 }
 
@@ -95,32 +88,6 @@ async fn grow(bench: &mut Bench<'_>, curve: &Curve, quantity: Quantity) -> Resul
                 bench.report.add((Part::Growth, &scenario, name), values);
             }
         }
-        if quantity == Quantity::Connections {
-            // Both ends of each broker's connections are on this machine.
-            let share = machine::slab_bytes()? as f64 / (2 * loaded.len()) as f64;
-            bench
-                .report
-                .add((Part::Growth, &scenario, RAFTMQ), [(SOCKETS, share)]);
-        }
-    }
-    Ok(())
-}
-
-/// Measures the memory of a node without clients, while another node of its cluster gets the clients of a curve.
-async fn table(bench: &mut Bench<'_>, curve: &Curve, quantity: Quantity) -> Result<(), Failure> {
-    let running = bench.cluster().start().await?;
-    let mut arguments = flow(curve, bench.options);
-    arguments.extend(["--grow", quantity.name(), "--seconds", "0.1"].map(str::to_owned));
-    let (node, other) = (running.mqtt()[0], running.processes()[1]);
-    let mut generator = Generator::start(&bench.programs.mqload, &arguments, node, other)?;
-    let sizes = curve.sizes(bench.options).iter();
-    for &size in sizes.filter(|&&size| size <= TABLE_SIZE_MAX) {
-        let scenario = curve.scenario(size);
-        eprintln!("growth: {scenario}: the table of another node");
-        let figures = generator.step(size).await;
-        let figures = figures.map_err(|reason| format!("{scenario}: three nodes: {reason}"))?;
-        let bytes = figures[MEMORY].as_f64().map(|bytes| (TABLE, bytes));
-        bench.report.add((Part::Growth, &scenario, RAFTMQ), bytes);
     }
     Ok(())
 }
@@ -168,7 +135,7 @@ pub(super) mod tests {
     use super::super::report::tests::example;
     use super::*;
 
-    /// A report with only the part `growth`, and figures that are easy to calculate with.
+    /// A report with only the part `growth`.
     pub(in super::super) fn grown() -> Report {
         let mut report = example();
         report.measurements.clear();
@@ -178,22 +145,10 @@ pub(super) mod tests {
             let figures = more.iter().copied().chain([(CPU, cpu_us)]);
             report.add((Part::Growth, scenario, "RaftMQ"), figures);
         };
-        add(
-            "connections 100",
-            8.0,
-            &[(MEMORY, 50e6), (SOCKETS, 1e6), (TABLE, 40e6)],
-        );
-        add(
-            "connections 10100",
-            12.0,
-            &[(MEMORY, 80e6), (SOCKETS, 41e6), (TABLE, 48e6)],
-        );
-        add("subscriptions 0", 1.0, &[(MEMORY, 50e6), (TABLE, 40e6)]);
-        add(
-            "subscriptions 1000000",
-            1.0,
-            &[(MEMORY, 1_050e6), (TABLE, 440e6)],
-        );
+        add("connections 100", 8.0, &[(MEMORY, 50e6)]);
+        add("connections 10100", 12.0, &[(MEMORY, 80e6)]);
+        add("subscriptions 0", 1.0, &[(MEMORY, 50e6)]);
+        add("subscriptions 1000000", 1.0, &[(MEMORY, 1_050e6)]);
         add("payload 0", 1.0, &[]);
         add("payload 100", 10.0, &[]);
         add("payload 10000", 100.0, &[]);

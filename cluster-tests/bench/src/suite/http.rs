@@ -15,10 +15,25 @@ pub(super) async fn get(node: SocketAddr, path: &str) -> Result<String, Failure>
 
 /// Sends JSON, and returns the body of a successful response.
 pub(crate) async fn post(node: SocketAddr, path: &str, body: &Value) -> Result<String, Failure> {
+    send(node, "POST", path, body).await
+}
+
+/// The body of a successful response.
+pub(super) async fn delete(node: SocketAddr, path: &str) -> Result<String, Failure> {
+    request(node, "DELETE", path, "\r\n").await
+}
+
+/// Like [`post`], with any method.
+pub(super) async fn send(
+    node: SocketAddr,
+    method: &str,
+    path: &str,
+    body: &Value,
+) -> Result<String, Failure> {
     let body = body.to_string();
     let length = body.len();
     let rest = format!("Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}");
-    request(node, "POST", path, &rest).await
+    request(node, method, path, &rest).await
 }
 
 /// `rest` has further headers, the empty line, and the body.

@@ -9,7 +9,7 @@ use super::numbers::{Format, precise, rounded, with_factor};
 use super::pages::PLOT;
 use super::report::{Figure, Part, Report};
 use super::rounds::LIGHT_LOAD;
-use super::{growth, streams, suback};
+use super::{fleet, growth, streams, suback};
 
 /// A broker that delivers less than this part of a fixed rate is overloaded: its latency only shows the length of the run.
 const SUSTAINED_MIN: f64 = 0.95;
@@ -31,7 +31,14 @@ pub(super) fn results(report: &Report) -> String {
         sections(report),
         growth::sections(report),
         streams::section(report),
+        fleet::section(report),
     ];
+    // The figures of fleets come from one round, and their section names the machine.
+    if !report.measurements.is_empty()
+        && report.measurements.iter().all(|it| it.part == Part::Fleet)
+    {
+        texts.remove(0);
+    }
     texts.retain(|text| !text.is_empty());
     format!("# Benchmark of RaftMQ {version}\n\n{}", texts.join("\n"))
 }

@@ -24,7 +24,15 @@ pub(super) fn precise(value: f64) -> String {
 pub(super) fn rounded(value: f64) -> String {
     let digits = value.abs().max(1.0).log10().floor() as i32 + 1;
     let unit = 10_f64.powi((digits - 3).max(0));
-    let digits = format!("{:.0}", (value / unit).round() * unit);
+    separated(&format!("{:.0}", (value / unit).round() * unit))
+}
+
+/// Formats with all digits and thousands separators.
+pub(super) fn exact(value: u64) -> String {
+    separated(&value.to_string())
+}
+
+fn separated(digits: &str) -> String {
     let mut text = String::new();
     for (index, digit) in digits.char_indices() {
         let is_separated = (digits.len() - index).is_multiple_of(3);

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::fleet;
 use super::pages::INCOMPLETE;
 use super::report::Part;
 use crate::arguments::{Arguments, Flag, HELP, flag};
@@ -13,9 +14,13 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 
 Usage: scripts/bench [OPTIONS]
 
-The whole run takes up to 15 minutes, after RaftMQ has been built. Two parts run only if --only names them: growth takes
-about 8 minutes, and streams 3 minutes and the time to fill its stream. Streams are compared with nats-server if that is
-installed. For figures that can be compared, the machine must do nothing else.
+The whole run takes up to 15 minutes, after RaftMQ has been built. Three parts run only if --only names them: growth takes
+about 8 minutes, streams 3 minutes and the time to fill its stream, and fleet about 5 minutes. Streams are compared with
+nats-server if that is installed. For figures that can be compared, the machine must do nothing else.
+
+The steps of fleet are quiet, visits, connections, retained, storm and cluster-storm, and for each size of --devices:
+memory, restart, dashboard, broadcast, snapshot, copy, backlog and expiry. It goes on after a failed step, and adds its
+figures to those that the folder of --output has.
 
 The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
 ";
@@ -26,7 +31,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "only",
         "PART",
-        "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth or streams (may be repeated)",
+        "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth, streams or fleet (may be repeated)",
     ),
     flag(
         "rounds",
@@ -41,7 +46,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "clients",
         "N",
-        "Clients whose cost the parts `clients` and `growth` measure [default: 10000, quick: 2000]",
+        "Clients whose cost the parts `clients`, `growth` and `fleet` measure [default: 10000, quick: 2000]",
     ),
     flag(
         "kills",
@@ -76,7 +81,53 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "write-docs",
         "",
-        "Write the results into docs/benchmarks.md and README.md, and those of growth into docs/scaling.md",
+        "Write the results into docs/benchmarks.md and README.md, and those of growth and fleet into docs/scaling.md",
+    ),
+    flag(
+        "devices",
+        "N,...",
+        "fleet: the numbers of offline sessions [default: 100000, quick: 10000]",
+    ),
+    flag(
+        "storm",
+        "N",
+        "fleet: the devices of a storm [default: 5000, quick: 1000]",
+    ),
+    flag(
+        "million",
+        "",
+        "fleet: the same as --devices 10000,100000,1000000 --storm 15000",
+    ),
+    flag("step", "NAME,...", "fleet: measure only these steps"),
+    flag(
+        "baseline",
+        "PROGRAM",
+        "fleet: another RaftMQ to compare with",
+    ),
+    flag(
+        "broker",
+        "NAME,...",
+        "fleet: measure only these of raftmq, baseline and mosquitto",
+    ),
+    flag(
+        "key-exchange",
+        "NAME",
+        "fleet: X25519, P-256, P-384 or X25519MLKEM768 [default: X25519]",
+    ),
+    flag(
+        "keep",
+        "FOLDER",
+        "fleet: keep the data of built fleets there, and use it in later runs",
+    ),
+    flag(
+        "through-mqtt",
+        "",
+        "fleet: create the offline sessions by connections, not from a backup",
+    ),
+    flag(
+        "nice",
+        "N",
+        "fleet: lower the priority of the generator by N [default: 19]",
     ),
     HELP,
 ];
@@ -110,6 +161,7 @@ pub struct Options {
     pub writes_docs: bool,
     /// The root of the repository.
     pub repository: PathBuf,
+    pub(super) fleet: fleet::Options,
 }
 
 impl Options {
@@ -158,9 +210,13 @@ impl Options {
             earlier: path("from"),
             writes_docs: arguments.has("write-docs"),
             repository,
+            fleet: fleet::Options::read(arguments)?,
         };
         let fills_pages = options.has_default_parts()
-            || matches!(options.parts[..], [Part::Growth | Part::Streams]);
+            || matches!(
+                options.parts[..],
+                [Part::Growth | Part::Streams | Part::Fleet]
+            );
         if options.writes_docs && (is_quick || !fills_pages) {
             return Err(format!("--write-docs {INCOMPLETE}"));
         }
@@ -206,8 +262,7 @@ mod tests {
             refused("--only two-nodes")
                 .starts_with(r#"--only "two-nodes": expected one of one-node, "#)
         );
-        let incomplete =
-            "--write-docs needs a whole run, --only growth or --only streams, without --quick";
+        let incomplete = "--write-docs needs a whole run, --only growth, --only streams or --only fleet, without --quick";
         assert_eq!(refused("--write-docs --quick"), incomplete);
         assert_eq!(refused("--write-docs --only clients"), incomplete);
         assert_eq!(refused("--write-docs --only growth --quick"), incomplete);

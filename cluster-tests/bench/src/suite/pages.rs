@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::report::Report;
-use super::{Failure, growth, markdown, plot, streams};
+use super::{Failure, fleet, growth, markdown, plot, streams};
 
 /// The names of the plots, beside the pages that show them.
 pub(super) const PLOT: &str = "benchmarks.svg";
@@ -12,10 +12,11 @@ pub(super) const GROWTH_PLOT: &str = "scaling.svg";
 
 /// Why a run cannot be written into the documentation.
 pub(super) const INCOMPLETE: &str =
-    "needs a whole run, --only growth or --only streams, without --quick";
+    "needs a whole run, --only growth, --only streams or --only fleet, without --quick";
 
 const BEGIN: &str = "<!-- scripts/bench writes the text from here -->\n";
 const BEGIN_OF_STREAMS: &str = "<!-- scripts/bench --only streams writes the text from here -->\n";
+const BEGIN_OF_FLEETS: &str = "<!-- scripts/bench --only fleet writes the text from here -->\n";
 const END: &str = "<!-- to here -->";
 
 /// Writes the pages whose figures the report has: `docs/benchmarks.md` with the README, and `docs/scaling.md`.
@@ -39,6 +40,10 @@ pub(super) fn write(report: &Report, repository: &Path) -> Result<(), Failure> {
     let streams = streams::section(report);
     if !streams.is_empty() && !report.is_quick {
         pages.push(("docs/benchmarks.md", BEGIN_OF_STREAMS, streams));
+    }
+    let fleets = fleet::section(report);
+    if !fleets.is_empty() && !report.is_quick {
+        pages.push(("docs/scaling.md", BEGIN_OF_FLEETS, fleets));
     }
     if pages.is_empty() {
         return Err(format!("the documentation {INCOMPLETE}").into());
@@ -140,6 +145,8 @@ mod tests {
             assert!(replaced(&page, BEGIN, "").is_some(), "{name}");
             let has_streams = replaced(&page, BEGIN_OF_STREAMS, "").is_some();
             assert_eq!(has_streams, name == "docs/benchmarks.md", "{name}");
+            let has_fleets = replaced(&page, BEGIN_OF_FLEETS, "").is_some();
+            assert_eq!(has_fleets, name == "docs/scaling.md", "{name}");
         }
     }
 }

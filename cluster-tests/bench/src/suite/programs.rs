@@ -21,9 +21,12 @@ pub(super) struct OtherBroker {
 #[derive(Debug, Clone)]
 pub(super) struct Programs {
     pub(super) mqload: PathBuf,
+    pub(super) fleet: PathBuf,
     pub(super) wirelimit: PathBuf,
     pub(super) raftmq: PathBuf,
     pub(super) raftmq_version: String,
+    /// Another RaftMQ, for the part `fleet`.
+    pub(super) baseline: Option<PathBuf>,
     pub(super) mosquitto: Vec<OtherBroker>,
     /// Only the part `streams` looks for it.
     pub(super) nats: Option<OtherBroker>,
@@ -45,6 +48,10 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
     if mosquitto.is_empty() {
         eprintln!("mosquitto is not installed, so there is nothing to compare RaftMQ with");
     }
+    let baseline = options.fleet.baseline.as_deref().map(absolute);
+    if let Some(program) = &baseline {
+        version(program, "--version", "raftmq ")?;
+    }
     let nats = match options.parts.contains(&Part::Streams) {
         true => nats()?,
         false => None,
@@ -55,6 +62,8 @@ pub(super) async fn find(options: &Options) -> Result<Programs, Failure> {
     };
     Ok(Programs {
         mqload: beside("mqload"),
+        fleet: beside("fleet"),
+        baseline,
         wirelimit: beside("wirelimit"),
         raftmq_version: version(&raftmq, "--version", "raftmq ")?,
         raftmq,

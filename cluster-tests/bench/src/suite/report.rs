@@ -31,6 +31,8 @@ pub enum Part {
     Growth,
     /// Storing and replaying messages, and a node with a large stream.
     Streams,
+    /// Many devices with TLS, logins and persistent sessions.
+    Fleet,
 }
 
 impl Part {
@@ -56,6 +58,7 @@ impl Part {
             Self::Failover => "failover",
             Self::Growth => "growth",
             Self::Streams => "streams",
+            Self::Fleet => "fleet",
         }
     }
 
@@ -66,7 +69,7 @@ impl Part {
     pub fn named(name: &str) -> Result<Self, String> {
         let all = Self::DEFAULT
             .into_iter()
-            .chain([Self::Growth, Self::Streams]);
+            .chain([Self::Growth, Self::Streams, Self::Fleet]);
         let found = all.clone().find(|part| part.name() == name);
         found.ok_or_else(|| {
             let names = all.map(Self::name).collect::<Vec<_>>().join(", ");
@@ -143,9 +146,32 @@ impl Report {
     /// Adds a round of some figures.
     pub(super) fn add<'a>(
         &mut self,
-        (part, scenario, broker): (Part, &str, &str),
+        key: (Part, &str, &str),
         figures: impl IntoIterator<Item = (&'a str, f64)>,
     ) {
+        let known = self.figures_of(key);
+        for (name, value) in figures {
+            known.entry(name.into()).or_default().add(value);
+        }
+    }
+
+    /// Replaces all rounds of some figures by one.
+    pub(super) fn set<'a>(
+        &mut self,
+        key: (Part, &str, &str),
+        figures: impl IntoIterator<Item = (&'a str, f64)>,
+    ) {
+        let known = self.figures_of(key);
+        for (name, median) in figures {
+            let rounds = vec![median];
+            known.insert(name.into(), Figure { median, rounds });
+        }
+    }
+
+    fn figures_of(
+        &mut self,
+        (part, scenario, broker): (Part, &str, &str),
+    ) -> &mut BTreeMap<String, Figure> {
         let is_same = |measurement: &Measurement| {
             (
                 measurement.part,
@@ -163,10 +189,7 @@ impl Report {
             });
             self.measurements.len() - 1
         });
-        for (name, value) in figures {
-            let figures = &mut self.measurements[index].figures;
-            figures.entry(name.into()).or_default().add(value);
-        }
+        &mut self.measurements[index].figures
     }
 
     /// The rounds of a figure, if it was measured.
@@ -214,6 +237,11 @@ impl Report {
     pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
         let text = serde_json::to_string_pretty(self)?;
         Ok(std::fs::write(folder.join(FILE), text + "\n")?)
+    }
+
+    /// Whether the folder has the results of a run.
+    pub(super) fn is_in(folder: &Path) -> bool {
+        folder.join(FILE).exists()
     }
 
     pub(super) fn read(folder: &Path) -> Result<Self, Failure> {

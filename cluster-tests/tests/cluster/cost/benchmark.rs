@@ -79,7 +79,7 @@ async fn a_short_run_measures_every_part_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn growth_has_every_curve_and_the_calculation() {
+async fn growth_has_every_curve() {
     let folder = tempfile::tempdir().expect("a folder");
     let arguments = ["--only", "growth", "--clients", "50", "--seconds", "0.1"];
     let bench = bench(folder.path(), &arguments);
@@ -100,7 +100,6 @@ async fn growth_has_every_curve_and_the_calculation() {
         assert!(page.contains(&format!("### {curve}\n")), "{curve}: {page}");
         assert!(plot.contains(&format!(">{curve}<")), "{curve}: {plot}");
     }
-    assert!(page.contains("| 1,000,000 on 3 nodes |"), "{page}");
 }
 
 #[tokio::test]
@@ -131,6 +130,49 @@ async fn streams_have_every_table() {
             "{row}: {page}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let kept = folder.path().join("kept");
+    // At its low priority the generator would starve beside other tests.
+    let sizes = "--only fleet --devices 300 --clients 50 --storm 50 --nice 0 --seconds 0.2 --keep";
+    let run = async |more: &[&str]| {
+        let mut arguments: Vec<_> = sizes.split(' ').collect();
+        arguments.push(kept.to_str().expect("UTF-8"));
+        arguments.extend(more);
+        let bench = bench(folder.path(), &arguments);
+        let output = within("the end", RUN_MAX, bench.wait_with_output()).await;
+        let output = output.expect("the run ends");
+        let told = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{told}");
+        told
+    };
+    let building = "creating 300 sessions";
+    assert!(run(&[]).await.contains(building));
+    let again = run(&["--step", "broadcast"]).await;
+    assert!(
+        again.contains("wait during a broadcast") && !again.contains(building),
+        "{again}"
+    );
+
+    let page = std::fs::read_to_string(folder.path().join("results.md")).expect("tables");
+    for part in [
+        "| devices | 300 |",
+        "TLS 1.3 with X25519 and RSA 2048",
+        "| one node: CPU µs |",
+        "| at once: devices connected at the end | 50 |",
+        "| restart of one node, s |",
+        "| pages that failed | 0 |",
+    ] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    // Two in each of the two storms, and eight with the offline sessions.
+    let waits = page
+        .lines()
+        .filter(|line| line.starts_with('|') && line.contains("**wait**"));
+    assert_eq!(waits.count(), 12, "{page}");
 }
 
 #[tokio::test]

@@ -7,10 +7,6 @@ use crate::suite::report::{Part, Report};
 /// The names of figures.
 pub(super) const CPU: &str = "cpu_us_per_delivery";
 pub(super) const MEMORY: &str = "resident_bytes";
-/// The memory of a node that has no clients itself.
-pub(super) const TABLE: &str = "other_node_resident_bytes";
-/// The kernel's memory, divided so that it grows by one socket with each connection.
-pub(super) const SOCKETS: &str = "slab_share_bytes";
 
 /// The name of the broker in all curves.
 pub(super) const RAFTMQ: &str = "RaftMQ";
@@ -116,13 +112,5 @@ impl Curve {
     /// A figure of RaftMQ at one size.
     pub(super) fn at(&self, report: &Report, size: usize, figure: &str) -> Option<f64> {
         report.median(Part::Growth, &self.scenario(size), RAFTMQ, figure)
-    }
-
-    /// The growth of a figure of RaftMQ for each unit, from the first point to the last. Noise cannot make it negative.
-    pub(super) fn slope(&self, report: &Report, figure: &str) -> Option<f64> {
-        let [(small, first), .., (large, last)] = self.points(report, RAFTMQ, figure)[..] else {
-            return None;
-        };
-        Some(((last - first) / (large - small) as f64).max(0.0))
     }
 }

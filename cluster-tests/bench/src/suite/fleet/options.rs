@@ -1,0 +1,177 @@
+//! The options of the part `fleet`.
+
+use std::path::PathBuf;
+
+use super::nodes::Role;
+use crate::arguments::Arguments;
+use crate::fleet::KeyExchange;
+
+/// A measurement that `--step` can select.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Quiet,
+    Visits,
+    Connections,
+    Retained,
+    Storm,
+    ClusterStorm,
+    Memory,
+    Restart,
+    Dashboard,
+    Broadcast,
+    Snapshot,
+    Copy,
+    Backlog,
+    Expiry,
+}
+
+impl Step {
+    /// In the order of a run. The backlog would enlarge the snapshots of a later step.
+    pub(super) const ALL: [Self; 14] = [
+        Self::Quiet,
+        Self::Visits,
+        Self::Connections,
+        Self::Retained,
+        Self::Storm,
+        Self::ClusterStorm,
+        Self::Memory,
+        Self::Restart,
+        Self::Dashboard,
+        Self::Broadcast,
+        Self::Snapshot,
+        Self::Copy,
+        Self::Backlog,
+        Self::Expiry,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Quiet => "quiet",
+            Self::Visits => "visits",
+            Self::Connections => "connections",
+            Self::Retained => "retained",
+            Self::Storm => "storm",
+            Self::ClusterStorm => "cluster-storm",
+            Self::Memory => "memory",
+            Self::Restart => "restart",
+            Self::Dashboard => "dashboard",
+            Self::Broadcast => "broadcast",
+            Self::Snapshot => "snapshot",
+            Self::Copy => "copy",
+            Self::Backlog => "backlog",
+            Self::Expiry => "expiry",
+        }
+    }
+}
+
+/// The arguments that only the part `fleet` reads.
+#[derive(Debug, Clone)]
+pub(in crate::suite) struct Options {
+    steps: Vec<Step>,
+    pub(super) roles: Vec<Role>,
+    /// The sizes of the offline fleets.
+    pub(super) devices: Vec<u64>,
+    /// The devices of a storm.
+    pub(super) storm: u64,
+    pub(super) key_exchange: KeyExchange,
+    /// By how much the generator lowers its priority.
+    pub(super) nice: u8,
+    /// The folder that keeps built fleets.
+    pub(super) kept: Option<PathBuf>,
+    /// Whether the sessions come from connections, and not from a backup.
+    pub(super) is_through_mqtt: bool,
+    pub(in crate::suite) baseline: Option<PathBuf>,
+}
+
+impl Options {
+    pub(in crate::suite) fn read(arguments: &Arguments) -> Result<Self, String> {
+        let (devices, storm) = match (arguments.has("million"), arguments.has("quick")) {
+            (true, _) => (vec![10_000, 100_000, 1_000_000], 15_000),
+            (false, false) => (vec![100_000], 5_000),
+            (false, true) => (vec![10_000], 1_000),
+        };
+        let size = |word: &str| {
+            let size = word
+                .parse::<u64>()
+                .ok()
+                .filter(|size| (100..=100_000_000).contains(size));
+            size.ok_or_else(|| {
+                format!("--devices {word:?}: expected a number from 100 to 100000000")
+            })
+        };
+        let sizes = arguments
+            .text("devices")
+            .map(|list| list.split(',').map(size).collect::<Result<Vec<_>, _>>());
+        let key_exchange = arguments.text("key-exchange").map(KeyExchange::named);
+        Ok(Self {
+            steps: chosen(arguments, "step", &Step::ALL, Step::name)?,
+            roles: chosen(arguments, "broker", &Role::ALL, Role::name)?,
+            devices: sizes.transpose()?.unwrap_or(devices),
+            storm: arguments.number("storm", 1..=1_000_000)?.unwrap_or(storm),
+            key_exchange: key_exchange.transpose()?.unwrap_or_default(),
+            nice: arguments.number("nice", 0..=39)?.unwrap_or(19),
+            kept: arguments.text("keep").map(PathBuf::from),
+            is_through_mqtt: arguments.has("through-mqtt"),
+            baseline: arguments.text("baseline").map(PathBuf::from),
+        })
+    }
+
+    pub(super) fn has(&self, step: Step) -> bool {
+        self.steps.contains(&step)
+    }
+}
+
+/// The values that an option lists with commas, or all if it is not given.
+fn chosen<T: Copy>(
+    arguments: &Arguments,
+    option: &str,
+    all: &[T],
+    name: fn(T) -> &'static str,
+) -> Result<Vec<T>, String> {
+    if !arguments.has(option) {
+        return Ok(all.to_vec());
+    }
+    let named = |word: &str| {
+        all.iter()
+            .copied()
+            .find(|&value| name(value) == word)
+            .ok_or_else(|| {
+                let names: Vec<_> = all.iter().copied().map(name).collect();
+                format!("--{option} {word:?}: expected one of {}", names.join(", "))
+            })
+    };
+    let words = arguments
+        .all(option)
+        .into_iter()
+        .flat_map(|list| list.split(','));
+    words.map(named).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::suite::FLAGS;
+
+    fn read(line: &str) -> Result<Options, String> {
+        let words = line.split_whitespace().map(str::to_owned);
+        Options::read(&Arguments::parse(words, FLAGS)?)
+    }
+
+    #[test]
+    fn lists_select_steps_and_sizes() {
+        let some = read("--million --step storm,expiry --step quiet").expect("valid");
+        assert_eq!(some.steps, [Step::Storm, Step::Expiry, Step::Quiet]);
+        assert_eq!(
+            (some.devices.last(), some.storm),
+            (Some(&1_000_000), 15_000)
+        );
+        let all = read("--million --devices 200,300").expect("valid");
+        assert_eq!(all.steps, Step::ALL);
+        assert_eq!(all.devices, [200, 300]);
+        assert_eq!(
+            read("--broker emqx").expect_err("unknown"),
+            r#"--broker "emqx": expected one of raftmq, baseline, mosquitto"#
+        );
+        assert!(read("--devices 200,").is_err());
+    }
+}
