@@ -8,6 +8,7 @@ use raftmq_proto::versions::Spoken;
 use crate::clock::millis;
 use crate::queues::IdSpace;
 use crate::storage::segments::SEGMENT_BYTES;
+use crate::table::BroadcastSizes;
 use raftmq_mqtt::budget::Budget;
 
 /// A node of the configured list of peers.
@@ -123,6 +124,8 @@ pub struct Limits {
     pub copy_bytes_per_second: u64,
     /// The packet identifiers of a queue. Equal on all nodes. Default: all of them.
     pub packet_ids: IdSpace,
+    /// The sizes of broadcasts and of their slices. Equal on all nodes.
+    pub broadcasts: BroadcastSizes,
     /// The node's memory. Default 4 GiB.
     pub budget: Budget,
 }
@@ -148,6 +151,7 @@ impl Default for Limits {
             segment_bytes: SEGMENT_BYTES,
             copy_bytes_per_second: 64 << 20,
             packet_ids: IdSpace::default(),
+            broadcasts: BroadcastSizes::default(),
             budget: Budget::default(),
         }
     }

@@ -28,3 +28,9 @@ pub fn publisher_key(client_id: &str) -> u64 {
     let hash = Sha256::digest(client_id);
     u64::from_le_bytes(std::array::from_fn(|at| hash[at]))
 }
+
+/// Stands in the place of [`publisher_key`] for a message that no connection has sent, and keeps the order of its topic.
+/// No client identifier has U+0000.
+pub fn topic_key(topic: &str) -> u64 {
+    publisher_key(&format!("\0{topic}"))
+}

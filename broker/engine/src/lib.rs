@@ -44,7 +44,7 @@ pub use fatal::{end_at_panic, permanent, survive_panics};
 pub use ids::shard_of;
 pub use link::{LinkStatus, endpoint};
 pub use queues::{
-    PurgeError,
+    PurgeError, await_broadcasts,
     backlog::{BacklogScan, PIECES_PER_SECOND},
     carry_all, count_offline, purge,
 };

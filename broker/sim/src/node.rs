@@ -9,7 +9,7 @@ use raftmq_config::{Config, FlagValue, Sources};
 use raftmq_connector_runner::Supervisor;
 use raftmq_engine::{ClusterPort, Engine, Parts, Runner, local_client, store_config, upgrade};
 use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
-use raftmq_store::{Limits, Readiness, queues::IdSpace};
+use raftmq_store::{Limits, Readiness, queues::IdSpace, table::BroadcastSizes};
 use rand::{RngExt, rngs::StdRng};
 use std::{
     error::Error,
@@ -42,6 +42,7 @@ pub struct Setup {
     segment_bytes: u64,
     batch_bytes: usize,
     packet_ids: IdSpace,
+    broadcasts: BroadcastSizes,
 }
 
 impl Setup {
@@ -59,6 +60,11 @@ impl Setup {
             packet_ids: IdSpace {
                 highest,
                 front: usize::from(highest / 2),
+            },
+            // With 2, the messages of a topic can become broadcasts during the run. With 100, none does.
+            broadcasts: BroadcastSizes {
+                subscriptions_min: [1, 2, 100][dice.random_range(0..3)],
+                slice: dice.random_range(1..=2),
             },
         }
     }
@@ -109,6 +115,7 @@ impl Setup {
             segment_bytes: self.segment_bytes,
             batch_bytes: self.batch_bytes,
             packet_ids: self.packet_ids,
+            broadcasts: self.broadcasts,
             // From 256 KiB a second, so that faults meet a copy of the streams.
             copy_bytes_per_second: 256 * self.batch_bytes as u64,
             ..usual

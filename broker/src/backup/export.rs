@@ -36,6 +36,8 @@ pub async fn export(
         .propose(Records::default(), Urgency::Awaited)
         .await
         .map_err(failed)?;
+    // A backup has a message only in the queues that it has entered.
+    raftmq_engine::await_broadcasts(&store).await;
     let (out, chunks) = mpsc::channel(4);
     tokio::task::spawn_blocking(move || {
         let queues = Queues::clone(&store.queues().read());

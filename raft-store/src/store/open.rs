@@ -123,7 +123,9 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
     let progress = Arc::new(Progress::new());
     let followers = Arc::new(Followers {
         local: Arc::clone(&local),
-        table: Arc::new(SharedTable::new(&config.limits.budget)),
+        table: Arc::new(
+            SharedTable::new(&config.limits.budget).with_broadcast_sizes(config.limits.broadcasts),
+        ),
         fence: Arc::new(Fence::new(Arc::clone(&progress))),
         progress,
         settled: Settled::new(config.node_id),

@@ -76,6 +76,10 @@ impl Effects for Capture<'_> {
         self.next.orphaned();
     }
 
+    fn broadcast_begun(&mut self) {
+        self.next.broadcast_begun();
+    }
+
     fn group_changed(&mut self, stream: StreamId) {
         self.next.group_changed(stream);
     }

@@ -2,16 +2,18 @@
 //! outbox, and the messages of a share group member that has ended or is full (§4.8.2).
 
 use super::{
+    broadcasts::Step,
     heirs::{Fitness, Heirs},
     publication_in,
 };
 use crate::{
     engine::Engine,
+    ids::{publisher_key, topic_key},
     shard::{event_loop::mailbox::Mail, publication_of},
 };
 use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_net::listener::Listener;
-use raftmq_proto::v1;
+use raftmq_proto::{v1, versions::WITH_SLICES};
 use raftmq_store::{
     queues::{Message, Path, Queues, Record, Records, Source, TABLE_LOG, Target},
     streams::StreamId,
@@ -34,9 +36,9 @@ pub(super) fn carry(queues: &Queues, table: &Table, records: &mut Records) -> Ve
         let is_promised = outgoing.kind != OutgoingKind::Will && outgoing.message.qos > 0;
         if table.has_streams() && !is_promised {
             let targets = without_full_streams(queues, outgoing, &mut uncaptured);
-            carry_one(outgoing, &targets, records);
+            carry_one(table, outgoing, &targets, records);
         } else {
-            carry_one(outgoing, &outgoing.targets, records);
+            carry_one(table, outgoing, &outgoing.targets, records);
         }
         if records.as_bytes().len() >= ROUND_BYTES {
             break;
@@ -67,10 +69,10 @@ pub(crate) fn carry_places(table: &Table, after: u64, upto: u64, records: &mut R
     let wanted = table
         .outbox_after(after)
         .take_while(|outgoing| outgoing.place <= upto);
-    wanted.for_each(|outgoing| carry_one(outgoing, &outgoing.targets, records));
+    wanted.for_each(|outgoing| carry_one(table, outgoing, &outgoing.targets, records));
 }
 
-/// Moves the rest of the outbox into queues that no leader will change any more.
+/// Moves the rest of the outbox and of the broadcasts into queues that no leader will change any more.
 pub fn carry_all(
     table: &Table,
     queues: &mut Queues,
@@ -78,11 +80,16 @@ pub fn carry_all(
 ) -> std::io::Result<()> {
     let mut records = Records::default();
     carry_places(table, queues.carried(TABLE_LOG), u64::MAX, &mut records);
-    let applied = queues.apply(records.as_bytes(), effects);
-    applied.map(drop).map_err(std::io::Error::other)
+    let mut next = Some(records);
+    while let Some(records) = next {
+        let applied = queues.apply(records.as_bytes(), effects);
+        applied.map_err(std::io::Error::other)?;
+        next = Step::next(queues).map(|step| step.record(step.find(table)));
+    }
+    Ok(())
 }
 
-fn carry_one(outgoing: &Outgoing, targets: &[u8], records: &mut Records) {
+fn carry_one(table: &Table, outgoing: &Outgoing, targets: &[u8], records: &mut Records) {
     let origin = match outgoing.kind {
         OutgoingKind::Will => Origin::Will,
         OutgoingKind::Delayed => Origin::Client,
@@ -93,11 +100,23 @@ fn carry_one(outgoing: &Outgoing, targets: &[u8], records: &mut Records) {
     };
     let mut frame = Vec::new();
     publication.append_to(&mut frame);
-    records.push(&Record::Published {
-        source: Source::Carried {
+    let place = outgoing.place;
+    let source = match outgoing.kind {
+        _ if table.protocol_in_use() < WITH_SLICES => Source::Carried {
             log: TABLE_LOG,
-            place: outgoing.place,
+            place,
         },
+        OutgoingKind::Will => Source::Outbox {
+            client: publisher_key(publication.publisher),
+            place,
+        },
+        OutgoingKind::Delayed | OutgoingKind::DelayedByApi => Source::Outbox {
+            client: topic_key(publication.topic),
+            place,
+        },
+    };
+    records.push(&Record::Published {
+        source,
         at_ms: outgoing.message.received_at_ms,
         frame: &frame,
         targets,

@@ -7,6 +7,7 @@
 //! | `denied` | finds and removes the messages that access rules deny |
 //! | `gauges` | counts the messages of offline sessions |
 //! | `duties` | the task that makes the queues follow the table, on the node that leads their group |
+//! | `broadcasts` | the task that names the receivers of broadcasts, on the same node |
 //! | `limits` | the settings that records carry |
 //! | `quotas` | gives each queue the limit of its user |
 //! | `sweep` | finds expired messages, and jobs that wait for an absent member of a share group |
@@ -18,6 +19,7 @@
 //! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
 
 pub mod backlog;
+mod broadcasts;
 mod chosen_ends;
 mod denied;
 mod duties;
@@ -33,6 +35,7 @@ mod stream_leavers;
 mod stream_limits;
 mod sweep;
 
+pub use broadcasts::await_broadcasts;
 pub(crate) use denied::{has_denied, remove_denied};
 pub use duties::Duties;
 pub use forwarding::carry_all;
@@ -48,12 +51,18 @@ use raftmq_mqtt::publication::Publication;
 use raftmq_store::queues::Message;
 use std::sync::Arc;
 
-/// Starts to observe the queues, and spawns the task for the leader's duties.
+/// Starts to observe the queues, and spawns the tasks for the leader's duties.
 pub fn start(engine: &Arc<Engine>) {
+    let begun = Arc::new(tokio::sync::Notify::new());
     engine
         .store
         .queues()
-        .observe(Box::new(observer::Observer::new(engine)));
+        .observe(Box::new(observer::Observer::new(engine, begun.clone())));
+    tokio::spawn(crate::fatal::permanent(
+        "the distribution of broadcasts",
+        &engine.stopping,
+        broadcasts::run(engine.clone(), begun),
+    ));
     let duties = duties::run(engine.clone());
     tokio::spawn(crate::fatal::permanent(
         "the leader's duties",

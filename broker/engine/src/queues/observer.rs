@@ -16,6 +16,7 @@ use raftmq_store::{
 use raftmq_telemetry::counters::LossReason;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
+use tokio::sync::Notify;
 
 /// The effects of log entries for one shard.
 #[derive(Default)]
@@ -73,6 +74,7 @@ pub(super) struct Observer {
     node_id: u64,
     table: Arc<SharedTable>,
     duties: Arc<Duties>,
+    broadcast_begun: Arc<Notify>,
     events: Arc<EventSink>,
     offline: OfflineWatch,
     extensions: ExtensionsView,
@@ -87,11 +89,12 @@ pub(super) struct Observer {
 }
 
 impl Observer {
-    pub fn new(engine: &Arc<Engine>) -> Observer {
+    pub fn new(engine: &Arc<Engine>, broadcast_begun: Arc<Notify>) -> Observer {
         Observer {
             node_id: engine.node_id,
             table: engine.store.table().clone(),
             duties: engine.queue_duties.clone(),
+            broadcast_begun,
             events: engine.events.clone(),
             offline: OfflineWatch::new(engine),
             extensions: ExtensionsView::new(engine.extensions.clone()),
@@ -226,6 +229,10 @@ impl Effects for Observer {
 
     fn orphaned(&mut self) {
         self.duties.wake();
+    }
+
+    fn broadcast_begun(&mut self) {
+        self.broadcast_begun.notify_one();
     }
 }
 

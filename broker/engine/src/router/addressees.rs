@@ -2,7 +2,7 @@
 //! of its receivers, whereas a link carries a message once for all subscribers of a node.
 
 use super::{
-    ALLOCATION_BYTES, GroupMember, PendingSubscription, Resolver,
+    ALLOCATION_BYTES, GroupMember, LocalSubscriber, PendingSubscription, Reach, Resolver,
     destinations::local_subscriber,
     merging::{NO_LOCAL, QOS_BITS, RETAIN_AS_PUBLISHED, merge_overlapping, own_messages},
     pending::Unconfirmed,
@@ -10,7 +10,7 @@ use super::{
 use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     queues::{Options, Path, Target},
-    table::{self, NodeId, SessionId, Table},
+    table::{self, Epoch, NodeId, SessionId, Table},
 };
 use std::sync::Arc;
 
@@ -148,20 +148,25 @@ impl GroupMember {
 }
 
 impl Resolver {
-    /// All subscribers of `topic` outside share groups, also offline ones and those whose node is down. `pending` has
+    /// The subscribers of `topic` outside share groups, also offline ones and those whose node is down. `pending` has
     /// the matching subscriptions that may not be in the table yet.
     pub fn addressees(
         &self,
         table: &Table,
         topic: &str,
+        reach: Reach,
         pending: Vec<PendingSubscription>,
     ) -> Vec<Addressee> {
         let (mut found, on_any_node) = (Vec::new(), |_| true);
         let mut unconfirmed = Unconfirmed::among(&pending);
-        table.for_each_subscriber(topic, on_any_node, |subscriber| {
+        let mut add = |subscriber: table::Subscriber<'_>| {
             unconfirmed.confirm(&subscriber);
             found.push(local_subscriber(subscriber));
-        });
+        };
+        match reach {
+            Reach::All => table.for_each_subscriber(topic, on_any_node, add),
+            Reach::Direct => table.for_each_direct_subscriber(topic, |_, direct| add(direct)),
+        }
         let is_current = |new: &&PendingSubscription| {
             table
                 .session(&new.client_id)
@@ -175,24 +180,62 @@ impl Resolver {
                 subscription_id: new.subscription_id,
             }));
         }
-        let own_messages = own_messages(&mut found);
-        merge_overlapping(&mut found);
-        let all = found
-            .into_iter()
-            .chain(own_messages)
-            .filter_map(|subscriber| {
-                let ids = subscriber.subscription_ids.iter();
-                Some(Addressee {
-                    node: table.session(&subscriber.client_id)?.node,
-                    recipient: Recipient::of(table, &subscriber.client_id),
-                    options: subscriber.options,
-                    packed_ids: ids.map(|id| id.get().to_le_bytes()).collect(),
-                    only_own: subscriber.only_own,
-                    client_id: subscriber.client_id,
-                })
-            });
-        all.collect()
+        let mut all = merged(table, found);
+        if reach == Reach::Direct {
+            all.retain(|one| !one.is_queued());
+        }
+        all
     }
+}
+
+/// The next receivers of a broadcast.
+pub struct BroadcastSlice {
+    /// They all get the message from their queues.
+    pub subscribers: Vec<Addressee>,
+    /// The client identifier at which the slice ends; `None`: it is the last.
+    pub upto: Option<Arc<str>>,
+}
+
+impl BroadcastSlice {
+    /// The slice behind the client `after`, without the sessions that are younger than the log entry `routed_at`.
+    pub fn find(table: &Table, topic: &str, routed_at: u64, after: &str) -> BroadcastSlice {
+        let mut found = Vec::new();
+        let upto = table.broadcast_slice(topic, after, |one| found.push(local_subscriber(one)));
+        let mut subscribers = merged(table, found);
+        let youngest = SessionId(Epoch::last_of(routed_at).into());
+        subscribers.retain(|one| one.is_queued() && one.recipient.session <= youngest);
+        BroadcastSlice { subscribers, upto }
+    }
+}
+
+/// The deliveries that one client gets on `topic` from its queue, outside share groups.
+pub fn queued_addressees_of(table: &Table, topic: &str, client_id: &str) -> Vec<Addressee> {
+    let mut found = Vec::new();
+    table.for_each_subscription_to(topic, client_id, |one| found.push(local_subscriber(one)));
+    let mut all = merged(table, found);
+    all.retain(Addressee::is_queued);
+    all
+}
+
+/// Merges the subscriptions of each client, and looks up its session.
+fn merged(table: &Table, mut found: Vec<LocalSubscriber>) -> Vec<Addressee> {
+    let own_messages = own_messages(&mut found);
+    merge_overlapping(&mut found);
+    let all = found
+        .into_iter()
+        .chain(own_messages)
+        .filter_map(|subscriber| {
+            let ids = subscriber.subscription_ids.iter();
+            Some(Addressee {
+                node: table.session(&subscriber.client_id)?.node,
+                recipient: Recipient::of(table, &subscriber.client_id),
+                options: subscriber.options,
+                packed_ids: ids.map(|id| id.get().to_le_bytes()).collect(),
+                only_own: subscriber.only_own,
+                client_id: subscriber.client_id,
+            })
+        });
+    all.collect()
 }
 
 #[cfg(test)]
@@ -211,7 +254,7 @@ mod tests {
     fn targets(cluster: &Cluster, qos: u32, pending: Vec<PendingSubscription>) -> Vec<u8> {
         let (message, mut targets) = (message(qos), Vec::new());
         let publication = publication_of(&message, Origin::Client).expect("a QoS");
-        for addressee in RESOLVER.addressees(&cluster.table, "t", pending) {
+        for addressee in RESOLVER.addressees(&cluster.table, "t", Reach::All, pending) {
             addressee.append_target(&publication, &mut targets);
         }
         targets

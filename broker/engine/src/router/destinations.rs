@@ -7,7 +7,7 @@ use super::{
 };
 use crate::ids::{ShardId, shard_of};
 use raftmq_mqtt::{codec::SubscriptionIdentifier, share::candidates};
-use raftmq_store::table::{self, NodeId, ShareMember, Table};
+use raftmq_store::table::{self, NodeId, ShareMember, Table, Visitor};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -31,6 +31,16 @@ impl ShardSet {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// The subscribers that a look-up finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// All of them.
+    All,
+    /// Only subscribers that get no QoS 1 or 2 message from a replicated queue. The leader finds the other receivers of
+    /// a broadcast.
+    Direct,
 }
 
 /// A subscriber of the asking shard, its overlapping subscriptions merged into one delivery with
@@ -117,7 +127,7 @@ impl Resolver {
     ) -> Destinations {
         Destinations {
             groups: self.share_groups(table, topic, &pending, &|_, _| true),
-            ..self.subscribers(table, topic, shard, &pending)
+            ..self.subscribers(table, topic, Reach::All, shard, &pending)
         }
     }
 
@@ -126,14 +136,16 @@ impl Resolver {
         &self,
         table: &Table,
         topic: &str,
+        reach: Reach,
         shard: ShardId,
         pending: &[PendingSubscription],
     ) -> Destinations {
-        let mut found = self.collect(table, topic, Some(shard), pending);
+        let mut found = self.collect(table, topic, reach, Some(shard), pending);
         let own_messages = own_messages(&mut found.own);
         merge_overlapping(&mut found.own);
         found.own.extend(own_messages);
-        if found.own.is_empty()
+        if reach == Reach::All
+            && found.own.is_empty()
             && found.shards.is_empty()
             && found.nodes.is_empty()
             && table.has_persistent_sessions()
@@ -148,9 +160,12 @@ impl Resolver {
     }
 
     /// The shards of this node that have subscribers of `topic`. Ignores share groups, because the publisher's node has
-    /// already chosen their member.
+    /// already chosen their member. The subscribers of a broadcast are too many to read, so it names all shards.
     pub fn local_shards(&self, table: &Table, topic: &str) -> ShardSet {
-        self.collect(table, topic, None, &[]).shards
+        match table.is_broadcast(topic) {
+            true => ShardSet((0..self.shards as u16).map(ShardId).collect()),
+            false => self.collect(table, topic, Reach::All, None, &[]).shards,
+        }
     }
 
     /// The share groups of `topic`. Pending subscriptions form the members of a group that the table does not have yet.
@@ -208,6 +223,7 @@ impl Resolver {
         &self,
         table: &Table,
         topic: &str,
+        reach: Reach,
         shard: Option<ShardId>,
         pending: &[PendingSubscription],
     ) -> Destinations {
@@ -217,7 +233,16 @@ impl Resolver {
             unconfirmed: Unconfirmed::among(pending),
             found: Destinations::default(),
         };
-        table.resolve(topic, self.node, &mut collector);
+        match reach {
+            Reach::All => table.resolve(topic, self.node, &mut collector),
+            Reach::Direct => table.for_each_direct_subscriber(topic, |node, subscriber| {
+                if node == self.node {
+                    collector.local(subscriber);
+                } else if table.is_node_up(node) {
+                    collector.remote(node);
+                }
+            }),
+        }
         let unconfirmed = std::mem::replace(&mut collector.unconfirmed, Unconfirmed::among(&[]));
         for new in unconfirmed.rest().filter(|new| self.is_here(table, new)) {
             collector.add_local(table::Subscriber {
@@ -256,7 +281,7 @@ impl Collector<'_> {
     }
 }
 
-impl table::Visitor for Collector<'_> {
+impl Visitor for Collector<'_> {
     fn local(&mut self, subscriber: table::Subscriber<'_>) {
         self.unconfirmed.confirm(&subscriber);
         self.add_local(subscriber);
@@ -277,7 +302,7 @@ struct GroupCollector<'t> {
     groups: Vec<ShareGroup>,
 }
 
-impl table::Visitor for GroupCollector<'_> {
+impl Visitor for GroupCollector<'_> {
     fn local(&mut self, _: table::Subscriber<'_>) {}
 
     fn remote(&mut self, _: NodeId) {}

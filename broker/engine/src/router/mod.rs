@@ -16,10 +16,10 @@ mod pending;
 pub mod testing;
 mod wildcard_changes;
 
-pub use addressees::{Addressee, Recipient};
+pub use addressees::{Addressee, BroadcastSlice, Recipient, queued_addressees_of};
 pub use cache::{CacheOwner, TopicCache};
 pub(crate) use chooser::Chooser;
-pub use destinations::{GroupMember, LocalSubscriber, Resolver, ShardSet, ShareGroup};
+pub use destinations::{GroupMember, LocalSubscriber, Reach, Resolver, ShardSet, ShareGroup};
 pub use explain::{DryRun, Explained, ExplainedGroup, Explanation, explain, explain_among};
 pub use filter_set::FilterSet;
 pub use meter::{ALLOCATION_BYTES, Charge, Meter, bytes_of};

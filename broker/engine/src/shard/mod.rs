@@ -82,6 +82,7 @@ pub(crate) use deliver::retained::publication_of;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
 pub use policy::retain_limits::NotRetained;
 pub(crate) use policy::retain_limits::{Candidate, fits_table, has_room_to_delay, may_retain};
+pub(crate) use publish::audience::readers;
 pub use publish::pending_acks::PublishOutcome;
 pub(crate) use report::dead_node_clients::{LostClient, report_lost_clients};
 
@@ -98,6 +99,7 @@ pub struct Shard {
     routes: publish::route::Routes,
     pending_acks: publish::pending_acks::PendingAcks,
     parked: publish::parked::Parked,
+    broadcasts: publish::broadcast::OpenBroadcasts,
     proposals: proposals::Proposals,
     releases: disconnect::releases::Releases,
     left_members: deliver::share_group_leavers::LeftMembers,
@@ -158,6 +160,7 @@ impl Shard {
             routes: publish::route::Routes::new(id, &engine),
             pending_acks: publish::pending_acks::PendingAcks::default(),
             parked: publish::parked::Parked::default(),
+            broadcasts: publish::broadcast::OpenBroadcasts::default(),
             proposals: proposals::Proposals::default(),
             releases: disconnect::releases::Releases::default(),
             left_members: deliver::share_group_leavers::LeftMembers::default(),

@@ -77,7 +77,10 @@ impl Queues {
                 if self.admit(source)? && !targets.is_empty() {
                     self.ease();
                     let slot = self.messages.insert_from(proposal, frame, at_ms);
-                    self.distribute(slot, targets, Overflow::Orphan, effects)?;
+                    match Target::is_broadcast(targets) || self.broadcasts.holds(source) {
+                        true => self.distribute_later(slot, source, targets, effects)?,
+                        false => self.distribute(slot, targets, Overflow::Orphan, effects)?,
+                    }
                     self.messages.release(slot);
                     match source {
                         Source::Carried { log, .. } if log != TABLE_LOG => self.keep_all(),
@@ -85,6 +88,12 @@ impl Queues {
                     }
                 }
             }
+            Record::Distributed {
+                number,
+                after,
+                upto,
+                targets,
+            } => self.distribute_slice(number, (after, upto), targets, effects)?,
             Record::Released { claim, packet_id } => {
                 self.sums
                     .change(owned(&mut self.sessions, claim)?, |queue| {
@@ -184,13 +193,16 @@ impl Queues {
                 self.admit_publisher(client, claim)?;
                 self.admit_packet(claim, packet_id)?
             }
-            Source::Carried { log, place } => {
-                let last = self.carried.entry(log).or_default();
-                let is_new = place > *last;
-                *last = place.max(*last);
-                is_new
-            }
+            Source::Carried { log, place } => self.admit_place(log, place),
+            Source::Outbox { place, .. } => self.admit_place(TABLE_LOG, place),
         })
+    }
+
+    fn admit_place(&mut self, log: u64, place: u64) -> bool {
+        let last = self.carried.entry(log).or_default();
+        let is_new = place > *last;
+        *last = place.max(*last);
+        is_new
     }
 
     #[inline(always)]

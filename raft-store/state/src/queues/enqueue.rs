@@ -76,6 +76,7 @@ impl Queues {
                 }
                 Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
                 Path::Stream(user) => self.capture(StreamId(target.session.0), user, slot, effects),
+                Path::Subscribers => return Err(Malformed),
             }
         }
         Ok(())

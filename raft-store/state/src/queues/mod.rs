@@ -4,10 +4,11 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `record`, `records`, `target`, `reader` | the records and their encoding |
+//! | `record`, `records`, `source`, `target`, `reader` | the records and their encoding |
 //! | `batches` | which batches of the log count |
 //! | `apply` | the effect of each record |
 //! | `enqueue` | whether a new message enters a queue |
+//! | `broadcasts` | messages that enter their queues in slices |
 //! | `room` | the memory of all queues together |
 //! | `quota` | the memory of the queues of one user |
 //! | `removal` | records that take waiting deliveries out of a queue |
@@ -23,6 +24,7 @@
 mod apply;
 mod backup;
 mod batches;
+mod broadcasts;
 mod counts;
 mod enqueue;
 mod fed;
@@ -41,6 +43,7 @@ mod removal;
 mod room;
 mod session_map;
 mod snapshot;
+mod source;
 pub mod streams;
 mod target;
 #[cfg(test)]
@@ -49,6 +52,8 @@ mod tests;
 use std::collections::BTreeMap;
 
 pub use self::batches::{BatchId, Batches};
+use self::broadcasts::Broadcasts;
+pub use self::broadcasts::NextSlice;
 pub use self::counts::Counts;
 use self::counts::Sums;
 pub use self::fed::Fed;
@@ -61,12 +66,13 @@ pub use self::queue::Queue;
 pub use self::quota::Quota;
 pub use self::reader::Malformed;
 pub use self::recent::Recent;
-pub use self::record::{Claim, ImportedDelivery, Owner, Record, Source};
+pub use self::record::{Claim, ImportedDelivery, Owner, Record};
 pub use self::records::Records;
 use self::room::Pressure;
 pub use self::room::{Room, WAITING_MAX_BEFORE_AUTO};
 use self::session_map::SessionMap;
 pub use self::snapshot::QUEUES_FORMAT;
+pub use self::source::Source;
 pub use self::streams::StreamRecord;
 use self::streams::{StreamId, Streams};
 pub use self::target::{Options, Path, Target};
@@ -95,6 +101,7 @@ pub struct Queues {
     /// See [`Queues::may_refuse`].
     has_refusing: bool,
     streams: Streams,
+    broadcasts: Broadcasts,
 }
 
 /// Why a queue lost a message.
@@ -128,6 +135,8 @@ pub trait Effects {
     fn passed(&mut self, _target: Target<'_>, _message: &Message) {}
     /// A delivery was added to [`Queues::orphans`].
     fn orphaned(&mut self) {}
+    /// A broadcast waits for the leader: see [`Queues::next_slice`].
+    fn broadcast_begun(&mut self) {}
     /// A stream has a new [`Entry`](streams::Entry). It belongs at `offset` in the segment that begins with the number
     /// `segment_first`, and has the time of `message`.
     fn stream_appended(
@@ -199,8 +208,10 @@ impl Queues {
         let claims = self.iter().map(|(id, queue)| id.0.max(queue.epoch()));
         let generations = self.publishers.generations.iter();
         let publishers = generations.flat_map(|generation| generation.values().copied());
+        let routed = self.broadcasts.last_routed_at();
         claims
             .chain(publishers)
+            .chain(routed.map(|index| crate::table::Epoch::last_of(index).0))
             .fold(self.streams.highest_epoch(), u64::max)
     }
 

@@ -1,7 +1,7 @@
 //! The changes of the queues. Each is a tag byte and its fields in order, and is applied from its encoding in place.
 
 use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
-use super::{Options, QueueLimits, Quota, Room, SessionId, Stage, StreamRecord};
+use super::{Options, QueueLimits, Quota, Room, SessionId, Source, Stage, StreamRecord};
 
 /// One connection's right to a session. A later claim invalidates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -23,44 +23,6 @@ pub struct Owner<'a> {
     pub node: u64,
     /// The limits are part of the state, so nodes with different settings still drop the same messages.
     pub limits: QueueLimits,
-}
-
-/// The origin of a message, which decides whether the message counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
-    /// The broker. Until protocol version 6 is in use, also an ordinary session. Always counts.
-    Unchecked,
-    /// A persistent session. Counts while the claim is the latest, which keeps the order across reconnects.
-    Session {
-        /// The publisher.
-        claim: Claim,
-        /// The identifier of a QoS 2 message, which counts once until its release; 0 for QoS 1.
-        packet_id: u16,
-    },
-    /// An ordinary session. Counts unless a later connection of its client has published.
-    Ordinary {
-        /// A hash of the client identifier, equal on all nodes.
-        client: u64,
-        /// The claim of the connection.
-        epoch: u64,
-    },
-    /// A persistent session. Counts if it would as [`Source::Session`] and as [`Source::Ordinary`], which also keeps the
-    /// order when the client begins a new session.
-    Persistent {
-        /// As in [`Source::Ordinary`].
-        client: u64,
-        /// The publisher.
-        claim: Claim,
-        /// As in [`Source::Session`].
-        packet_id: u16,
-    },
-    /// Another log, read in its order. Each place counts once.
-    Carried {
-        /// [`TABLE_LOG`](super::TABLE_LOG), or the number of a journal.
-        log: u64,
-        /// The position in that log, from 1.
-        place: u64,
-    },
 }
 
 /// One change of the queues.
@@ -133,6 +95,15 @@ pub enum Record<'a> {
     },
     /// A change of the streams. Protocol version 10.
     Stream(StreamRecord<'a>),
+    /// The waiting message with this number goes to the encoded targets: its subscribers with client identifiers above
+    /// `after`, and up to `upto`. An empty `upto` ends the message's wait. Counts if `number` and `after` are those of
+    /// the [next slice](super::Queues::next_slice), so each subscriber gets the message once. Protocol version 12.
+    Distributed {
+        number: u64,
+        after: &'a str,
+        upto: &'a str,
+        targets: &'a [u8],
+    },
 }
 
 /// A delivery in [`Record::Imported`].
@@ -167,6 +138,7 @@ const ENDING: u8 = 14;
 const DENIED: u8 = 15;
 const QUOTA: u8 = 16;
 const STREAM: u8 = 17;
+const DISTRIBUTED: u8 = 18;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -270,6 +242,18 @@ impl<'a> Record<'a> {
                 out.push(STREAM);
                 record.append_to(out);
             }
+            Record::Distributed {
+                number,
+                after,
+                upto,
+                targets,
+            } => {
+                out.push(DISTRIBUTED);
+                put_u64(out, number);
+                for bytes in [after.as_bytes(), upto.as_bytes(), targets] {
+                    put_bytes(out, bytes);
+                }
+            }
         }
     }
 
@@ -339,6 +323,12 @@ impl<'a> Record<'a> {
                 quota: Quota::read(from)?,
             },
             STREAM => Record::Stream(StreamRecord::read(from)?),
+            DISTRIBUTED => Record::Distributed {
+                number: from.u64()?,
+                after: from.text()?,
+                upto: from.text()?,
+                targets: from.bytes()?,
+            },
             _ => return Err(Malformed),
         })
     }
@@ -372,63 +362,6 @@ impl<'a> Owner<'a> {
             client_id: from.text()?,
             node: from.u64()?,
             limits: QueueLimits::read(from)?,
-        })
-    }
-}
-
-impl Source {
-    fn append_to(self, out: &mut Vec<u8>) {
-        match self {
-            Source::Unchecked => out.push(0),
-            Source::Session { claim, packet_id } => {
-                out.push(1);
-                claim.append_to(out);
-                put_u16(out, packet_id);
-            }
-            Source::Carried { log, place } => {
-                out.push(2);
-                put_u64(out, log);
-                put_u64(out, place);
-            }
-            Source::Ordinary { client, epoch } => {
-                out.push(3);
-                put_u64(out, client);
-                put_u64(out, epoch);
-            }
-            Source::Persistent {
-                client,
-                claim,
-                packet_id,
-            } => {
-                out.push(4);
-                put_u64(out, client);
-                claim.append_to(out);
-                put_u16(out, packet_id);
-            }
-        }
-    }
-
-    fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
-        Ok(match from.u8()? {
-            0 => Source::Unchecked,
-            1 => Source::Session {
-                claim: Claim::read(from)?,
-                packet_id: from.u16()?,
-            },
-            2 => Source::Carried {
-                log: from.u64()?,
-                place: from.u64()?,
-            },
-            3 => Source::Ordinary {
-                client: from.u64()?,
-                epoch: from.u64()?,
-            },
-            4 => Source::Persistent {
-                client: from.u64()?,
-                claim: Claim::read(from)?,
-                packet_id: from.u16()?,
-            },
-            _ => return Err(Malformed),
         })
     }
 }

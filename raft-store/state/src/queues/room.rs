@@ -19,6 +19,9 @@ const MARK_PERCENT: u64 = 90;
 const SLICES: u64 = 64;
 /// Bounds the time for which one record holds the lock.
 const SLICE_BYTES_MAX: u64 = 2 << 20;
+/// Bounds that time when the queues share their messages, so that a drop frees only its delivery. It applies from the
+/// first broadcast on, because nodes before protocol version 12 do not know it.
+pub(super) const SHRINKS_MAX: usize = 8_192;
 /// A queue drops at least this part of itself at once, because finding the messages can read all of it.
 pub(super) const STEPS_MAX: u64 = 256;
 /// A client that keeps up is spared while its queue has at most this part of the room.
@@ -173,6 +176,7 @@ impl Queues {
             .as_ref()
             .map_or(0, |pressure| pressure.room.bytes / 2);
         self.messages.bytes()
+            + self.broadcasts.bytes()
             + most.min(QUEUE_BYTES * self.sessions.len() as u64 + self.streams.readers_bytes)
     }
 
@@ -279,10 +283,12 @@ impl Queues {
         let mut largest: BinaryHeap<_> = all
             .map(|(session, queue)| (queue.bytes(), session))
             .collect();
-        let mut ceiling = 0;
+        let (mut ceiling, mut shrinks) = (0, 0);
         while self.bytes() > goal
+            && (shrinks < SHRINKS_MAX || !self.broadcasts.is_used())
             && let Some((bytes, session)) = largest.pop()
         {
+            shrinks += 1;
             let lead = bytes - largest.peek().map_or(0, |(next, _)| *next);
             let step = lead.max(bytes / STEPS_MAX).min(self.bytes() - goal);
             if let Some(left) = self.shrink(session, step, Loss::NoRoom, effects) {

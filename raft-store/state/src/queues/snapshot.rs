@@ -1,13 +1,14 @@
 //! The queues as a stream of items, each a 32-bit length, a tag byte and fields.
 //!
 //! Equal states give equal bytes, so a hash of the stream compares replicas. A message stands once, before its first
-//! delivery. The orphans come before the first queue, and the publishers and streams before the orphans.
+//! delivery. The order is: publishers, streams, broadcasts, orphans, queues.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use super::broadcasts::Waiting;
 use super::messages::Slot;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
@@ -20,7 +21,10 @@ use super::{
 };
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 6;
+pub const QUEUES_FORMAT: u16 = 7;
+/// The format of a state that never had a broadcast. Nodes of protocol version 11 read and hash only this one and lower
+/// ones.
+const WITHOUT_BROADCASTS: u16 = 6;
 /// The format of a state without connectors. Nodes of protocol version 10 read and hash only this one and lower ones.
 const WITHOUT_CONNECTORS: u16 = 5;
 /// The format of a state that never had a stream. Nodes of protocol version 9 read and hash only this one and lower ones.
@@ -43,6 +47,8 @@ const QUOTA: u8 = 8;
 const STREAMS: u8 = 9;
 const LAST_FED: u8 = 10;
 const FED_DELIVERY: u8 = 11;
+const BROADCASTS: u8 = 12;
+const WAITING: u8 = 13;
 
 fn is_known(format: u16) -> bool {
     (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
@@ -66,7 +72,8 @@ impl Queues {
         };
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
         let format = match self.publishers.is_empty() {
-            _ if self.streams.has_connectors() => QUEUES_FORMAT,
+            _ if self.broadcasts.is_used() => QUEUES_FORMAT,
+            _ if self.streams.has_connectors() => WITHOUT_BROADCASTS,
             _ if self.streams.is_used() => WITHOUT_CONNECTORS,
             _ if self.iter().any(|(_, queue)| queue.quota().is_some()) => WITHOUT_STREAMS,
             _ if self.pressure.is_some() || self.iter().any(states_growth) => WITHOUT_QUOTAS,
@@ -105,6 +112,7 @@ impl Queues {
             self.streams
                 .write_items(|item| writer.item(STREAMS, |out| out.extend_from_slice(item)))?;
         }
+        writer.broadcasts(self)?;
         self.orphans()
             .try_for_each(|orphan| writer.delivery(self, orphan))?;
         let mut sessions: Vec<_> = self.iter().collect();
@@ -170,7 +178,25 @@ impl<W: Write> Writer<'_, W> {
         self.out.write_all(&self.item)
     }
 
-    fn delivery(&mut self, queues: &Queues, delivery: &Delivery) -> io::Result<()> {
+    fn broadcasts(&mut self, queues: &Queues) -> io::Result<()> {
+        let broadcasts = &queues.broadcasts;
+        if broadcasts.is_used() {
+            self.item(BROADCASTS, |out| {
+                put_u64(out, broadcasts.finished);
+                put_bytes(out, broadcasts.after.as_bytes());
+            })?;
+        }
+        broadcasts.iter().try_for_each(|waiting| {
+            let position = self.message(queues, &waiting.delivery)?;
+            self.item(WAITING, |out| {
+                out.extend_from_slice(&position.to_le_bytes());
+                waiting.append_to(out);
+            })
+        })
+    }
+
+    /// Writes the message of a delivery, unless it is written already. Returns its position.
+    fn message(&mut self, queues: &Queues, delivery: &Delivery) -> io::Result<u32> {
         let next = self.written.len() as u32;
         let position = *self.written.entry(delivery.slot).or_insert(next);
         if position == next {
@@ -180,6 +206,11 @@ impl<W: Write> Writer<'_, W> {
                 put_bytes(out, &message.frame);
             })?;
         }
+        Ok(position)
+    }
+
+    fn delivery(&mut self, queues: &Queues, delivery: &Delivery) -> io::Result<()> {
+        let position = self.message(queues, delivery)?;
         let tag = if delivery.is_fed {
             FED_DELIVERY
         } else {
@@ -275,6 +306,15 @@ impl Loader {
                 let at_ms = from.u64()?;
                 self.slots
                     .push(self.state.messages.insert(from.bytes()?, at_ms));
+            }
+            BROADCASTS => {
+                self.state.broadcasts.finished = read_counter(from)?;
+                self.state.broadcasts.after = from.text()?.into();
+            }
+            WAITING => {
+                let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
+                let delivery = self.state.messages.delivery(slot, Options::default());
+                self.state.broadcasts.push(Waiting::read(delivery, from)?);
             }
             DELIVERY => self.delivery(DELIVERY, from)?,
             FED_DELIVERY if self.last.is_some() => self.delivery(FED_DELIVERY, from)?,

@@ -27,6 +27,9 @@ pub enum Path<'a> {
     /// Into the stream whose id stands in the place of the session. The text is the publisher's user name. Protocol
     /// version 10.
     Stream(&'a str),
+    /// Through the queues of all subscribers, in [slices](super::Queues::next_slice): see [`Target::subscribers`]. Only
+    /// for the first target of a published message. Protocol version 12.
+    Subscribers,
 }
 
 /// The options with which one session receives a message.
@@ -41,6 +44,9 @@ pub struct Options<'a> {
     /// The share group that chose the session: its name, a slash, its filter. Empty: none.
     pub group: &'a str,
 }
+
+/// The tag of [`Path::Subscribers`].
+const SUBSCRIBERS: u8 = 4;
 
 const QOS: u8 = 0b11;
 const RETAIN: u8 = 1 << 2;
@@ -98,6 +104,22 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// The target that makes a message a broadcast. The index `routed_at` of the table's log stands in the place of the
+    /// session. A session that a later entry creates does not get the message.
+    pub fn subscribers(routed_at: u64) -> Self {
+        Target {
+            session: SessionId(routed_at),
+            path: Path::Subscribers,
+            options: Options::default(),
+        }
+    }
+
+    /// Whether the first of the encoded targets has [`Path::Subscribers`].
+    #[inline]
+    pub(super) fn is_broadcast(targets: &[u8]) -> bool {
+        targets.get(size_of::<SessionId>()) == Some(&SUBSCRIBERS)
+    }
+
     /// Appends the target to the `targets` of a record.
     pub fn append_to(&self, out: &mut Vec<u8>) {
         put_u64(out, self.session.0);
@@ -106,6 +128,7 @@ impl<'a> Target<'a> {
             Path::InheritedQueue(client_id) => (1, Some(client_id)),
             Path::Direct(client_id) => (2, Some(client_id)),
             Path::Stream(user) => (3, Some(user)),
+            Path::Subscribers => (SUBSCRIBERS, None),
         };
         out.push(tag);
         if let Some(client_id) = client_id {
@@ -124,6 +147,7 @@ impl<'a> Target<'a> {
                 1 => Path::InheritedQueue(from.text()?),
                 2 => Path::Direct(from.text()?),
                 3 => Path::Stream(from.text()?),
+                SUBSCRIBERS => Path::Subscribers,
                 _ => return Err(Malformed),
             },
             options: Options::read(&mut from)?,

@@ -12,6 +12,7 @@
 //! | `attributes`, `reason`, `subscription` | the compact parts of a session |
 //! | `persistence` | which sessions have replicated queues, and since when |
 //! | `outbox`, `targets` | due wills and delayed messages for those queues; their recipients |
+//! | `broadcasts` | the subscribers of a topic that has very many with a queue, in slices |
 //! | `wills`, `candidates` | the recipients of a will; the members of large groups that can be one |
 //! | `query`, `listing`, `direction` | routing and single rows; paginated lists, from either end |
 //! | `snapshot`, `backup` | the state as a file; as the items of a backup |
@@ -27,6 +28,7 @@ mod apply;
 mod attributes;
 mod backup;
 mod bans;
+mod broadcasts;
 mod bytes;
 mod candidates;
 mod clients;
@@ -68,6 +70,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use bans::{BANS_MAX, Ban, BanOf, Suspect};
+pub use broadcasts::BroadcastSizes;
 pub use connectors::{CONNECTOR_BYTES_MAX, CONNECTORS_MAX, check_connector};
 pub use counts::{Counts, Lists};
 pub use delayed::DelayedMessage;
@@ -155,6 +158,8 @@ pub struct Table {
     parts: parts::Parts,
     queues_formed: Option<QueuesFormed>,
     outbox: outbox::Outbox,
+    /// A setting, which no snapshot has.
+    broadcast_sizes: BroadcastSizes,
 }
 
 impl Table {

@@ -106,6 +106,13 @@ impl SharedTable {
         }
     }
 
+    /// See [`Table::set_broadcast_sizes`]. The sizes stay when the table is replaced.
+    #[must_use]
+    pub fn with_broadcast_sizes(mut self, sizes: super::BroadcastSizes) -> Self {
+        self.table.get_mut().set_broadcast_sizes(sizes);
+        self
+    }
+
     pub(super) fn account(&self) -> &Arc<Account> {
         &self.account
     }
@@ -199,6 +206,7 @@ impl SharedTable {
         let mut current = self.table.write();
         let index = table.applied_index();
         let outdated = std::mem::replace(&mut *current, table);
+        current.broadcast_sizes = outdated.broadcast_sizes;
         self.count_bytes(&current);
         let everything = Changed {
             filters: Vec::new(),

@@ -256,19 +256,16 @@ impl<'a> Entry<'a> {
     }
 
     /// Like [`Entry::nodes`], without the [`Entry::queued`] subscribers.
-    #[allow(dead_code)]
     pub fn direct(self) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
         self.lists(0, 1)
     }
 
     /// Like [`Entry::nodes`], with only the subscriptions of persistent sessions that have QoS 1 or 2.
-    #[allow(dead_code)]
     pub fn queued(self) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
         self.lists(1, 2)
     }
 
     /// The number of [`Entry::queued`] subscribers. Equal on all nodes from `FormQueues` on.
-    #[allow(dead_code)]
     pub fn queued_count(self) -> usize {
         match self.subscribers {
             FilterSubscribers::Nobody => 0,

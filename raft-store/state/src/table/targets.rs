@@ -7,7 +7,7 @@ use super::{ChosenMember, Session, Table};
 use crate::queues::{Options, Path, Target};
 
 /// Bits of the subscription options, MQTT 5 §3.8.3.1.
-const QOS_BITS: u8 = 0b11;
+pub(super) const QOS_BITS: u8 = 0b11;
 const NO_LOCAL: u8 = 1 << 2;
 const RETAIN_AS_PUBLISHED: u8 = 1 << 3;
 
@@ -19,16 +19,21 @@ struct Match<'t> {
 
 impl Table {
     /// The encoded targets of a message that `user` has published. The members of share groups that became targets are
-    /// removed from `chosen`.
+    /// removed from `chosen`. A broadcast is for the sessions that exist at the index `routed_at`.
     pub(super) fn queue_targets(
         &self,
         message: &Message,
         user: &str,
+        routed_at: u64,
         chosen: &mut Vec<ChosenMember>,
     ) -> Vec<u8> {
         let mut targets = Vec::new();
         if self.queues_formed.is_none() {
             return targets;
+        }
+        let is_broadcast = message.qos > 0 && self.is_broadcast(&message.topic);
+        if is_broadcast {
+            Target::subscribers(routed_at).append_to(&mut targets);
         }
         for stream in self.streams_matching(&message.topic) {
             Target::stream(stream, user).append_to(&mut targets);
@@ -36,9 +41,11 @@ impl Table {
         if message.qos == 0 || !self.has_persistent_sessions() {
             return targets;
         }
-        let matches = self.persistent_matches(message);
-        for overlapping in matches.chunk_by(|one, next| one.session.id == next.session.id) {
-            self.append_target(message, overlapping, "", &mut targets);
+        if !is_broadcast {
+            let matches = self.persistent_matches(message);
+            for overlapping in matches.chunk_by(|one, next| one.session.id == next.session.id) {
+                self.append_target(message, overlapping, "", &mut targets);
+            }
         }
         chosen.retain(|member| {
             let granted = Granted {

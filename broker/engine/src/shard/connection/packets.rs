@@ -295,6 +295,7 @@ impl Reader<'_> {
             is_subscribing
                 || deferred >= PENDING_ACKS_PER_CLIENT_MAX
                 || (deferred > 0 && self.publishing.has_parked_too_much(key))
+                || (deferred > 0 && self.publishing.broadcasts.has_one_of(key))
         });
         is_busy || is_any_mailbox_full(self.engine)
     }

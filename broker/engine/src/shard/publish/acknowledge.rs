@@ -6,6 +6,7 @@
 //! | --- | --- | --- | --- |
 //! | goes over a link | the other node confirms it | `routing` | [`Publishing::links_acknowledged`] |
 //! | has a record, unless that is only for sessions with `sessions = "memory"` | this node has applied the record | `replicate` | `event_loop/queue_events` |
+//! | is a broadcast | all queues have it | `broadcast` | its task |
 //! | is retained or delayed | the table has it | `retain`, `delay` | [`Publishing::table_decided`] |
 //!
 //! It never waits for a subscriber, or for another shard of this node. The session keeps a client's acknowledgements in

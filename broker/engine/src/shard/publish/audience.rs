@@ -7,7 +7,7 @@ use crate::{
     ids::{ShardId, shard_of},
     router::{
         ALLOCATION_BYTES, Addressee, Charge, FilterSet, GroupMember, Meter, PendingSubscription,
-        ShareGroup, bytes_of,
+        Reach, ShareGroup, bytes_of,
     },
     shard::{
         deliver::subscriber::{OwnSubscriber, own_subscriber},
@@ -29,12 +29,19 @@ pub(crate) struct Audience {
     nodes: Vec<NodeId>,
     /// Whether the only subscribers are persistent sessions of nodes that are down.
     pub(super) has_only_stranded: bool,
+    /// Whether the leader finds the subscribers with a queue. The later lists then lack them.
+    pub(super) is_broadcast: bool,
+    /// The subscribers in `own` and `lanes`. [`Reach::Direct`] does not serve QoS 0.
+    pub(super) reach: Reach,
     /// Set if topics share this list.
     filters: Option<Arc<[FilterId]>>,
     queued: OnceLock<Arc<Queued>>,
     everybody: OnceLock<Arc<Addressees>>,
     charge: Charge,
 }
+
+/// An audience with [`Reach::Direct`]. As a type of its own it has a place of its own among the shared lists.
+pub(super) struct DirectAudience(pub Arc<Audience>);
 
 /// The other shards, and the indexes of the links, that have subscribers.
 #[derive(Default)]
@@ -78,6 +85,8 @@ pub(super) struct Lookup<'a> {
     pub table: &'a Table,
     pub topic: &'a str,
     pub pending: &'a [PendingSubscription],
+    /// See [`Table::is_broadcast`].
+    pub is_broadcast: bool,
 }
 
 impl Groups {
@@ -139,6 +148,8 @@ impl Audience {
             lanes: Lanes::default(),
             nodes: Vec::new(),
             has_only_stranded: false,
+            is_broadcast: false,
+            reach: Reach::All,
             filters: None,
             queued: Arc::new(queued).into(),
             everybody: Arc::new(everybody).into(),
@@ -162,14 +173,16 @@ impl Audience {
     /// Creates the links and the session entries that the subscribers need.
     pub(super) fn new(
         lookup: Lookup<'_>,
+        reach: Reach,
         (shard, sessions): (ShardId, &mut Sessions),
         meter: &Arc<Meter>,
         filters: Option<Arc<[FilterId]>>,
     ) -> Audience {
         let (engine, table) = (lookup.engine, lookup.table);
-        let found = engine
-            .resolver()
-            .subscribers(table, lookup.topic, shard, lookup.pending);
+        let found =
+            engine
+                .resolver()
+                .subscribers(table, lookup.topic, reach, shard, lookup.pending);
         let ids = found.own.iter().map(|own| bytes_of(&own.subscription_ids));
         let id_bytes: usize = ids.sum();
         let mut own = Vec::with_capacity(found.own.len());
@@ -186,6 +199,8 @@ impl Audience {
             lanes,
             nodes: found.nodes,
             has_only_stranded: found.has_only_stranded,
+            is_broadcast: lookup.is_broadcast,
+            reach,
             filters,
             queued: OnceLock::new(),
             everybody: OnceLock::new(),
@@ -217,7 +232,7 @@ impl Audience {
         self.later_list(&self.queued, (engine, extensions, topic), |all| {
             let (subscribers, others): (Vec<_>, Vec<_>) =
                 all.into_iter().partition(Addressee::is_queued);
-            let has_queues = !subscribers.is_empty();
+            let has_queues = self.is_broadcast || !subscribers.is_empty();
             let subscribers = readers(engine, extensions, topic, subscribers);
             let lanes = self.lanes_of(engine, &others);
             Queued {
@@ -249,7 +264,11 @@ impl Audience {
             && pending.is_empty()
             && !rules.is_some_and(|rules| rules.restricts_reading())
             && FilterSet::of(&table, topic).0.key() == self.filters.as_deref();
-        let all = engine.resolver().addressees(&table, topic, pending);
+        let reach = match self.is_broadcast {
+            true => Reach::Direct,
+            false => Reach::All,
+        };
+        let all = engine.resolver().addressees(&table, topic, reach, pending);
         let is_common = is_common && !has_restricted_roles(&table, &all);
         drop(table);
         let list = Arc::new(build(all));
@@ -291,7 +310,7 @@ fn has_restricted_roles(table: &Table, subscribers: &[Addressee]) -> bool {
 
 /// Leaves out the persistent sessions that certainly may not read the topic, so that it takes no room in their queues.
 /// A new claim or a change of the plugins or accounts evicts the cached result.
-pub(super) fn readers(
+pub(crate) fn readers(
     engine: &Engine,
     extensions: &Extensions,
     topic: &str,

@@ -9,7 +9,10 @@ use crate::{
         event_loop::visit::Budget,
     },
 };
-use raftmq_mqtt::publication::{FrameSeries, Origin, Publication};
+use raftmq_mqtt::{
+    codec::QoS,
+    publication::{FrameSeries, Origin, Publication},
+};
 use raftmq_proto::v1;
 use raftmq_store::table::Epoch;
 
@@ -65,10 +68,13 @@ impl Forwarded<'_> {
         }
         let resolved;
         let route = match self.routes.cached(publication.topic) {
-            Some(route) => route,
-            None if !budget.is_unlimited() => return false,
-            None => {
-                resolved = self.routes.get(publication.topic, &mut self.deliverer);
+            Some(route) if !route.lacks_subscribers(publication.qos) => route,
+            _ if !budget.is_unlimited() => return false,
+            _ => {
+                resolved = match publication.qos {
+                    QoS::AtMostOnce => self.routes.complete(publication.topic, &mut self.deliverer),
+                    _ => self.routes.get(publication.topic, &mut self.deliverer),
+                };
                 &resolved
             }
         };

@@ -11,6 +11,7 @@
 //! | `audience` | the lists of a route, which topics with the same filters share |
 //! | `pledged_route` | makes the pledge of a retained message before its route is looked up |
 //! | `replicate` | the records of a message for persistent sessions or streams, or with QoS 2 from one |
+//! | `broadcast` | messages for very many queues, whose acknowledgements wait for the last slice |
 //! | `capture` | the streams of a topic, and the messages that they cannot take |
 //! | `parked` | QoS 2 records that wait for the table |
 //! | `share_group` | chooses the member of a share group |
@@ -22,7 +23,8 @@
 //! | `forwarded` | messages that other shards, other nodes and the table have routed here |
 
 mod acknowledge;
-mod audience;
+pub(super) mod audience;
+pub(super) mod broadcast;
 mod capture;
 mod control;
 mod delay;
@@ -49,6 +51,7 @@ use super::{
     sessions::{SessionEntry, SessionKey},
 };
 use crate::{clock::CoarseClock, engine::Engine, metrics::counters::ShardCounters};
+use broadcast::OpenBroadcasts;
 use parked::Parked;
 use pending_acks::PendingAcks;
 use raftmq_plugin_api::Extensions;
@@ -62,6 +65,7 @@ pub(crate) struct Publishing<'s> {
     pub(super) routes: &'s mut Routes,
     pub(super) pending_acks: &'s mut PendingAcks,
     pub(super) parked: &'s mut Parked,
+    pub(super) broadcasts: &'s mut OpenBroadcasts,
     pub(super) proposals: &'s mut Proposals,
     pub(super) releases: &'s Releases,
     pub(super) deliverer: Deliverer<'s>,
@@ -121,6 +125,7 @@ macro_rules! borrow_publishing {
             routes: &mut $shard.routes,
             pending_acks: &mut $shard.pending_acks,
             parked: &mut $shard.parked,
+            broadcasts: &mut $shard.broadcasts,
             proposals: &mut $shard.proposals,
             releases: &$shard.releases,
             deliverer: $crate::shard::deliver::borrow_deliverer!($shard),

@@ -109,6 +109,15 @@ impl PendingAcks {
         }
     }
 
+    /// The result of the other conditions, once only one is open.
+    pub(super) fn outcome_but_one(&self, ack: AckId) -> Option<Condition> {
+        let pending_ack = self.acks.get(ack.0).filter(|it| it.open_conditions == 1)?;
+        Some(match pending_ack.failed {
+            true => Condition::Failed,
+            false => Condition::Met,
+        })
+    }
+
     /// Adds a condition, which needs one later call of `resolve_condition`.
     pub fn add_condition(&mut self, ack: AckId) {
         if let Some(pending_ack) = self.acks.get_mut(ack.0) {

@@ -126,13 +126,21 @@ impl Publishing<'_> {
         if let Some(publisher) = publisher.filter(|_| publication.qos == QoS::ExactlyOnce) {
             self.propose_for_everybody(publisher, publication, route, ack);
         } else {
-            let source =
-                publisher.map_or_else(|| self.ordinary_source(client), PersistentPublisher::source);
+            let source = match (publisher, client) {
+                (Some(publisher), _) => publisher.source(),
+                (None, Some(_)) => self.ordinary_source(client),
+                (None, None) => self.source_without_client(publication, route),
+            };
+            let broadcast = checked.and_then(|_| self.begin_broadcast(route, ack));
             let mut draft = self.deliverer.records.draft(publication);
             let mut is_awaited = false;
+            if let Some(subscribers) = broadcast {
+                is_awaited = true;
+                draft.add_target(subscribers);
+            }
             // The table's outbox carries a delayed message to the queues and the streams.
             if let Some(queued) = checked {
-                is_awaited = queued.is_awaited;
+                is_awaited |= queued.is_awaited;
                 for subscriber in &queued.subscribers {
                     draft.add_subscriber(subscriber);
                 }
@@ -172,7 +180,12 @@ impl Publishing<'_> {
     ) {
         let mut is_awaited = publisher.durability == Durability::Disk;
         let (chooser, relief) = (self.chooser(publication), self.relief(publication));
+        let broadcast = self.begin_broadcast(route, ack);
         let mut draft = self.deliverer.records.draft(publication);
+        if let Some(subscribers) = broadcast {
+            is_awaited = true;
+            draft.add_target(subscribers);
+        }
         for subscriber in route.everybody(self.engine, self.extensions, publication.topic) {
             is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
             draft.add_subscriber(subscriber);
@@ -245,6 +258,7 @@ impl Publishing<'_> {
             .subscribers
             .iter()
             .any(|subscriber| refuses(subscriber.recipient))
+            || (route.is_broadcast && self.is_broadcast_refused(publication, &queues))
             || match queues.room().is_some_and(|room| room.pins) {
                 true => {
                     let mut chosen = self.chooser(publication).members(groups, 0);

@@ -1,19 +1,21 @@
 //! The cached destinations of a topic.
 
 use super::{
-    audience::{Addressees, Audience, Groups, Lookup, Queued},
+    audience::{Addressees, Audience, DirectAudience, Groups, Lookup, Queued},
     capture::Captors,
 };
 use crate::{
     engine::Engine,
     ids::ShardId,
-    router::{Addressee, CacheOwner, Chooser, FilterSet, GroupMember, ShareGroup, TopicCache},
+    router::{
+        Addressee, CacheOwner, Chooser, FilterSet, GroupMember, Reach, ShareGroup, TopicCache,
+    },
     shard::{
         deliver::{Deliverer, subscriber::OwnSubscriber},
         sessions::{SessionKey, Sessions},
     },
 };
-use raftmq_mqtt::{budget::Part, publication::Publication};
+use raftmq_mqtt::{budget::Part, codec::QoS, publication::Publication};
 use raftmq_plugin_api::Extensions;
 use std::{
     ops::Deref,
@@ -70,6 +72,13 @@ impl Route {
             && !self.has_groups()
             && !self.has_only_stranded
             && self.captors.is_none()
+            && !self.is_broadcast
+    }
+
+    /// Whether a message with this QoS needs [`Routes::complete`] instead. No queue brings QoS 0 to a subscriber.
+    #[inline(always)]
+    pub(super) fn lacks_subscribers(&self, qos: QoS) -> bool {
+        self.reach == Reach::Direct && qos == QoS::AtMostOnce
     }
 
     /// The streams that capture the topic.
@@ -202,7 +211,25 @@ impl Routes {
         if let Some(route) = self.cached(topic) {
             return route.clone();
         }
-        let route = self.resolve(topic, deliverer.engine, deliverer.sessions);
+        self.resolve_for(topic, Reach::Direct, deliverer)
+    }
+
+    /// Like `get`, with all subscribers also if the topic has broadcasts.
+    #[cold]
+    pub fn complete(&mut self, topic: &str, deliverer: &mut Deliverer<'_>) -> Arc<Route> {
+        if let Some(route) = self.cached(topic).filter(|route| route.reach == Reach::All) {
+            return route.clone();
+        }
+        self.resolve_for(topic, Reach::All, deliverer)
+    }
+
+    fn resolve_for(
+        &mut self,
+        topic: &str,
+        reach: Reach,
+        deliverer: &mut Deliverer<'_>,
+    ) -> Arc<Route> {
+        let route = self.resolve(topic, reach, deliverer.engine, deliverer.sessions);
         deliverer.output.refresh_links(&deliverer.engine.links);
         route
     }
@@ -250,8 +277,15 @@ impl Routes {
         route.map_or(self.first_round_robin, |route| route.peek_round_robin())
     }
 
-    /// Looks the route up in the table. Creates the links and the session entries that it needs.
-    fn resolve(&mut self, topic: &str, engine: &Engine, sessions: &mut Sessions) -> Arc<Route> {
+    /// Looks the route up in the table. Creates the links and the session entries that it needs. `reach` applies to a
+    /// topic with broadcasts.
+    fn resolve(
+        &mut self,
+        topic: &str,
+        reach: Reach,
+        engine: &Engine,
+        sessions: &mut Sessions,
+    ) -> Arc<Route> {
         let route = self.cache.resolve(topic, |table, topic, lists| {
             let pending = &engine.pending.matching(topic)[..];
             let lookup = Lookup {
@@ -259,6 +293,7 @@ impl Routes {
                 table,
                 topic,
                 pending,
+                is_broadcast: table.is_broadcast(topic),
             };
             let (ordinary, shared) = FilterSet::of(table, topic);
             // The filters of the table say nothing about pending subscriptions.
@@ -281,12 +316,21 @@ impl Routes {
                     Captors::new(table, streams.collect(), meter)
                 })
             });
+            let own = (self.id, sessions);
+            let audience = if lookup.is_broadcast && reach == Reach::Direct {
+                let direct = lists.get_or_build(ordinary_key, topic, |meter, filters| {
+                    DirectAudience(Arc::new(Audience::new(lookup, reach, own, meter, filters)))
+                });
+                direct.0.clone()
+            } else {
+                lists.get_or_build(ordinary_key, topic, |meter, filters| {
+                    Audience::new(lookup, Reach::All, own, meter, filters)
+                })
+            };
             Route {
                 topic: topic.clone(),
                 captors,
-                audience: lists.get_or_build(ordinary_key, topic, |meter, filters| {
-                    Audience::new(lookup, (self.id, sessions), meter, filters)
-                }),
+                audience,
                 groups: groups.filter(|groups| !groups.all.is_empty()),
                 queued: match table.has_persistent_sessions() {
                     true => OnceLock::new(),

@@ -41,7 +41,10 @@ impl Publishing<'_> {
         from: Option<SessionKey>,
         reply_to: ReplyTo,
     ) {
-        let (lent, pledge) = route.into_parts();
+        let (mut lent, pledge) = route.into_parts();
+        if lent.route.lacks_subscribers(publication.qos) {
+            lent = (self.routes.complete(publication.topic, &mut self.deliverer)).into();
+        }
         let route = &*lent.route;
         self.counters
             .add(counters::published(publication.origin), 1);

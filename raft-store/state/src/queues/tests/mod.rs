@@ -1,5 +1,6 @@
 //! The rules of the state, one by one. `broker/sim` plays them together.
 
+mod broadcasts;
 mod connections;
 mod counts;
 mod encoding;

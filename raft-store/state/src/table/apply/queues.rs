@@ -32,9 +32,11 @@ impl Run<'_> {
 
     /// Puts a will into the outbox, for its streams, its persistent subscribers and its chosen persistent members.
     pub(super) fn put_will_into_outbox(&mut self, will: &mut DueWill, user: &str) {
+        // The claim that has made the will due can begin a new session, which has not subscribed yet.
+        let routed_at = self.index.saturating_sub(1);
         let targets = self
             .table
-            .queue_targets(&will.message, user, &mut will.chosen);
+            .queue_targets(&will.message, user, routed_at, &mut will.chosen);
         let outbox = &mut self.table.outbox;
         outbox.push(will.message.clone(), OutgoingKind::Will, &targets);
     }
@@ -51,9 +53,9 @@ impl Run<'_> {
                 (false, true) => OutgoingKind::DelayedByApi,
             };
             let message = delayed.message.clone();
-            let targets = self
-                .table
-                .queue_targets(&message, &delayed.user, &mut Vec::new());
+            let targets =
+                self.table
+                    .queue_targets(&message, &delayed.user, self.index, &mut Vec::new());
             self.table.outbox.push(message, kind, &targets);
         }
     }

@@ -289,3 +289,67 @@ fn the_outbox_and_the_founding_are_part_of_the_hash() {
     table.queues_formed = None;
     assert!(hashes.insert(table.hash()));
 }
+
+/// Five clients with a queued subscription that matches `t`, and two without. Three of the five make a slice.
+fn world_of_broadcasts() -> World {
+    let mut world = World::formed(&[1, 2]);
+    world.table.set_broadcast_sizes(BroadcastSizes {
+        subscriptions_min: 6,
+        slice: 3,
+    });
+    for (node, client, filter, qos) in [
+        (2, "a", "t", 1),
+        (1, "b", "#", 2),
+        (1, "c", "t", 1),
+        (1, "c0", "t", 0),
+        (2, "d", "+", 1),
+        (1, "e", "t", 1),
+    ] {
+        listens(&mut world, node, client, filter, qos);
+    }
+    world.claim(1, "ordinary", true, 0);
+    subscribes(&mut world, "ordinary", "t", 1, 0);
+    subscribes(&mut world, "c", "#", 1, 0);
+    subscribes(&mut world, "e", "#", 0, 0);
+    world
+}
+
+#[test]
+fn a_will_for_many_queues_names_none_of_them_once_all_members_know_broadcasts() {
+    let mut world = world_of_broadcasts();
+    dies(&mut world, "publisher", 1);
+    assert_eq!(all_targets(&world).len(), 5);
+    forget(&mut world, 1);
+    let version = raftmq_proto::versions::WITH_SLICES;
+    world.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
+    dies(&mut world, "publisher", 1);
+    assert_eq!(all_targets(&world), [Target::subscribers(world.index - 1)]);
+    assert!(world.table.is_broadcast("t") && !world.table.is_broadcast("u"));
+}
+
+#[test]
+fn the_slices_of_a_broadcast_have_each_client_once_although_clients_move() {
+    let mut world = world_of_broadcasts();
+    let slice = |world: &World, after: &str| {
+        let mut found = Vec::new();
+        let upto =
+            (world.table).broadcast_slice("t", after, |one| found.push(one.client_id.to_string()));
+        (found.concat(), upto)
+    };
+    assert_eq!(slice(&world, ""), ("abcc".into(), Some("c".into())));
+    world.claim(1, "a", false, 60);
+    world.claim(2, "e", false, 60);
+    for world in [&world, &world.restored()] {
+        assert_eq!(slice(world, "c"), ("dee".into(), None));
+    }
+}
+
+#[test]
+fn the_direct_subscribers_have_a_queued_subscription_only_if_it_overlaps() {
+    let (world, mut found) = (world_of_broadcasts(), Vec::new());
+    world.table.for_each_direct_subscriber("t", |_, one| {
+        found.push(format!("{} {}", one.client_id, one.options));
+    });
+    found.sort();
+    assert_eq!(found, ["c0 0", "e 0", "e 1", "ordinary 1"]);
+}
