@@ -21,6 +21,14 @@ pub fn shard_of(client_id: &str, shards: usize) -> ShardId {
     ShardId((spread % shards.max(1)) as u16)
 }
 
+/// The shards that share one thread while their load allows. More would also share one poller under full load.
+pub(crate) const SHARDS_OF_POOL: usize = 2;
+
+/// Whether two shards have one poller.
+pub(crate) fn share_pool(one: ShardId, other: ShardId) -> bool {
+    one.index() / SHARDS_OF_POOL == other.index() / SHARDS_OF_POOL
+}
+
 /// The name of a publisher in the queues, equal on all nodes and in all versions. The hash is cryptographic, because a
 /// client with the same name could have the messages of another refused.
 pub fn publisher_key(client_id: &str) -> u64 {

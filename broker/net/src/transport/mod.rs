@@ -62,6 +62,8 @@ pub enum Detached {
     Unix(std::os::unix::net::UnixStream),
     /// TCP, and the state of its layers.
     Layered(std::net::TcpStream, Box<Layers>),
+    /// A transport that stays registered, because both threads use one runtime.
+    Registered(Transport),
     /// A connection in a simulation.
     Memory(Box<dyn Socket>),
 }
@@ -329,6 +331,7 @@ impl Detached {
             Detached::Tcp(socket) => Transport::Tcp(TcpStream::from_std(socket)?),
             Detached::Unix(socket) => Transport::Unix(UnixStream::from_std(socket)?),
             Detached::Memory(socket) => Transport::Memory(socket),
+            Detached::Registered(transport) => transport,
             Detached::Layered(socket, layers) => {
                 let socket = TcpStream::from_std(socket)?;
                 Transport::Layered(Box::new(Layered::new(socket, *layers)))

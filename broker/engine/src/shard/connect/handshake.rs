@@ -11,7 +11,7 @@ use super::{
 use crate::{
     engine::Engine,
     events::RefusedClient,
-    ids::shard_of,
+    ids::{shard_of, share_pool},
     metrics::{counters::Counters, gauges::Counted},
     shard::{ShardRef, event_loop::mailbox::Mail, report::reasons},
 };
@@ -89,26 +89,29 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
         return;
     };
     let owner = shard_of(&connecting.request.client_id, engine.mailboxes.len());
-    if owner == shard.lock().id {
+    let own = shard.lock().id;
+    if owner == own {
         establish::admit(shard, connecting).await;
+    } else if share_pool(own, owner) {
+        hand_over(&engine, connecting, |it| Ok(Detached::Registered(it)));
     } else {
-        hand_over(&engine, connecting);
+        hand_over(&engine, connecting, Transport::detach);
     }
 }
 
 /// Like [`handshake`], on a thread that runs no shard.
 pub(super) async fn handshake_for_shards(engine: Arc<Engine>, arrival: AcceptedSocket) {
     if let Some(connecting) = await_connecting(&engine, arrival).await {
-        hand_over(&engine, connecting);
+        hand_over(&engine, connecting, Transport::detach);
     }
 }
 
-fn hand_over(engine: &Engine, connecting: Connecting<Transport>) {
+fn hand_over(engine: &Engine, connecting: Connecting<Transport>, detach: fn(Transport) -> std::io::Result<Detached>) {
     let (mailbox, peer) = (
         engine.mailbox_of(&connecting.request.client_id),
         connecting.peer,
     );
-    match connecting.moved(Transport::detach) {
+    match connecting.moved(detach) {
         Ok(handed_over) => mailbox.put(Mail::Adopt(Box::new(handed_over))),
         Err(error) => tracing::debug!(%peer, %error, "connection lost during CONNECT"),
     }

@@ -131,7 +131,9 @@ impl Disconnector<'_> {
                 self.deliverer
                     .reporter()
                     .report_disconnected(key, &connection, &why, None);
-                self.finish(*connection);
+                if !self.is_silent(key, &connection) {
+                    self.finish(*connection);
+                }
                 (discard_will, expiry_seconds, why)
             }
             End::Broker { reason, why } => {
@@ -181,6 +183,15 @@ impl Disconnector<'_> {
             self.discard(key);
         }
         self.release(&client_id, release);
+    }
+
+    /// Whether a client that has sent DISCONNECT has nothing left to read or to answer. Its socket then needs no
+    /// [`linger`], and closes when the connection's task returns. A layer still has its closing messages.
+    fn is_silent(&self, key: SessionKey, connection: &Connection) -> bool {
+        let entry = self.deliverer.sessions.get(key);
+        matches!(*connection.stream, Transport::Tcp(_))
+            && connection.out.is_empty()
+            && entry.is_some_and(|entry| entry.session.outbound.inflight_len() == 0)
     }
 
     fn log_closed(&self, key: SessionKey, connection: &Connection, code: ReasonCode, why: &str) {

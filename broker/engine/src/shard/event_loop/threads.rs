@@ -4,7 +4,7 @@ use super::{flusher, mailbox, queue_events, timers};
 use crate::{
     engine::Engine,
     fatal::{self, permanent},
-    ids::ShardId,
+    ids::{SHARDS_OF_POOL, ShardId},
     scheduler::{self, Pool, Tasks},
     shard::{
         Shard, ShardRef,
@@ -15,9 +15,6 @@ use crate::{
 use parking_lot::Mutex;
 use raftmq_net::listener::open::ListenSocket;
 use std::{sync::Arc, thread::JoinHandle};
-
-/// The shards that share one thread while their load allows. More would also share one poller under full load.
-const SHARDS_OF_POOL: usize = 2;
 
 /// The running shards of a node.
 pub struct ShardThreads {
