@@ -211,12 +211,13 @@ impl Engine {
     /// later one could otherwise take spare permits before an earlier one has woken.
     pub async fn propose_all(
         &self,
-        ops: Vec<v1::Op>,
+        mut ops: Vec<v1::Op>,
         order: &tokio::sync::Mutex<()>,
     ) -> Vec<Result<Outcome, ProposeError>> {
-        let (mut outcomes, mut ops) = (Vec::with_capacity(ops.len()), ops.into_iter());
+        let mut outcomes = Vec::with_capacity(ops.len());
         loop {
-            let some: Vec<_> = ops.by_ref().take(self.proposals_max).collect();
+            let later = ops.split_off(ops.len().min(self.proposals_max));
+            let some = std::mem::replace(&mut ops, later);
             let Ok(count @ 1..) = u32::try_from(some.len()) else {
                 return outcomes;
             };

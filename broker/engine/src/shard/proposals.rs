@@ -69,8 +69,6 @@ pub(super) struct Proposals {
     /// The undecided retained messages of all clients.
     retained: usize,
     staged: Group,
-    /// [`waiting_bytes`] of the staged commands.
-    staged_bytes: u64,
     /// Keeps the order of the groups while they wait for permits.
     order: Arc<tokio::sync::Mutex<()>>,
     /// The pledge that the retained messages of `staged` share.
@@ -86,6 +84,8 @@ pub(super) struct Group {
     pub continuations: Vec<(Continuation, Command)>,
     /// The client, if this group is one large command.
     pub large_client: Option<Box<str>>,
+    /// [`waiting_bytes`] of the commands.
+    bytes: u64,
 }
 
 /// Which command of its group decides a continuation.
@@ -107,7 +107,7 @@ impl Group {
             && self.ops.last().and_then(retained_by) == Some(retained)
         {
             *command = Command::Next;
-            self.ops.pop();
+            self.bytes -= self.ops.pop().map_or(0, |old| waiting_bytes(&old, old.encoded_len()));
         }
     }
 }
@@ -122,7 +122,6 @@ impl Proposals {
         engine: &Arc<Engine>,
         me: &Handle,
     ) {
-        self.staged_bytes += op.as_ref().map_or(0, waiting_bytes);
         for group in self.stage(op, continuation) {
             self.send(group, engine, me);
         }
@@ -141,8 +140,7 @@ impl Proposals {
 
     fn send(&mut self, group: Group, engine: &Arc<Engine>, me: &Handle) {
         let mut held = engine.commands.holding();
-        held.set(group.ops.iter().map(waiting_bytes).sum());
-        self.staged_bytes = 0;
+        held.set(group.bytes);
         let decided = propose_group(engine.clone(), me.clone(), group, self.order.clone());
         scheduler::spawn(async move {
             decided.await;
@@ -152,7 +150,7 @@ impl Proposals {
 
     /// Whether the commands of this node take all the memory that they may.
     pub fn is_congested(&self, engine: &Engine) -> bool {
-        !engine.commands.has_room_for(self.staged_bytes)
+        !engine.commands.has_room_for(self.staged.bytes)
     }
 
     /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.
@@ -199,7 +197,8 @@ impl Proposals {
     fn stage(&mut self, mut op: Option<v1::Op>, continuation: Continuation) -> Vec<Group> {
         self.requests += usize::from(continuation.subscriber().is_some());
         self.retained += usize::from(matches!(continuation, Continuation::Retain { .. }));
-        if let Some(op) = op.take_if(|op| is_large(op) || self.is_behind_large(op)) {
+        let encoded_bytes = op.as_ref().map_or(0, Message::encoded_len);
+        if let Some(op) = op.take_if(|op| encoded_bytes > SHARED_BYTES_MAX || self.is_behind_large(op)) {
             // Earlier commands are decided first.
             let mut groups = Vec::from_iter(self.take_staged());
             groups.push(self.alone(op, continuation));
@@ -208,7 +207,10 @@ impl Proposals {
         op.iter().for_each(|op| self.staged.drop_overwritten(op));
         let command = op.as_ref().map_or(Command::None, |_| Command::Own);
         self.staged.continuations.push((continuation, command));
-        self.staged.ops.extend(op);
+        if let Some(op) = op {
+            self.staged.bytes += waiting_bytes(&op, encoded_bytes);
+            self.staged.ops.push(op);
+        }
         match self.staged.ops.len() >= SHARED_OPS_MAX {
             true => Vec::from_iter(self.take_staged()),
             false => Vec::new(),
@@ -228,11 +230,13 @@ impl Proposals {
         {
             *pledge = Arc::new(narrow);
         }
-        let large_client = client_of(&op).filter(|_| is_large(&op)).map(Box::from);
+        let encoded_bytes = op.encoded_len();
+        let large_client = client_of(&op).filter(|_| encoded_bytes > SHARED_BYTES_MAX).map(Box::from);
         if let Some(client) = large_client.clone() {
             *self.large_by_client.entry(client).or_default() += 1;
         }
         Group {
+            bytes: waiting_bytes(&op, encoded_bytes),
             ops: vec![op],
             continuations: vec![(continuation, Command::Own)],
             large_client,
@@ -245,18 +249,24 @@ impl Proposals {
             return None;
         }
         self.pledge = Weak::new();
-        Some(std::mem::take(&mut self.staged))
+        // A busy shard has groups of similar size, and a list that grows copies its commands.
+        let next = Group {
+            ops: Vec::with_capacity(self.staged.ops.len()),
+            continuations: Vec::with_capacity(self.staged.continuations.len().min(SHARED_OPS_MAX)),
+            ..Group::default()
+        };
+        Some(std::mem::replace(&mut self.staged, next))
     }
 }
 
 /// The memory of a command until it is decided. It exists decoded and encoded.
-fn waiting_bytes(op: &v1::Op) -> u64 {
+fn waiting_bytes(op: &v1::Op, encoded_bytes: usize) -> u64 {
     let filters = match &op.kind {
         Some(Kind::Subscribe(op)) => op.subscriptions.len(),
         Some(Kind::Unsubscribe(op)) => op.subscriptions.len(),
         _ => 0,
     };
-    (2 * op.encoded_len() + (1 + filters) * WAITING_ITEM_BYTES) as u64
+    (2 * encoded_bytes + (1 + filters) * WAITING_ITEM_BYTES) as u64
 }
 
 /// Proposes a command with the other commands of this turn, and waits for its outcome.
@@ -280,10 +290,6 @@ fn retained_by(op: &v1::Op) -> Option<(&str, u64, &str)> {
     };
     let message = set.message.as_ref()?;
     Some((&message.client_id, set.epoch, &message.topic))
-}
-
-fn is_large(op: &v1::Op) -> bool {
-    op.encoded_len() > SHARED_BYTES_MAX
 }
 
 #[cfg(test)]

@@ -169,6 +169,7 @@ impl ProposalQueue {
             }
         };
         let mut group = Group::default();
+        group.ops.reserve(ops.len().min(self.limits.batch_ops));
         for op in ops {
             let growth = match self.admit(&op) {
                 Ok(growth) => growth,

@@ -234,7 +234,10 @@ impl Batch {
     }
 
     fn add(&mut self, queued: Queued) {
-        self.ops.extend(queued.ops);
+        match self.ops.is_empty() {
+            true => self.ops = queued.ops,
+            false => self.ops.extend(queued.ops),
+        }
         self.bytes += queued.encoded.len();
         self.encoded.push(queued.encoded);
         self.only_in_term = queued.only_in_term;

@@ -43,10 +43,16 @@ pub(in crate::shard) async fn propose_group(
             });
             (continuation, outcome.or(Some(Err(ProposeError::Unknown))))
         });
-    let (requests, others) =
-        decided.partition(|(continuation, _)| continuation.subscriber().is_some());
-    // These go first: they hold the group's pledges, and the group's own subscribers wait for those pledges to end.
-    finish(&me, others);
+    // Requests go last: the others hold the group's pledges, and the group's own subscribers wait for those to end.
+    let mut requests = Vec::new();
+    me.enter(|shard| {
+        for (continuation, decision) in decided {
+            match continuation.subscriber() {
+                Some(_) => requests.push((continuation, decision)),
+                None => shard.decided(continuation, decision),
+            }
+        }
+    });
     finish_subscriptions(&engine, &me, requests).await;
 }
 

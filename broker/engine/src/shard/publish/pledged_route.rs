@@ -66,7 +66,7 @@ impl Publishing<'_> {
             Some(lent) if !lent.route.is_empty() => lent,
             _ if self.needs_read_barrier(key) => return Err(NotPublished::NeedsReadBarrier),
             Some(lent) => lent,
-            None => self.first_route(publish.topic)?.into(),
+            None => self.first_route(publish)?.into(),
         };
         Ok(PledgedRoute { route, pledge })
     }
@@ -80,10 +80,24 @@ impl Publishing<'_> {
 
     /// Validates a topic name that is not in the cache, and looks up its route.
     /// [MQTT-3.3.2-2]
-    fn first_route(&mut self, topic: &str) -> Result<Arc<Route>, ReasonCode> {
+    fn first_route(&mut self, publish: &Publish<'_>) -> Result<Arc<Route>, ReasonCode> {
+        let topic = publish.topic;
         if topic::validate_name(topic).is_err() {
             return Err(ReasonCode::TopicNameInvalid);
         }
+        // Devices often retain their state on topics of their own, for later readers. Caching these empty routes costs
+        // more than the look-up, and displaces routes that are in use.
+        if publish.retain && self.has_no_receiver(topic) {
+            return Ok(self.routes.nobody.clone());
+        }
         Ok(self.route(topic))
+    }
+
+    fn has_no_receiver(&self, topic: &str) -> bool {
+        // Under this lock, a new subscription is either pending or in the table.
+        let table = self.engine.store.table().read();
+        let mut has_filter = false;
+        table.for_each_filter(topic, |_| has_filter = true);
+        !has_filter && table.streams_matching(topic).len() == 0 && self.engine.pending.matching(topic).is_empty()
     }
 }

@@ -188,6 +188,8 @@ pub(in crate::shard) struct Routes {
     id: ShardId,
     cache: TopicCache<Route>,
     last: Option<Lent>,
+    /// An empty route for any topic.
+    pub(super) nobody: Arc<Route>,
     /// The initial round-robin counter for the share groups of the next new route.
     first_round_robin: usize,
 }
@@ -202,6 +204,7 @@ impl Routes {
                 CacheOwner::Shard(engine.mailboxes.len()),
             ),
             last: None,
+            nobody: Arc::new(Route::to_member("", None)),
             first_round_robin: 0,
         }
     }

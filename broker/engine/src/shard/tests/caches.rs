@@ -128,3 +128,19 @@ fn the_caches_report_at_least_what_they_allocate() {
         _ => (0..SEEDS).for_each(check),
     }
 }
+
+#[test]
+fn a_retained_message_without_receivers_caches_no_route_and_hides_no_later_subscriber() {
+    let rig = Rig::start();
+    let [publisher, subscriber] = ["a", "b"].map(|id| rig.client(id));
+    let retain = |payload: &[u8]| {
+        publisher.send(&packet(PUBLISH_QOS_1 | RETAIN, &[&string("t"), PACKET_ID, NO_PROPERTIES, payload]));
+        publisher.receive(PUBACK);
+    };
+    retain(b"old");
+    assert!(publisher.turn(|shard, _| shard.routes.cached("t").is_none()));
+    subscriber.subscribe("t");
+    assert!(subscriber.receive(PUBLISH_QOS_1 | RETAIN).ends_with(b"old"));
+    retain(b"new");
+    assert!(subscriber.receive(PUBLISH_QOS_1).ends_with(b"new"));
+}

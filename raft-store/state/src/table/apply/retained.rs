@@ -28,7 +28,11 @@ impl Run<'_> {
         let kept = Message {
             payload: self.to_keep(&message.payload),
             properties: self.to_keep(&message.properties),
-            ..message.clone()
+            // A clone of the whole message would also share the payload, which costs an allocation.
+            topic: message.topic.clone(),
+            client_id: message.client_id.clone(),
+            owner: message.owner.clone(),
+            ..*message
         };
         match self.table.retained.set(Arc::new(kept)) {
             Ok(()) => Outcome::Retained,
