@@ -106,7 +106,11 @@ pub(super) async fn handshake_for_shards(engine: Arc<Engine>, arrival: AcceptedS
     }
 }
 
-fn hand_over(engine: &Engine, connecting: Connecting<Transport>, detach: fn(Transport) -> std::io::Result<Detached>) {
+fn hand_over(
+    engine: &Engine,
+    connecting: Connecting<Transport>,
+    detach: fn(Transport) -> std::io::Result<Detached>,
+) {
     let (mailbox, peer) = (
         engine.mailbox_of(&connecting.request.client_id),
         connecting.peer,

@@ -98,6 +98,8 @@ impl Publishing<'_> {
         let table = self.engine.store.table().read();
         let mut has_filter = false;
         table.for_each_filter(topic, |_| has_filter = true);
-        !has_filter && table.streams_matching(topic).len() == 0 && self.engine.pending.matching(topic).is_empty()
+        !has_filter
+            && table.streams_matching(topic).len() == 0
+            && self.engine.pending.matching(topic).is_empty()
     }
 }

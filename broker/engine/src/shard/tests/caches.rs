@@ -134,7 +134,10 @@ fn a_retained_message_without_receivers_caches_no_route_and_hides_no_later_subsc
     let rig = Rig::start();
     let [publisher, subscriber] = ["a", "b"].map(|id| rig.client(id));
     let retain = |payload: &[u8]| {
-        publisher.send(&packet(PUBLISH_QOS_1 | RETAIN, &[&string("t"), PACKET_ID, NO_PROPERTIES, payload]));
+        publisher.send(&packet(
+            PUBLISH_QOS_1 | RETAIN,
+            &[&string("t"), PACKET_ID, NO_PROPERTIES, payload],
+        ));
         publisher.receive(PUBACK);
     };
     retain(b"old");
