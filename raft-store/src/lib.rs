@@ -47,7 +47,7 @@ pub use network::service::RaftService;
 pub use queue_log::{
     Proposer, QueueLog, QueueObserver, QueuesStatus, RecordsLost, RecordsProposal, Urgency,
 };
-pub use raftmq_state::{queues, streams, table};
+pub use raftmq_state::{Slice, queues, streams, table};
 pub use status::{ClusterStatus, LOG_DOUBTED, MemberStatus, Readiness, Role};
 pub use stopped::{LogEnd, RecoverableDir, Recovered, StoppedDir, StoppedError, StoppedNode};
 pub use storage::identity::{Identity, IdentityError};

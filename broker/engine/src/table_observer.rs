@@ -240,9 +240,12 @@ impl TableObserver {
                 self.count(what, lost);
             }
             TableEvent::ConnectionsLost {
-                by, node, clients, ..
+                by,
+                node,
+                total: Some(total),
+                ..
             } if u64::from(*by) == self.node_id => {
-                dead_node::log(self.node_id, (*node).into(), clients.len());
+                dead_node::log(self.node_id, (*node).into(), *total);
             }
             _ => {}
         }
@@ -262,7 +265,7 @@ impl TableObserver {
         }
     }
 
-    /// Sends each shard its lost clients in one batch, because a dead node may have had 100,000.
+    /// Sends each shard its lost clients in one batch, because one entry can have thousands.
     fn tell_lost(&self, lost: dead_node::Lost) {
         if lost.is_empty() {
             return;

@@ -19,10 +19,20 @@ use crate::membership::local::LocalNode;
 use crate::network::process_exits::ProcessExits;
 use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::storage::log::LogStore;
-use crate::table::SharedTable;
+use crate::table::{Outcome, SharedTable};
 
 /// The longest interval between two checks for due work.
 const LOOK: Duration = Duration::from_millis(50);
+/// The interval while `Tick`s work off a backlog. It is a few times as long as a slice, so messages get most of the time.
+const LOOK_IN_BACKLOG: Duration = Duration::from_millis(10);
+
+/// The latest `Tick` that this node has proposed.
+pub(crate) struct LastTick {
+    now_ms: u64,
+    answer: Proposal,
+    /// Whether the `Tick` before it had left due work.
+    is_in_backlog: bool,
+}
 
 /// The leader's duties. On a node that is not the leader they do nothing.
 pub(crate) struct LeaderDuties {
@@ -41,8 +51,7 @@ pub(crate) struct LeaderDuties {
     /// Whether the log held a vote or an entry at the start.
     pub(crate) is_restart: bool,
     pub(crate) grantor: Mutex<Option<Grantor>>,
-    /// The time in the latest `Tick`, and its answer.
-    pub(crate) last_tick: Mutex<Option<(u64, Proposal)>>,
+    pub(crate) last_tick: Mutex<Option<LastTick>>,
 }
 
 impl LeaderDuties {
@@ -164,7 +173,7 @@ impl LeaderDuties {
         }
     }
 
-    /// Runs the duties that are due. Returns the next lease deadline.
+    /// Runs the duties that are due. Returns the time of the next one, if it is known.
     fn run_due(&self) -> Option<Moment> {
         let now = Moment::now();
         let Some(leadership) = self.leader.leadership() else {
@@ -201,30 +210,34 @@ impl LeaderDuties {
             );
             self.command(node_down(life), leadership.term);
         }
-        self.propose_tick();
-        silence.next
+        let next_slice = self.propose_tick().then(|| now + LOOK_IN_BACKLOG);
+        silence.next.into_iter().chain(next_slice).min()
     }
 
     /// One `Tick` is under way at a time, and shares its entry with other commands. On a slow disk, more would come
-    /// faster than they are committed, and hold up all other commands.
-    fn propose_tick(&self) {
+    /// faster than they are committed, and hold up all other commands. Returns whether there is a backlog. Each slice of
+    /// it waits for the fence, and so for the slowest node.
+    fn propose_tick(&self) -> bool {
         let now_ms = unix_ms();
         let Some(due_ms) = self.table.next_due_ms().filter(|due| *due <= now_ms) else {
-            return;
+            return false;
         };
         let mut last = self.last_tick.lock();
         // The answer also waits for the fence, so a later deadline shows sooner that the table has the `Tick`.
-        if let Some((tick_ms, answer)) = &mut *last
-            && due_ms <= *tick_ms
-            && answer.now_or_never().is_none()
-        {
-            return;
+        let mut is_in_backlog = false;
+        if let Some(last) = last.as_mut().filter(|last| due_ms <= last.now_ms) {
+            match (&mut last.answer).now_or_never() {
+                None => return last.is_in_backlog,
+                Some(answer) => is_in_backlog = matches!(answer, Ok(Outcome::Ticked)),
+            }
         }
         let kind = Some(Kind::Tick(proto::Tick { now_ms }));
-        *last = Some((
+        *last = Some(LastTick {
             now_ms,
-            self.queue.propose(Op { kind }, self.local.incarnation()),
-        ));
+            answer: self.queue.propose(Op { kind }, self.local.incarnation()),
+            is_in_backlog,
+        });
+        is_in_backlog
     }
 
     /// Proposes a command as the leader of `term`. It takes effect in that term or not at all. If it is lost, a later

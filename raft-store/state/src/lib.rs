@@ -6,7 +6,9 @@
 
 mod collections;
 pub mod queues;
+mod slice;
 mod stream_rules;
 pub mod table;
 
 pub use queues::streams;
+pub use slice::Slice;

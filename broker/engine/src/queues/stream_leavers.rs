@@ -8,8 +8,7 @@ use raftmq_store::{
     table::{Epoch, Table},
 };
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
+    collections::{BTreeSet, VecDeque},
     time::{Duration, Instant},
 };
 
@@ -28,18 +27,9 @@ fn has_applied(table: &Table, epoch: u64) -> bool {
     Epoch(epoch) <= Epoch::last_of(table.applied_index())
 }
 
-fn is_connected(table: &Table, client_id: &str, epoch: u64) -> bool {
-    let session = table.session(client_id);
-    session.is_some_and(|session| session.connected && session.epoch == Epoch(epoch))
-}
-
-/// The connections that hold leases, each named by the epoch of its claim.
+/// Checks the connections that hold leases.
 #[derive(Default)]
 pub(super) struct Holders {
-    /// Ordinary sessions. A lease does not name its client, so only a scan of the table finds one.
-    clients: BTreeMap<u64, Arc<str>>,
-    /// The holders that the previous check could not name. Most leases end before the next check, and need no scan.
-    unnamed: BTreeSet<u64>,
     checked_at: Option<Instant>,
 }
 
@@ -50,10 +40,8 @@ impl Holders {
             return;
         }
         self.checked_at = Some(now);
-        let held = holders(queues);
-        let ended = self.ended(queues, table, held.iter().map(|(_, _, claim)| *claim));
-        for (stream, reader, claim) in held {
-            if ended.contains(&claim.epoch) {
+        for (stream, reader, claim) in holders(queues) {
+            if has_applied(table, claim.epoch) && !table.has_connection(Epoch(claim.epoch)) {
                 records.push(&Record::Stream(StreamRecord::Returned {
                     stream,
                     reader,
@@ -61,37 +49,6 @@ impl Holders {
                 }));
             }
         }
-    }
-
-    fn ended(
-        &mut self,
-        queues: &Queues,
-        table: &Table,
-        claims: impl Iterator<Item = Claim>,
-    ) -> BTreeSet<u64> {
-        let (mut ended, mut sought) = (BTreeSet::new(), BTreeSet::new());
-        let unnamed_before = std::mem::take(&mut self.unnamed);
-        for Claim { session, epoch } in claims.filter(|claim| has_applied(table, claim.epoch)) {
-            let persistent = queues.queue(session).map(|queue| queue.client_id());
-            match persistent.or_else(|| self.clients.get(&epoch)) {
-                Some(client_id) if is_connected(table, client_id, epoch) => false,
-                Some(_) => ended.insert(epoch),
-                None if unnamed_before.contains(&epoch) => sought.insert(epoch),
-                None => self.unnamed.insert(epoch),
-            };
-        }
-        if !sought.is_empty() {
-            for session in table.sessions_unordered() {
-                if session.connected && sought.remove(&session.epoch.0) {
-                    self.clients
-                        .insert(session.epoch.0, session.client_id.clone());
-                }
-            }
-            ended.append(&mut sought);
-        }
-        self.clients
-            .retain(|epoch, client_id| is_connected(table, client_id, *epoch));
-        ended
     }
 }
 

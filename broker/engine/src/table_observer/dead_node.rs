@@ -23,6 +23,7 @@ pub(super) fn lost_clients(own: u64, events: &[TableEvent], phase: Phase) -> Los
                 node,
                 reason,
                 clients,
+                ..
             } if is_told_now(own, (*by).into(), (*node).into(), phase) => {
                 let at_ms = wall_clock_ms();
                 let clients = clients.iter().map(|client| LostClient {
@@ -100,6 +101,7 @@ mod tests {
                 username: String::new(),
                 peer_address: "10.0.0.9:1234".into(),
             }],
+            total: Some(1),
         }
     }
 

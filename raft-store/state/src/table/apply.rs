@@ -4,6 +4,7 @@ mod accounts;
 mod bans;
 mod connectors;
 mod delayed;
+mod expiry;
 mod nodes;
 mod parts;
 mod queues;
@@ -40,13 +41,7 @@ impl Table {
     /// Applies one log entry. Deterministic, and never panics, regardless of the entry's contents.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
         let last_outgoing = self.outbox.last_place();
-        let mut run = Run {
-            table: self,
-            index,
-            applied: Applied::default(),
-            is_restart: false,
-            owns_content: false,
-        };
+        let mut run = self.run(index);
         let mut place = 0;
         for batch in &entry.batches {
             let outcomes = run.batch(index, &mut place, batch);
@@ -60,6 +55,16 @@ impl Table {
         self.retained.changed_at.get_or_insert(index);
         self.delayed.changed_at.get_or_insert(index);
         applied
+    }
+
+    fn run(&mut self, index: u64) -> Run<'_> {
+        Run {
+            table: self,
+            index,
+            applied: Applied::default(),
+            is_restart: false,
+            owns_content: false,
+        }
     }
 
     pub(super) fn sessions_on(&self, node: NodeId) -> usize {
@@ -453,29 +458,6 @@ impl Run<'_> {
             Some(session) if session.epoch.0 != epoch => Err(Refusal::StaleEpoch),
             Some(session) => Ok(session),
         }
-    }
-
-    fn tick(&mut self, now_ms: u64) -> Outcome {
-        while let Some(client_id) = self.table.sessions.first_due(now_ms) {
-            let Some(session) = self.table.sessions.get(&client_id) else {
-                break;
-            };
-            if session.expires_at_ms().is_some_and(|at| at <= now_ms) {
-                self.end_session(&client_id, now_ms, EndReason::Expired);
-                continue;
-            }
-            let claim = (session.node, session.epoch);
-            if let Some(will) = self.allowed_will(session) {
-                self.publish_will(&will, claim, now_ms);
-            }
-            self.table.sessions.update(&client_id, |session| {
-                session.will = None;
-            });
-        }
-        self.table.retained.expire(now_ms);
-        self.expire_bans(now_ms);
-        self.assign_due_delayed(now_ms);
-        Outcome::Ticked
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::direction::Directed;
 use super::subscribers::Entry;
 use super::{Direction, NodeId, Session, Subscription, Table};
+use crate::Slice;
 
 /// Which subscriptions are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,9 @@ impl Listed<'_> {
         }
     }
 }
+
+/// A topic filter, and a node that has subscribers of it.
+type Route = (Arc<str>, NodeId);
 
 /// One page of a list.
 #[derive(Debug, Default)]
@@ -210,6 +214,64 @@ impl Table {
         }
     }
 
+    /// The filters through which a topic name reaches ordinary subscribers, and these subscriptions of the first
+    /// `count` clients. Examines at most `count` subscribers for each filter and node.
+    pub fn first_subscribers(
+        &self,
+        topic: &str,
+        count: usize,
+    ) -> (Vec<&Arc<str>>, Vec<Listed<'_>>) {
+        let (mut filters, mut keys) = (Vec::new(), Vec::<Key<'_>>::new());
+        self.for_each_routed(topic, |entry| {
+            filters.extend((entry.counts().0 > 0).then_some(entry.filter));
+            for (_, clients) in entry.nodes() {
+                let first = clients.behind(Direction::Ascending, Bound::Unbounded);
+                keys.extend(first.take(count).map(|id| (id, entry.filter, None)));
+            }
+        });
+        keys.sort_by(|one, other| one.0.cmp(other.0));
+        let clients = keys.chunk_by(|one, other| one.0 == other.0).take(count);
+        let rows = clients.flatten().filter_map(|key| self.listed(*key));
+        (filters, rows.collect())
+    }
+
+    fn listed(&self, (client_id, filter, share): Key<'_>) -> Option<Listed<'_>> {
+        let session = self.session(client_id)?;
+        let at = session.find(filter, share.map(|share| &**share)).ok()?;
+        Some(Listed {
+            session,
+            subscription: &session.subscriptions[at],
+        })
+    }
+
+    /// At most `count` of [`Table::routes_from`], from one slice of the filters. Also returns the cursor for the
+    /// missing ones, if the slice ended first: the filters of a node that is down have no routes.
+    pub fn routes_listed(
+        &self,
+        direction: Direction,
+        after: Option<(&str, NodeId)>,
+        count: usize,
+    ) -> (Vec<Route>, Option<Route>) {
+        let (mut routes, mut slice) = (Vec::new(), Slice::default());
+        let from = after.map(|(filter, _)| filter);
+        for entry in self.subscribers.entries_from(direction, from) {
+            let of_entry = self.routes_of(entry, direction, after);
+            let missing = count - routes.len();
+            routes.extend(of_entry.take(missing).map(|(it, node)| (it.clone(), node)));
+            if routes.len() == count {
+                break;
+            }
+            if !slice.admit(1) {
+                let last_node = match direction {
+                    Direction::Ascending => NodeId(u64::MAX),
+                    Direction::Descending => NodeId(0),
+                };
+                return (routes, Some((entry.filter.clone(), last_node)));
+            }
+        }
+        (routes, None)
+    }
+
     /// The first `count` routes following `after` whose filter matches `topic`, ordered by (filter, node).
     pub fn routes_matching(
         &self,
@@ -302,19 +364,11 @@ impl<'a, 'p> First<'a, 'p> {
 
     fn piece(self, table: &'a Table) -> Piece<'a> {
         let is_full = self.keys.len() >= self.count;
-        let row = |(client_id, filter, share): Key<'a>| {
-            let session = table.session(client_id)?;
-            let at = session.find(filter, share.map(|share| &**share)).ok()?;
-            Some(Listed {
-                session,
-                subscription: &session.subscriptions[at],
-            })
-        };
         let rows: Vec<_> = self
             .keys
             .into_sorted_vec()
             .into_iter()
-            .filter_map(|key| row(key.1))
+            .filter_map(|key| table.listed(key.1))
             .collect();
         let next = rows.last().filter(|_| is_full).map(Listed::place);
         Piece { rows, next }

@@ -7,6 +7,7 @@
 //! | `sessions`, `subscribers`, `retained`, `bans`, `delayed` | the state, each with its indexes |
 //! | [`accounts`], `user_sessions` | users, groups, roles and tokens; the sessions of each user |
 //! | `clients`, `share_groups`, `sorted` | the subscribers and groups of a filter; the list for them and the indexes |
+//! | `connections` | the connected sessions of each node |
 //! | `streams`, `connectors` | the definitions of the streams; the connectors and their claims |
 //! | `parts` | large commands that are not complete |
 //! | `attributes`, `reason`, `subscription` | the compact parts of a session |
@@ -32,6 +33,7 @@ mod broadcasts;
 mod bytes;
 mod candidates;
 mod clients;
+mod connections;
 mod connectors;
 mod counts;
 mod delayed;
@@ -144,6 +146,9 @@ pub struct Table {
     nodes: BTreeMap<NodeId, NodeEntry>,
     /// Raft ids of permanently removed data directories: one for each node that ever left or lost its disk.
     removed: BTreeSet<u64>,
+    /// The nodes that have ended their last life themselves, and so have reported its connections. Not in snapshots: it
+    /// changes only the list of clients in an event.
+    stopped: BTreeSet<NodeId>,
     sessions: sessions::Sessions,
     subscribers: subscribers::Subscribers,
     retained: retained::Retained,

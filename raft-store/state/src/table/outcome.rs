@@ -289,7 +289,7 @@ pub enum TableEvent {
         /// The node.
         node: NodeId,
     },
-    /// A node's life ended before the node could report the end of its connections.
+    /// A node's life ended before the node could report the end of its connections. Each slice of them has an event.
     ConnectionsLost {
         /// The node that reports them: the lowest that is up, or the node itself after a restart.
         by: NodeId,
@@ -299,6 +299,8 @@ pub enum TableEvent {
         reason: &'static str,
         /// In order of client identifier.
         clients: Vec<LostClient>,
+        /// The connections of all slices, in the first event of a life.
+        total: Option<usize>,
     },
     /// An event for the metrics. Every node applies it, but only one counts it.
     Counted {

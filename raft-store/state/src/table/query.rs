@@ -219,11 +219,6 @@ impl Table {
         self.sessions.get(client_id)
     }
 
-    /// All sessions, in an order that differs between nodes.
-    pub fn sessions_unordered(&self) -> impl Iterator<Item = &Session> {
-        self.sessions.unordered()
-    }
-
     /// The sessions following `after`, ordered by client identifier.
     pub fn sessions_from<'a>(
         &'a self,
@@ -274,10 +269,18 @@ impl Table {
         after: Option<(&'a str, NodeId)>,
     ) -> impl Iterator<Item = (&'a Arc<str>, NodeId)> {
         let entries = (self.subscribers).entries_from(direction, after.map(|(filter, _)| filter));
-        let routes = entries.flat_map(move |entry| {
-            let nodes = direction.walk(self.up_nodes_of(entry).into_iter());
-            nodes.map(move |node| (entry.filter, node))
-        });
+        entries.flat_map(move |entry| self.routes_of(entry, direction, after))
+    }
+
+    /// The routes of one filter that follow `after`.
+    pub(super) fn routes_of<'a>(
+        &'a self,
+        entry: Entry<'a>,
+        direction: Direction,
+        after: Option<(&'a str, NodeId)>,
+    ) -> impl Iterator<Item = (&'a Arc<str>, NodeId)> {
+        let nodes = direction.walk(self.up_nodes_of(entry).into_iter());
+        let routes = nodes.map(move |node| (entry.filter, node));
         routes.filter(move |(filter, node)| {
             after.is_none_or(|after| direction.of((&***filter, *node).cmp(&after)).is_gt())
         })
@@ -345,9 +348,10 @@ impl Table {
         self.delayed.get(id).is_some()
     }
 
-    /// When the next session, will, retained message, delayed message or ban is due, Unix milliseconds.
+    /// When the next `Tick` has work, Unix milliseconds.
     pub fn next_due_ms(&self) -> Option<u64> {
         [
+            self.lost_nodes().map(|(_, since_ms)| since_ms).min(),
             self.sessions.first_due_ms(),
             self.retained.first_due_ms(),
             self.bans.first_due_ms(),

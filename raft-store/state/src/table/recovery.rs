@@ -40,6 +40,7 @@ impl Table {
             .chain(recovery.members.iter().copied())
             .collect();
         self.apply(recovery.index, &entry);
+        self.end_all_lost_connections();
         // Queues that are ahead of the table would take its definitions for outdated ones.
         if self.streams.version != 0 {
             Arc::make_mut(&mut self.streams).version = Epoch::last_of(recovery.index).0;

@@ -136,10 +136,10 @@ impl Retained {
         self.bytes -= of_retained(&old);
     }
 
-    /// Deletes the messages that have expired at `now_ms`.
-    pub fn expire(&mut self, now_ms: u64) {
+    /// Deletes one slice of the messages that have expired at `now_ms`.
+    pub fn expire(&mut self, now_ms: u64, mut slice: crate::Slice) {
         while let Some((at, topic)) = self.expiring.first().cloned() {
-            if at > now_ms {
+            if at > now_ms || !slice.admit(1) {
                 return;
             }
             self.delete(&topic);

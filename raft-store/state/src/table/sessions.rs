@@ -8,6 +8,7 @@ use rustc_hash::FxHashMap;
 
 use super::attributes::{Attributes, ConnectionKinds};
 use super::candidates::Candidates;
+use super::connections::Connections;
 use super::reason::{Reason, Reasons};
 use super::sorted::{Position, Sorted};
 use super::user_sessions::{UserSessions, connected_on};
@@ -179,6 +180,7 @@ pub(super) struct Sessions {
     pub kinds: ConnectionKinds,
     pub reasons: Reasons,
     pub users: UserSessions,
+    pub connections: Connections,
     /// Every method that can change a session notes it here.
     pub candidates: Candidates,
 }
@@ -211,7 +213,10 @@ impl Sessions {
         let before = (session.due_ms(), session.node, session.is_persistent);
         let bytes_before = of_session(session);
         let from = connected_on(session);
+        let connection = session.connection();
         let result = change(session);
+        let moved_connection = (session.connection() != connection)
+            .then(|| (session.connection(), session.client_id.clone()));
         let to = connected_on(session);
         let moved_user =
             (from != to && session.is_of_table_user()).then(|| session.user_name().to_owned());
@@ -222,6 +227,9 @@ impl Sessions {
             self.move_due(before.0, after.0, handle);
             self.persistent += usize::from(after.2);
             self.persistent -= usize::from(before.2);
+        }
+        if let Some((after, client_id)) = moved_connection {
+            self.connections.replace(connection, after, &client_id);
         }
         if let Some(name) = moved_user {
             self.users.move_connection(&name, from, to);
@@ -243,6 +251,8 @@ impl Sessions {
             None => (self.all.insert(session.clone()), None),
         };
         let before = old.as_ref().and_then(|old| old.due_ms());
+        let connection = old.as_ref().and_then(|old| old.connection());
+        (self.connections).replace(connection, session.connection(), &key);
         self.count(old.as_ref().map(|old| old.node), Some(node));
         self.move_due(before, after, handle);
         self.persistent += usize::from(session.is_persistent);
@@ -267,18 +277,11 @@ impl Sessions {
         let session = self.all.remove(handle);
         self.candidates.note(&session.client_id);
         self.users.remove(&session);
+        (self.connections).replace(session.connection(), None, &session.client_id);
         self.bytes -= of_session(&session);
         self.persistent -= usize::from(session.is_persistent);
         self.count(Some(session.node), None);
         Some(session)
-    }
-
-    /// Client identifiers that are connected on a node, in order.
-    pub fn connected_on(&self, node: NodeId) -> Vec<Arc<str>> {
-        let connected = self
-            .behind(Direction::Ascending, None)
-            .filter(|session| session.node == node && session.connected);
-        connected.map(|session| session.client_id.clone()).collect()
     }
 
     /// Number of sessions of a node.

@@ -24,6 +24,7 @@ mod permissions;
 mod persistence;
 mod restore;
 mod room;
+mod slices;
 mod snapshots;
 mod streams;
 mod successors;

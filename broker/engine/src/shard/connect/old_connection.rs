@@ -131,7 +131,9 @@ async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
 fn old_node(engine: &Engine, client_id: &str) -> Option<u64> {
     let table = engine.store.table().read();
     let (node, ended_at_ms) = match table.session(client_id) {
-        Some(session) if session.connected => return Some(session.node.into()),
+        Some(session) if session.connected && table.is_node_up(session.node) => {
+            return Some(session.node.into());
+        }
         Some(session) => (session.node, session.disconnected_at_ms),
         None => engine.moves.last_end(client_id)?,
     };

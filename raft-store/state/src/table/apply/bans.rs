@@ -58,7 +58,7 @@ impl Run<'_> {
         }
     }
 
-    /// The connected clients that a ban matches, in order. A ban by user or address scans all sessions.
+    /// The connected clients that a ban matches, in order. A ban by user or address scans all connections.
     pub(super) fn connected_of(&self, ban: &Ban) -> Vec<Arc<str>> {
         let sessions = &self.table.sessions;
         let is_named = |session: &&Session| {
@@ -75,11 +75,12 @@ impl Run<'_> {
                 let one = sessions.get(&ban.who).filter(is_named);
                 one.into_iter().map(client_id).collect()
             }
-            _ => sessions
-                .behind(super::super::Direction::Ascending, None)
-                .filter(is_named)
-                .map(client_id)
-                .collect(),
+            _ => {
+                let named = self.table.connected().filter(is_named);
+                let mut clients: Vec<_> = named.map(client_id).collect();
+                clients.sort_unstable();
+                clients
+            }
         }
     }
 

@@ -1,0 +1,81 @@
+//! The connected sessions of each node. Derived from the sessions, so not stored in snapshots.
+//!
+//! Most devices of a fleet are offline. With this index, the end of a node and a ban do not visit them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Epoch, NodeId, Session, Table};
+
+/// The node and the claim of a connection.
+pub(super) type ConnectionKey = (NodeId, Epoch);
+
+#[derive(Clone, Default)]
+pub(super) struct Connections {
+    /// Has no empty map.
+    by_node: BTreeMap<NodeId, BTreeMap<Epoch, Arc<str>>>,
+}
+
+impl Session {
+    /// Its key in [`Connections`]; `None` while it is offline.
+    pub(super) fn connection(&self) -> Option<ConnectionKey> {
+        self.connected.then_some((self.node, self.epoch))
+    }
+}
+
+impl Connections {
+    /// Follows a change of [`Session::connection`].
+    pub fn replace(
+        &mut self,
+        before: Option<ConnectionKey>,
+        after: Option<ConnectionKey>,
+        client_id: &Arc<str>,
+    ) {
+        if let Some((node, epoch)) = before
+            && let Some(clients) = self.by_node.get_mut(&node)
+        {
+            clients.remove(&epoch);
+            if clients.is_empty() {
+                self.by_node.remove(&node);
+            }
+        }
+        if let Some((node, epoch)) = after {
+            let clients = self.by_node.entry(node).or_default();
+            clients.insert(epoch, client_id.clone());
+        }
+    }
+
+    pub fn count_on(&self, node: NodeId) -> usize {
+        self.by_node.get(&node).map_or(0, BTreeMap::len)
+    }
+}
+
+impl Table {
+    /// Whether the connection of this claim has not ended.
+    pub fn has_connection(&self, epoch: Epoch) -> bool {
+        let mut nodes = self.sessions.connections.by_node.values();
+        nodes.any(|clients| clients.contains_key(&epoch))
+    }
+
+    /// The connected sessions of a node, the oldest claim first.
+    pub(super) fn connected_on(&self, node: NodeId) -> impl Iterator<Item = &Session> {
+        let clients = self.sessions.connections.by_node.get(&node);
+        let client_ids = clients.into_iter().flat_map(BTreeMap::values);
+        client_ids.filter_map(|client_id| self.sessions.get(client_id))
+    }
+
+    /// All connected sessions, by node and claim.
+    pub(super) fn connected(&self) -> impl Iterator<Item = &Session> {
+        let nodes = self.sessions.connections.by_node.keys();
+        nodes.flat_map(|node| self.connected_on(*node))
+    }
+
+    /// The nodes that are down and still have connections, each with the time of its end in Unix milliseconds.
+    pub(super) fn lost_nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let nodes = self.sessions.connections.by_node.keys();
+        nodes.filter_map(|node| {
+            let entry = self.nodes.get(node).filter(|entry| !entry.is_up)?;
+            Some((*node, entry.since_ms))
+        })
+    }
+}
