@@ -178,13 +178,20 @@ impl ReplicatedView for TableView {
         after: Option<&(String, u64)>,
         count: usize,
     ) -> Vec<(String, u64)> {
-        let table = self.engine.store.table().read();
-        let after = after.map(|(filter, node)| (filter.as_str(), (*node).into()));
-        table
-            .routes_from(direction, after)
-            .take(count)
-            .map(|(filter, node)| (filter.to_string(), node.into()))
-            .collect()
+        let mut after = after.map(|(filter, node)| (Arc::<str>::from(&**filter), (*node).into()));
+        let mut routes = Vec::new();
+        loop {
+            let from = after.as_ref().map(|(filter, node)| (&**filter, *node));
+            let table = self.engine.store.table().read();
+            let (found, next) = table.routes_listed(direction, from, count - routes.len());
+            drop(table);
+            let found = found.into_iter();
+            routes.extend(found.map(|(filter, node)| (filter.to_string(), u64::from(node))));
+            if next.is_none() {
+                return routes;
+            }
+            after = next;
+        }
     }
 
     fn routes_matching(

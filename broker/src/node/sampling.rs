@@ -62,7 +62,9 @@ impl Sampler {
             budget.log(budget_watch::measured(engine), Instant::now());
             self.report_given_up();
             let chosen_ends = &engine.queue_duties.chosen_ends;
-            chosen_ends.prune(&engine.store.queues().read());
+            while chosen_ends.prune(&engine.store.queues().read()) {
+                tokio::task::yield_now().await;
+            }
             self.scan_queues(&mut scan).await;
             let _ = tokio::time::timeout(SAMPLE_INTERVAL, ended.changed()).await;
         }

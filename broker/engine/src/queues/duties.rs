@@ -23,7 +23,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, task::JoinHandle};
 
 /// The longest pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -38,6 +38,8 @@ const GROWING_PLACES: usize = 8_192;
 #[derive(Default)]
 struct Work {
     suspects: Suspects,
+    /// The proposal of the latest ends. The next ones wait for it, or many slices would meet in one log entry.
+    ending: Option<JoinHandle<()>>,
     sweep: Sweep,
     quotas: QuotaReview,
     room_set_at: Option<Instant>,
@@ -135,7 +137,7 @@ impl Duties {
         self.wake();
     }
 
-    /// Has the next round compare all queues with the table.
+    /// Has the next rounds compare all queues with the table.
     pub fn examine_all(&self) {
         self.hints.lock().all = true;
     }
@@ -165,21 +167,13 @@ pub(super) async fn run(engine: Arc<Engine>) {
         if !engine.store.queues().leads() || !engine.lease.is_held() {
             continue;
         }
-        if hints.all || earlier.is_none() {
-            hints.sessions.extend(
-                engine
-                    .store
-                    .queues()
-                    .read()
-                    .iter()
-                    .map(|(session, _)| session),
-            );
-        }
+        let examines_all = hints.all || earlier.is_none();
         let mut work = earlier.unwrap_or_default();
+        work.suspects.needs_walk |= examines_all;
         work.quotas.sessions.extend_from_slice(&hints.sessions);
         work.quotas.sessions.append(&mut hints.quota_sessions);
         work.quotas.users.append(&mut hints.quota_users);
-        work.quotas.needs_pass |= hints.all_quotas;
+        work.quotas.needs_pass |= hints.all_quotas || examines_all;
         work.suspects.add(hints.sessions, Instant::now());
         on_duty = round(&engine, &mut work).await.is_ok().then_some(work);
     }
@@ -191,9 +185,10 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
     let (unwanted, uncaptured) = {
         let queues = engine.store.queues().read();
         let table = engine.store.table().read();
-        if work
-            .suspects
-            .examine(&queues, &table, Instant::now(), &mut ends)
+        if work.ending.as_ref().is_none_or(JoinHandle::is_finished)
+            && work
+                .suspects
+                .examine(&queues, &table, Instant::now(), &mut ends)
         {
             engine.queue_duties.wake();
         }
@@ -222,7 +217,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         (unwanted, uncaptured)
     };
     if !ends.is_empty() {
-        tokio::spawn(propose_ends(engine.clone(), ends));
+        work.ending = Some(tokio::spawn(propose_ends(engine.clone(), ends)));
     }
     if !records.is_empty() {
         engine
@@ -249,5 +244,7 @@ async fn propose_ends(engine: Arc<Engine>, ends: Records) {
     let proposer = engine.store.queues().proposer();
     if !is_fenced || proposer.propose(ends, Urgency::Awaited).await.is_err() {
         engine.queue_duties.examine_all();
+    } else {
+        engine.queue_duties.wake();
     }
 }

@@ -1,8 +1,10 @@
 //! Finds queues whose session has ended in the table, and connections whose node could not record their end.
 
+use super::walk::Walk;
 use raftmq_store::{
-    queues::{Claim, Queues, Record, Records, SessionId},
-    table::{Epoch, Table},
+    Slice,
+    queues::{Claim, Queue, Queues, Record, Records, SessionId},
+    table::{Epoch, Session, Table},
 };
 use std::{
     collections::VecDeque,
@@ -12,17 +14,20 @@ use std::{
 /// The time that a running node gets to record the end of a connection. Only that node knows which messages it sent.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The most sessions examined under one lock.
-const ROUND_SESSIONS: usize = 4_096;
+/// Ending so many deliveries counts as one step of a slice.
+const STEP_DELIVERIES: usize = 16;
 
 /// A longer queue ends in parts of this many deliveries, one in each round.
-const PART_DELIVERIES: usize = 32_768;
+const PART_DELIVERIES: usize = STEP_DELIVERIES * Slice::STEPS;
 
 /// Sessions to compare with the table, each with the time since which it is listed.
 #[derive(Default)]
 pub(super) struct Suspects {
     unexamined: VecDeque<(SessionId, Instant)>,
     undecided: Vec<(SessionId, Instant)>,
+    /// Whether another walk through all queues is needed. It begins when the present one is complete.
+    pub needs_walk: bool,
+    walk: Walk,
 }
 
 enum Verdict {
@@ -39,7 +44,8 @@ impl Suspects {
             .extend(sessions.into_iter().map(|session| (session, now)));
     }
 
-    /// Appends the records that some of the suspects need. Returns whether more should be examined at once.
+    /// Appends the records that a slice of the suspects needs. Applying them is one slice of work, too. Returns whether
+    /// more should be examined at once.
     pub fn examine(
         &mut self,
         queues: &Queues,
@@ -47,9 +53,26 @@ impl Suspects {
         now: Instant,
         records: &mut Records,
     ) -> bool {
-        let count = self.unexamined.len().min(ROUND_SESSIONS);
-        for (session, since) in self.unexamined.drain(..count) {
-            match judge(queues, table, session, now - since) {
+        if !self.walk.is_running() && std::mem::take(&mut self.needs_walk) {
+            self.walk.begin();
+        }
+        let mut slice = Slice::default();
+        while slice.has_room() && (self.walk.is_running() || !self.unexamined.is_empty()) {
+            let Some((session, since)) = self.unexamined.pop_front() else {
+                let list = |session, _: &Queue| self.unexamined.push_back((session, now));
+                self.walk.advance(queues, &mut slice, list);
+                continue;
+            };
+            let verdict = judge(queues, table, session, now - since);
+            let ending = queues.queue(session).filter(|_| {
+                matches!(
+                    verdict,
+                    Verdict::Needs(Record::Ended(_)) | Verdict::NeedsFirst(_)
+                )
+            });
+            let deliveries = ending.map_or(0, |queue| queue.counts().deliveries() as usize);
+            slice.spend(1 + deliveries / STEP_DELIVERIES);
+            match verdict {
                 Verdict::InOrder => {}
                 Verdict::Undecided => self.undecided.push((session, since)),
                 Verdict::Needs(record) => records.push(&record),
@@ -59,7 +82,7 @@ impl Suspects {
                 }
             }
         }
-        let has_more = !self.unexamined.is_empty();
+        let has_more = !self.unexamined.is_empty() || self.walk.is_running() || self.needs_walk;
         if !has_more {
             self.unexamined = std::mem::take(&mut self.undecided).into();
         }
@@ -76,12 +99,14 @@ fn judge(queues: &Queues, table: &Table, session: SessionId, waited: Duration) -
     if Epoch(epoch.max(session.0)) > Epoch::last_of(table.applied_index()) {
         return Verdict::Undecided;
     }
+    // The table ends the connections of a node that is down in slices, and tells nobody here of the later ones.
+    let is_offline = |known: &Session| !known.connected || !table.is_node_up(known.node);
     let record = match table
         .session(queue.client_id())
         .filter(|known| known.id == session)
     {
         None => Record::Ended(session),
-        Some(known) if queue.is_connected() && !known.connected => Record::Disconnected {
+        Some(known) if queue.is_connected() && is_offline(known) => Record::Disconnected {
             claim: Claim { session, epoch },
             sent_upto: None,
         },
@@ -105,6 +130,7 @@ fn judge(queues: &Queues, table: &Table, session: SessionId, waited: Duration) -
 mod tests {
     use super::*;
     use crate::router::testing::Cluster;
+    use raftmq_proto::v1::{self, op::Kind};
     use raftmq_store::queues::{Growth, Options, Owner, Path, QueueLimits, Room, Source, Target};
 
     /// Runs a round at once, and one after the grace. Returns after each whether the queue, if any, is connected.
@@ -191,11 +217,70 @@ mod tests {
         assert_eq!(rounds(&mut cluster, claim), [Some(false), None]);
     }
 
+    /// The number of queues that `count` sees after each round of a walk.
+    fn walk(cluster: &mut Cluster, count: impl Fn(&Queue) -> bool) -> Vec<usize> {
+        let mut suspects = Suspects {
+            needs_walk: true,
+            ..Suspects::default()
+        };
+        let (mut counts, mut has_more) = (Vec::new(), true);
+        while has_more {
+            let (mut records, now) = (Records::default(), Instant::now());
+            has_more = suspects.examine(&cluster.queues, &cluster.table, now, &mut records);
+            cluster.apply(&records);
+            counts.push(cluster.queues.iter().filter(|(_, it)| count(it)).count());
+        }
+        counts
+    }
+
+    #[test]
+    fn a_walk_ends_the_connections_of_a_dead_node_in_slices_and_need_not_wait_for_the_table() {
+        let (mut cluster, all) = (Cluster::up().formed(), 3 * Slice::STEPS);
+        let version = raftmq_proto::versions::WITH_SLICES;
+        cluster.run(1, Kind::UseProtocol(v1::UseProtocol { version }));
+        (0..all).for_each(|n| _ = cluster.connect(2, &n.to_string(), 60));
+        cluster.lose_node_2();
+        let connected = [vec![all], walk(&mut cluster, Queue::is_connected)].concat();
+        assert!(connected.windows(2).all(|it| it[0] - it[1] <= Slice::STEPS));
+        assert_eq!(connected.last(), Some(&0));
+    }
+
+    #[test]
+    fn a_round_ends_fewer_queues_if_they_are_long() {
+        let (mut cluster, mut targets) = (Cluster::up().formed(), Vec::new());
+        for n in 0..1_000 {
+            let claim = cluster.connect(1, &n.to_string(), 60);
+            let sent_upto = Some(0);
+            cluster.record(Record::Disconnected { claim, sent_upto });
+            cluster.connect(1, &n.to_string(), 0);
+            Target {
+                session: claim.session,
+                path: Path::Queue,
+                options: Options {
+                    qos: 1,
+                    ..Options::default()
+                },
+            }
+            .append_to(&mut targets);
+        }
+        for _ in 0..5 * STEP_DELIVERIES {
+            cluster.record(Record::Published {
+                source: Source::Unchecked,
+                at_ms: 0,
+                frame: b"m",
+                targets: &targets,
+            });
+        }
+        let left = [vec![1_000], walk(&mut cluster, |_| true)].concat();
+        assert!(left.windows(2).all(|it| it[0] - it[1] <= Slice::STEPS / 5));
+        assert_eq!(left.last(), Some(&0));
+    }
+
     #[test]
     fn many_suspects_take_several_rounds() {
         let (cluster, now) = (Cluster::up(), Instant::now());
         let (mut suspects, mut records) = (Suspects::default(), Records::default());
-        suspects.add(vec![SessionId(1); ROUND_SESSIONS + 1], now);
+        suspects.add(vec![SessionId(1); Slice::STEPS + 1], now);
         assert!(suspects.examine(&cluster.queues, &cluster.table, now, &mut records));
         assert!(!suspects.examine(&cluster.queues, &cluster.table, now, &mut records));
     }

@@ -13,6 +13,7 @@
 //! | `sweep` | finds expired messages, and jobs that wait for an absent member of a share group |
 //! | `heirs` | chooses the member that takes over a job |
 //! | `ends` | finds queues whose session or connection has ended |
+//! | `walk` | visits all queues in slices |
 //! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
 //! | `stream_limits` | the definitions of streams; drops their segments for age or disk space |
 //! | `stream_leavers` | finds the leases and readers of streams whose connection or subscription has ended |
@@ -34,6 +35,7 @@ mod quotas;
 mod stream_leavers;
 mod stream_limits;
 mod sweep;
+mod walk;
 
 pub use broadcasts::await_broadcasts;
 pub(crate) use denied::{has_denied, remove_denied};

@@ -4,13 +4,14 @@
 //! offline sessions. It examines a session again after each record that sets its quota, which corrects a late one.
 
 use raftmq_store::{
+    Slice,
     queues::{Queue, Queues, Quota, Record, Records, SessionId},
     table::{Session, Table},
 };
 use std::sync::Arc;
 
-/// Sessions examined per round, so that neither log waits for long.
-const PIECE_SESSIONS: usize = 1_024;
+/// Sessions examined per round from each of the two sources.
+const PIECE_SESSIONS: usize = Slice::STEPS / 2;
 
 /// The record that gives a session's queue the quota that the table wants, unless the queue has it.
 pub(crate) fn quota_record<'t>(
@@ -55,10 +56,18 @@ impl QuotaReview {
                 records.push(&record);
             }
         };
-        let rest = self.users.len().saturating_sub(PIECE_SESSIONS);
-        for user in self.users.drain(rest..) {
-            self.sessions
-                .extend(table.sessions_of(&user).map(|session| session.id));
+        let mut slice = Slice::default();
+        while slice.admit(1)
+            && let Some(user) = self.users.pop()
+        {
+            let first = table.sessions_of(&user).take(Slice::STEPS);
+            let sessions: Vec<_> = first.map(|session| session.id).collect();
+            slice.spend(sessions.len());
+            // A whole fleet can have one user.
+            match sessions.len() < Slice::STEPS {
+                true => self.sessions.extend(sessions),
+                false => self.needs_pass = true,
+            }
         }
         let rest = self.sessions.len().saturating_sub(PIECE_SESSIONS);
         (self.sessions.drain(rest..))

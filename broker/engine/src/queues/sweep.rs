@@ -1,27 +1,32 @@
 //! Looks through the queues that nobody reads: for expired messages, and for jobs that another member of their share
 //! group can do.
 //!
-//! A *pass* visits each such queue once, in rounds of bounded length. It reads a delivery again only if the notes of an
-//! earlier pass say that there is work.
+//! A *pass* visits each such queue once, in rounds of one slice. It reads a delivery of a long queue again only if
+//! the notes of an earlier pass say that there is work.
 
 use super::{
     heirs::{Fitness, Heirs},
     publication_in,
+    walk::Walk,
 };
+use raftmq_mqtt::publication::Publication;
 use raftmq_net::listener::Listener;
 use raftmq_store::{
+    Slice,
     queues::{Claim, Queue, Queues, Record, Records, SessionId},
     table::Table,
 };
 use rustc_hash::FxHashMap;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-/// The pause between two passes.
+/// The shortest pause between two passes.
 const PAUSE_MS: u64 = 1_000;
+/// The pause lasts a millisecond for so many queues, so that passes take a few percent of a core with any number.
+const QUEUES_PER_MS: u64 = 200;
+/// An offline queue up to this length is read in each pass. Notes would need more memory than the queue.
+const SHORT_DELIVERIES: u64 = 8;
 /// A connected client hangs if it has a backlog, and its window has not moved for this time.
 const HUNG_MS: u64 = 3_000;
-/// The most queues and deliveries that a round reads.
-const ROUND_STEPS: usize = 8_192;
 /// Reading a queue again for expired messages waits a millisecond for so many deliveries: about 1 % of a core.
 const DELIVERIES_PER_MS: u64 = 100;
 /// An ordinary member gets no further job in a pass after a sum of this size, because its node keeps them in buffers.
@@ -38,8 +43,11 @@ pub(super) struct Rules {
 
 #[derive(Default)]
 pub(super) struct Sweep {
-    notes: FxHashMap<SessionId, Notes>,
-    /// The rest of this pass, the next last.
+    /// The notes on the queues that this pass has visited, and on those that only the last one has.
+    notes: BTreeMap<SessionId, Notes>,
+    earlier_notes: BTreeMap<SessionId, Notes>,
+    walk: Walk,
+    /// The queues that the walk has passed, and that wait for their visit. The next is last.
     pending: Vec<SessionId>,
     next_pass_ms: u64,
     /// The jobs and bytes that each ordinary member has got in this pass.
@@ -78,13 +86,15 @@ impl Sweep {
         now_ms: u64,
         records: &mut Records,
     ) -> bool {
-        // The clock may have been set back.
-        let is_due = !(now_ms..=now_ms + PAUSE_MS).contains(&self.next_pass_ms);
-        if self.pending.is_empty() {
-            if !is_due {
+        let pause_ms = PAUSE_MS.max(queues.iter().len() as u64 / QUEUES_PER_MS);
+        if !self.walk.is_running() {
+            // The clock may have been set back.
+            if (now_ms..=now_ms + pause_ms).contains(&self.next_pass_ms) {
                 return false;
             }
-            self.begin_pass(queues);
+            self.earlier_notes = std::mem::take(&mut self.notes);
+            self.given.clear();
+            self.walk.begin();
         }
         let mut round = Round {
             queues,
@@ -92,37 +102,44 @@ impl Sweep {
             heirs: Heirs::new(queues, table, listeners, now_ms, rules.ordinary_places),
             rules,
             now_ms,
-            steps: 0,
+            slice: Slice::default(),
             given: &mut self.given,
             records,
         };
         let given = round.given.iter();
         let left = given.map(|(session, given)| (*session, places_after(*given, rules)));
         round.heirs.places.extend(left);
-        while round.steps < ROUND_STEPS
-            && let Some(&session) = self.pending.last()
-        {
-            round.steps += 1;
-            let notes = self.notes.entry(session).or_default();
-            if queues
-                .queue(session)
-                .is_none_or(|queue| round.visit(session, queue, notes))
-            {
+        while round.slice.has_room() && self.walk.is_running() {
+            let Some(&session) = self.pending.last() else {
+                self.walk
+                    .advance(queues, &mut round.slice, |session, queue| {
+                        if queue.epoch() != 0 && queue.counts().waiting > 0 {
+                            self.pending.push(session);
+                        }
+                    });
+                continue;
+            };
+            round.slice.spend(1);
+            let is_done = queues.queue(session).is_none_or(|queue| {
+                round.visit_short(session, queue).unwrap_or_else(|| {
+                    let earlier = || self.earlier_notes.remove(&session).unwrap_or_default();
+                    let notes = self.notes.entry(session).or_insert_with(earlier);
+                    round.visit(session, queue, notes)
+                })
+            });
+            if is_done {
                 self.pending.pop();
             }
         }
-        self.next_pass_ms = now_ms + PAUSE_MS;
-        !self.pending.is_empty()
+        self.next_pass_ms = now_ms + pause_ms;
+        self.walk.is_running()
     }
+}
 
-    fn begin_pass(&mut self, queues: &Queues) {
-        let has_backlog = |queue: &Queue| queue.epoch() != 0 && queue.counts().waiting > 0;
-        self.notes
-            .retain(|session, _| queues.queue(*session).is_some_and(has_backlog));
-        let all = queues.iter().filter(|(_, queue)| has_backlog(queue));
-        self.pending = all.map(|(session, _)| session).collect();
-        self.given.clear();
-    }
+/// When a message expires, Unix milliseconds.
+fn expiry_ms_of(publication: &Publication<'_>) -> Option<u64> {
+    let expiry = publication.expiry?;
+    Some(expiry.received_at_ms + 1_000 * u64::from(expiry.seconds))
 }
 
 fn places_after((jobs, bytes): (usize, usize), rules: Rules) -> usize {
@@ -138,12 +155,35 @@ struct Round<'s, 'r> {
     heirs: Heirs<'s>,
     rules: Rules,
     now_ms: u64,
-    steps: usize,
+    slice: Slice,
     given: &'r mut FxHashMap<SessionId, (usize, usize)>,
     records: &'r mut Records,
 }
 
 impl<'s> Round<'s, '_> {
+    /// Like [`Round::visit`], for the usual queue of a sleeping device: a few messages, and no job. `None` for any other.
+    fn visit_short(&mut self, session: SessionId, queue: &'s Queue) -> Option<bool> {
+        if queue.is_connected() || queue.counts().deliveries() > SHORT_DELIVERIES {
+            return None;
+        }
+        let mut has_expired = false;
+        for delivery in queue.after(0) {
+            if !delivery.options().group.is_empty() {
+                return None;
+            }
+            self.slice.spend(1);
+            // `read` reports a damaged message, but here that would repeat in each pass.
+            let parsed = Publication::parse(&self.queues.message(delivery).frame).ok();
+            let expiry_ms = parsed.and_then(|(publication, _)| expiry_ms_of(&publication));
+            has_expired |= expiry_ms.is_some_and(|expiry_ms| expiry_ms <= self.now_ms);
+        }
+        let notes = || Notes {
+            connection: (queue.epoch(), false),
+            ..Notes::default()
+        };
+        Some(!has_expired || self.visit(session, queue, &mut notes()))
+    }
+
     /// Returns whether this pass is done with the queue.
     fn visit(&mut self, session: SessionId, queue: &'s Queue, notes: &mut Notes) -> bool {
         let connection = (queue.epoch(), queue.is_connected());
@@ -200,7 +240,7 @@ impl<'s> Round<'s, '_> {
     /// Whether a delivery that was read before needs a record now.
     fn has_work(&mut self, queue: &Queue, notes: &Notes, worst: Fitness) -> bool {
         let rested_ms = notes.started_ms + queue.counts().waiting / DELIVERIES_PER_MS;
-        self.steps += notes.groups.len();
+        self.slice.spend(notes.groups.len());
         let mut groups = notes.groups.iter();
         notes
             .expiry_ms
@@ -211,15 +251,13 @@ impl<'s> Round<'s, '_> {
     fn read(&mut self, claim: Claim, queue: &'s Queue, notes: &mut Notes, worst: Fitness) {
         let (mut expired, mut moves) = (Vec::new(), Vec::new());
         let mut unsent = queue.unsent(notes.read_upto + 1..=u64::MAX).peekable();
-        while let Some((_, delivery)) = unsent.next_if(|_| self.steps <= ROUND_STEPS) {
-            (self.steps, notes.read_upto) = (self.steps + 1, delivery.number);
+        while let Some((_, delivery)) = unsent.next_if(|_| self.slice.admit(1)) {
+            notes.read_upto = delivery.number;
             let message = self.queues.message(delivery);
             let Some(publication) = publication_in(message) else {
                 continue;
             };
-            let expiry_ms = publication
-                .expiry
-                .map(|it| it.received_at_ms + 1_000 * u64::from(it.seconds));
+            let expiry_ms = expiry_ms_of(&publication);
             if expiry_ms.is_some_and(|expiry_ms| expiry_ms <= self.now_ms) {
                 expired.push(delivery.number.to_le_bytes());
                 continue;
@@ -266,156 +304,4 @@ impl<'s> Round<'s, '_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{
-        router::testing::{Cluster, message},
-        shard::publication_of,
-    };
-    use raftmq_mqtt::publication::Origin;
-    use raftmq_store::queues::{Options, Path, Source, Target};
-
-    const MOVES: Rules = Rules {
-        pins: false,
-        ordinary_places: 3,
-    };
-
-    /// A member of `g/t` with `jobs` messages, which expire after `expiry_seconds`.
-    fn member(
-        cluster: &mut Cluster,
-        client_id: &str,
-        jobs: usize,
-        expiry_seconds: Option<u32>,
-    ) -> Claim {
-        let claim = cluster.connect(1, client_id, 60);
-        cluster.subscribe(client_id, "g/t", 1, 0);
-        let (mut frame, mut targets, mut message) = (Vec::new(), Vec::new(), message(1));
-        (message.expiry_seconds, message.received_at_ms) = (expiry_seconds, 0);
-        publication_of(&message, Origin::Client)
-            .expect("a QoS")
-            .append_to(&mut frame);
-        let options = Options {
-            qos: 1,
-            group: "g/t",
-            ..Options::default()
-        };
-        Target {
-            session: claim.session,
-            path: Path::Queue,
-            options,
-        }
-        .append_to(&mut targets);
-        for _ in 0..jobs {
-            cluster.record(Record::Published {
-                source: Source::Unchecked,
-                at_ms: 0,
-                frame: &frame,
-                targets: &targets,
-            });
-        }
-        claim
-    }
-
-    fn leave(cluster: &mut Cluster, claim: Claim) {
-        cluster.record(Record::Disconnected {
-            claim,
-            sent_upto: Some(0),
-        });
-    }
-
-    /// Runs a pass, and applies each record twice, as with two leaders.
-    fn pass(sweep: &mut Sweep, cluster: &mut Cluster, rules: Rules, now_ms: u64) {
-        let mut goes_on = true;
-        while goes_on {
-            let mut records = Records::default();
-            goes_on = sweep.round(
-                &cluster.queues,
-                &cluster.table,
-                &[],
-                rules,
-                now_ms,
-                &mut records,
-            );
-            cluster.apply(&records);
-            cluster.apply(&records);
-        }
-    }
-
-    fn length(cluster: &Cluster, claim: Claim) -> usize {
-        cluster
-            .queues
-            .queue(claim.session)
-            .expect("a queue")
-            .after(0)
-            .len()
-    }
-
-    #[test]
-    fn a_message_leaves_an_offline_queue_when_it_has_expired() {
-        let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
-        let claim = member(&mut cluster, "a", 5, Some(10));
-        leave(&mut cluster, claim);
-        for (now_ms, left) in [(2_000, 5), (8_000, 5), (10_000, 0)] {
-            pass(&mut sweep, &mut cluster, MOVES, now_ms);
-            assert_eq!(length(&cluster, claim), left);
-        }
-    }
-
-    #[test]
-    fn jobs_go_to_a_member_that_connects_later_as_far_as_it_has_room_unless_they_are_pinned() {
-        for (pins, moved) in [(false, true), (true, false)] {
-            let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
-            let absent = ["a", "b"].map(|id| member(&mut cluster, id, 90, None));
-            absent
-                .into_iter()
-                .for_each(|claim| leave(&mut cluster, claim));
-            pass(&mut sweep, &mut cluster, Rules { pins, ..MOVES }, 2_000);
-            let new = member(&mut cluster, "new", 0, None);
-            pass(&mut sweep, &mut cluster, Rules { pins, ..MOVES }, 4_000);
-            let queue = cluster.queues.queue(new.session).expect("a queue");
-            assert_eq!(cluster.queues.is_at_limit(queue, 4_000), moved);
-            let all = absent
-                .into_iter()
-                .chain([new])
-                .map(|claim| length(&cluster, claim));
-            assert_eq!(all.sum::<usize>(), 180);
-        }
-    }
-
-    #[test]
-    fn a_member_that_hangs_keeps_only_its_window() {
-        let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
-        let (hung, idle) = (
-            member(&mut cluster, "a", 90, None),
-            member(&mut cluster, "b", 0, None),
-        );
-        let window = usize::from(
-            cluster
-                .queues
-                .queue(hung.session)
-                .expect("a queue")
-                .limits()
-                .window,
-        );
-        for (now_ms, kept) in [(2_000, 90), (4_000, 90), (6_000, window), (12_000, window)] {
-            pass(&mut sweep, &mut cluster, MOVES, now_ms);
-            assert_eq!(
-                (length(&cluster, hung), length(&cluster, idle)),
-                (kept, 90 - kept)
-            );
-        }
-    }
-
-    #[test]
-    fn an_ordinary_member_gets_a_part_in_each_pass() {
-        let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
-        let absent = member(&mut cluster, "a", 5, None);
-        leave(&mut cluster, absent);
-        cluster.connect(1, "ordinary", 0);
-        cluster.subscribe("ordinary", "g/t", 1, 0);
-        for (now_ms, left) in [(2_000, 5), (4_000, 2), (6_000, 0)] {
-            pass(&mut sweep, &mut cluster, MOVES, now_ms);
-            assert_eq!(length(&cluster, absent), left);
-        }
-    }
-}
+mod tests;

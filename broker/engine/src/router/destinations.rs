@@ -118,6 +118,7 @@ pub struct Resolver {
 impl Resolver {
     /// The destinations of `topic` for `shard`. `pending` has the matching subscriptions that may not be in the table
     /// yet.
+    #[allow(dead_code)]
     pub fn destinations(
         &self,
         table: &Table,

@@ -1,16 +1,15 @@
 //! A dry run of routing: lists the subscribers that would get a publication, with their state in the table.
 //!
-//! The decisions (subscribers, nodes, eligible members, merging of overlapping subscriptions) come from
-//! [`Resolver::destinations`], called as a shard calls it. This module adds the sessions and filters behind them. A
-//! receiving node decides the same way from its copy of the table, so one table shows the whole route.
+//! The eligible members and the merging of overlapping subscriptions come from the code that a shard calls. This module
+//! adds the sessions and filters behind them. A receiving node decides the same way from its copy of the table, so one
+//! table shows the whole route. A topic can have a million subscribers, so only the first are read.
 
 use super::{
     Chooser, GroupMember, Recipient, ShareStrategy,
     destinations::{LocalSubscriber, Resolver, local_subscriber},
     merging::merge_overlapping,
 };
-use crate::ids::ShardId;
-use raftmq_store::table::{NodeId, ShareMember, Subscriber, Table, Visitor};
+use raftmq_store::table::{NodeId, Subscriber, Table};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -69,9 +68,6 @@ pub struct ExplainedGroup {
     pub candidates: usize,
 }
 
-/// A dry run assumes a single shard, so that all of the node's subscribers are listed individually.
-const ONLY_SHARD: ShardId = ShardId(0);
-
 /// A filter and a share group.
 type GroupKey = (Arc<str>, Arc<str>);
 
@@ -111,35 +107,35 @@ pub fn explain_among(
         ..
     } = *run;
     let resolver = Resolver { node, shards: 1 };
-    let mut destinations = resolver.destinations(table, topic, ONLY_SHARD, Vec::new());
-    destinations.groups = resolver.share_groups(table, topic, &[], admits);
-    let mut trace = Trace::default();
-    table.resolve(topic, node, &mut trace);
-    let mut all = Vec::new();
-    let here = |on| on == node;
-    table.for_each_subscriber(topic, here, |found| all.push(local_subscriber(found)));
-    table.for_each_subscriber(
-        topic,
-        |other| other != node,
-        |subscriber| {
-            trace.note(&subscriber);
-            all.push(local_subscriber(subscriber));
-        },
-    );
+    let share_groups = resolver.share_groups(table, topic, &[], admits);
+    let (matched, first) =
+        table.first_subscribers(topic, limit.saturating_add(1));
+    let (mut all, mut filters) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for listed in first {
+        let (client_id, subscription) = (&listed.session.client_id, listed.subscription);
+        let of_client = filters.entry(client_id.clone()).or_default();
+        of_client.push(subscription.filter.clone());
+        all.push(local_subscriber(Subscriber {
+            client_id,
+            filter: &subscription.filter,
+            options: subscription.options,
+            subscription_id: subscription.id,
+        }));
+    }
     merge_overlapping(&mut all);
-    let mut eligible = destinations.groups.iter().flat_map(|group| &group.members);
-    let is_queued = |s: &LocalSubscriber| Recipient::of(table, &s.client_id).is_queued(s.options);
-    let needs_queues = all.iter().any(is_queued) || eligible.any(GroupMember::is_queued);
+    let mut eligible = share_groups.iter().flat_map(|group| &group.members);
+    let needs_queues = table.has_queued_subscribers(topic) || eligible.any(GroupMember::is_queued);
     let mut left = limit;
     let more = all.len() > left;
     all.truncate(left);
     left -= all.len();
     let subscribers = all.into_iter().filter_map(|subscriber| {
-        let filters = trace.filters.remove(&subscriber.client_id);
+        let filters = filters.remove(&subscriber.client_id);
         explained(table, subscriber, filters.unwrap_or_default())
     });
     let mut explanation = Explanation {
         applied_index: table.applied_index(),
+        filters: matched.into_iter().cloned().collect(),
         subscribers: subscribers.collect(),
         more,
         needs_queues,
@@ -152,17 +148,14 @@ pub fn explain_among(
         publisher: run.publisher,
         topic,
     };
-    let chosen = trace
-        .groups
-        .into_iter()
-        .zip(chooser.members(&destinations.groups, turn));
-    let chosen: BTreeMap<GroupKey, _> = chosen
-        .map(|(key, (group, picked))| {
+    let chosen: BTreeMap<Box<str>, _> = chooser
+        .members(&share_groups, turn)
+        .map(|(group, picked)| {
             let is_certain = run.strategy != ShareStrategy::Random || group.members.len() == 1;
 
             let picked = picked.filter(|_| is_certain);
             (
-                key,
+                group.name.clone(),
                 (picked.map(|m| m.client_id.clone()), group.members.len()),
             )
         })
@@ -171,9 +164,9 @@ pub fn explain_among(
         explanation.more |= members.len() > left;
         members.truncate(left);
         left -= members.len();
-        trace.matched.insert(filter.clone());
+        explanation.filters.insert(filter.clone());
         let (picked, candidates) = chosen
-            .get(&(filter.clone(), share.clone()))
+            .get(&*format!("{share}/{filter}"))
             .cloned()
             .unwrap_or_default();
         explanation.groups.push(ExplainedGroup {
@@ -184,7 +177,6 @@ pub fn explain_among(
             candidates,
         });
     }
-    explanation.filters = trace.matched;
     explanation
 }
 
@@ -223,40 +215,6 @@ fn groups(table: &Table, topic: &str) -> BTreeMap<GroupKey, Vec<Explained>> {
             .extend(explained(table, subscriber, filters));
     });
     groups
-}
-
-/// The filters and groups that the router visits, in its order.
-#[derive(Default)]
-struct Trace {
-    matched: BTreeSet<Arc<str>>,
-    filters: BTreeMap<Arc<str>, Vec<Arc<str>>>,
-    groups: Vec<GroupKey>,
-}
-
-impl Trace {
-    fn note(&mut self, subscriber: &Subscriber<'_>) {
-        self.matched.insert(subscriber.filter.clone());
-        let filters = self
-            .filters
-            .entry(subscriber.client_id.clone())
-            .or_default();
-        filters.push(subscriber.filter.clone());
-    }
-}
-
-impl Visitor for Trace {
-    fn local(&mut self, subscriber: Subscriber<'_>) {
-        self.note(&subscriber);
-    }
-
-    fn remote(&mut self, _node: NodeId) {}
-
-    fn group(&mut self, share: &str, members: &mut dyn Iterator<Item = ShareMember<'_>>) {
-        // The router skips a group without eligible members.
-        if let Some(member) = members.next() {
-            self.groups.push((member.filter.clone(), share.into()));
-        }
-    }
 }
 
 #[cfg(test)]
@@ -471,6 +429,25 @@ mod tests {
         assert_eq!((cut.groups[0].members.len(), cut.more), (1, true));
         assert!(cut.groups[0].picked.is_some());
         assert!(!log.explain("t", 0, 6).more);
+    }
+
+    #[test]
+    fn only_the_first_subscribers_of_a_large_topic_are_read_but_all_its_filters_are_named() {
+        let mut log = Log::new();
+        for n in 0..1_000 {
+            log.client(1 + n % 2, &format!("{n:05}"), &[("t", "", 1), ("+", "", 0)]);
+        }
+        log.client(1, "last", &[("#", "", 1)]);
+        let found = log.explain("t", 0, 2);
+        assert_eq!(
+            (ids(&found.subscribers), found.more),
+            (vec!["00000", "00001"], true)
+        );
+        assert_eq!(
+            (found.filters.len(), found.subscribers[1].filters.len()),
+            (3, 2)
+        );
+        assert_eq!(log.table.first_subscribers("t", 5).1.len(), 10);
     }
 
     #[test]

@@ -235,6 +235,13 @@ impl Table {
         (filters, rows.collect())
     }
 
+    /// Whether an ordinary subscriber of a topic name gets QoS 1 and 2 from a replicated queue. Examines none of them.
+    pub fn has_queued_subscribers(&self, topic: &str) -> bool {
+        let mut has_any = false;
+        self.for_each_routed(topic, |entry| has_any |= entry.queued_count() > 0);
+        has_any
+    }
+
     fn listed(&self, (client_id, filter, share): Key<'_>) -> Option<Listed<'_>> {
         let session = self.session(client_id)?;
         let at = session.find(filter, share.map(|share| &**share)).ok()?;

@@ -14,7 +14,7 @@ use crate::{
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_proto::v1;
-use raftmq_store::table::Outcome;
+use raftmq_store::{Slice, table::Outcome};
 use raftmq_telemetry::log_limit::LogLimit;
 use std::{sync::Arc, time::Instant};
 
@@ -49,7 +49,13 @@ impl Subscriptions<'_> {
 
     /// Applies changes of the table's accounts. Returns whether they concern a session on any node.
     pub(in crate::shard) fn follow_accounts(&mut self, changes: &AccountChanges) -> bool {
-        if changes.concern_everybody {
+        // A whole fleet can have one user. The walk through all sessions finds those in slices.
+        let has_many_sessions = || {
+            let table = self.engine.store.table().read();
+            let mut sessions = changes.users.iter().flat_map(|it| table.sessions_of(it));
+            sessions.nth(Slice::STEPS).is_some()
+        };
+        if changes.concern_everybody || has_many_sessions() {
             for key in self.deliverer.sessions.keys() {
                 self.follow_account(key);
             }

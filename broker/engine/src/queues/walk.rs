@@ -1,0 +1,43 @@
+//! A walk through all queues, in pieces between which their lock is free.
+
+use raftmq_store::{
+    Slice,
+    queues::{Queue, Queues, SessionId},
+};
+
+/// Sees each queue that exists from its beginning to its end.
+#[derive(Default)]
+pub(super) struct Walk {
+    /// The next page; `None` outside a walk.
+    page: Option<usize>,
+}
+
+impl Walk {
+    pub fn begin(&mut self) {
+        self.page = Some(0);
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.page.is_some()
+    }
+
+    /// Visits the next few hundred queues, or ends the walk.
+    pub fn advance(
+        &mut self,
+        queues: &Queues,
+        slice: &mut Slice,
+        mut visit: impl FnMut(SessionId, &Queue),
+    ) {
+        let Some(number) = self.page.take() else {
+            return;
+        };
+        if let Some(page) = queues.page(number) {
+            self.page = Some(number + 1);
+            slice.spend(1);
+            for (session, queue) in page {
+                slice.spend(1);
+                visit(session, queue);
+            }
+        }
+    }
+}
