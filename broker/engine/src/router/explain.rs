@@ -108,8 +108,7 @@ pub fn explain_among(
     } = *run;
     let resolver = Resolver { node, shards: 1 };
     let share_groups = resolver.share_groups(table, topic, &[], admits);
-    let (matched, first) =
-        table.first_subscribers(topic, limit.saturating_add(1));
+    let (matched, first) = table.first_subscribers(topic, limit.saturating_add(1));
     let (mut all, mut filters) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for listed in first {
         let (client_id, subscription) = (&listed.session.client_id, listed.subscription);
