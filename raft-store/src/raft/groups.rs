@@ -34,6 +34,14 @@ pub(crate) struct Storage<M> {
     pub(crate) snapshot_dir: PathBuf,
 }
 
+impl<M: Replicated> Storage<M> {
+    /// See [`StateMachine::replay`].
+    pub(crate) async fn replay(mut self) -> Result<Self, OpenError> {
+        self.state_machine = self.state_machine.replay(self.log.clone()).await?;
+        Ok(self)
+    }
+}
+
 /// A running group. Clones share all state.
 #[derive(Clone)]
 pub(crate) struct Group {
@@ -128,11 +136,10 @@ async fn start<M: Replicated>(
     config: openraft::Config,
     network: Network,
     log: LogStore,
-    mut state_machine: StateMachine<M>,
+    state_machine: StateMachine<M>,
 ) -> Result<Raft, OpenError> {
     let raft_id = network.local.raft_id;
     log.forget_leadership(raft_id);
-    state_machine.begin_replay(&log);
     let raft = Raft::new(raft_id, Arc::new(config), network, log, state_machine).await;
     raft.map_err(|error| OpenError::Raft(error.to_string()))
 }
@@ -211,6 +218,8 @@ mod tests {
         raft: Raft,
         log: LogStore,
         text: Arc<Text>,
+        /// The text before Raft has started.
+        replayed: Vec<u8>,
     }
 
     async fn open(config: &StoreConfig) -> Result<Opened, Box<dyn std::error::Error>> {
@@ -233,6 +242,8 @@ mod tests {
         let text = Arc::new(Text::default());
         let snapshots = snapshots(config);
         let state_machine = StateMachine::open(snapshots, GROUP, durable, text.clone(), failure)?;
+        let state_machine = state_machine.replay(log.clone()).await?;
+        let replayed = text.0.lock().clone();
         let network = Network {
             group: GROUP,
             local,
@@ -247,7 +258,12 @@ mod tests {
         let raft_config = crate::store::raft_config(&Timing::default())?;
         let raft = start(raft_config, network, log.clone(), state_machine).await?;
         raft.runtime_config().elect(true);
-        Ok(Opened { raft, log, text })
+        Ok(Opened {
+            raft,
+            log,
+            text,
+            replayed,
+        })
     }
 
     fn snapshots(config: &StoreConfig) -> PathBuf {
@@ -301,6 +317,7 @@ mod tests {
         assert!(files_of(&snapshots(&config))?[0].starts_with("snapshot-00000007-"));
 
         let opened = open(&config).await?;
+        assert_eq!(opened.replayed, b"one two ");
         say(&opened, "three").await?;
         assert_eq!(*opened.text.0.lock(), b"one two three");
         close(opened).await

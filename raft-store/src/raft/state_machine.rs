@@ -1,7 +1,7 @@
 //! openraft's state machine for a group: applies entries, and builds and installs snapshots.
 //!
-//! The state is held in memory. A restart recovers it from the last snapshot and the log after it: openraft reapplies
-//! the committed entries before it starts (`save_committed`).
+//! The state is held in memory. A restart recovers it from the last snapshot and the committed entries after it,
+//! before Raft starts.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
-    AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, RaftTypeConfig, StorageIOError,
+    AnyError, EntryPayload, OptionalSend, RaftLogReader, RaftSnapshotBuilder, RaftTypeConfig,
+    StorageIOError,
 };
 use parking_lot::Mutex;
 
@@ -51,8 +52,6 @@ pub(crate) struct StateMachine<M> {
     failure: Failure,
     applied: Option<LogId>,
     membership: StoredMembership,
-    /// The replay at the start, with its last index.
-    replay: Option<(Loading, u64)>,
 }
 
 impl<M: Replicated> StateMachine<M> {
@@ -83,7 +82,6 @@ impl<M: Replicated> StateMachine<M> {
             failure,
             applied: None,
             membership: StoredMembership::default(),
-            replay: None,
         };
         if let Some(path) = snapshot::latest(&dir, group).map_err(io_error)? {
             let unreadable = |reason: String| OpenError::Snapshot {
@@ -110,14 +108,56 @@ impl<M: Replicated> StateMachine<M> {
         self.applied.map(|id| id.index)
     }
 
-    /// Logs the progress through the committed entries behind the snapshot. Call this before Raft starts.
-    pub(crate) fn begin_replay(&mut self, log: &LogStore) {
+    /// Applies the committed entries behind the snapshot. Raft would do that at its start, but on its own thread, and
+    /// so for one group after the other.
+    pub(crate) async fn replay(mut self, mut log: LogStore) -> Result<Self, OpenError> {
+        let failed = |error: &dyn std::error::Error| OpenError::Raft(error.to_string());
         let (applied, committed) = (self.applied_index(), log.committed_index());
-        self.replay = committed.filter(|_| committed > applied).map(|last| {
-            let bytes = log.bytes_after(applied) - log.bytes_after(committed);
-            let work = format!("replaying the log of {}", M::NAME);
-            (Loading::begin(work, bytes), last)
-        });
+        let Some(last) = committed.filter(|_| committed > applied) else {
+            return Ok(self);
+        };
+        let bytes = log.bytes_after(applied) - log.bytes_after(committed);
+        let mut loading = Loading::begin(format!("replaying the log of {}", M::NAME), bytes);
+        let mut entries = Vec::new().into_iter();
+        while self.applied_index() < committed {
+            if entries.as_slice().is_empty() {
+                let next = self.applied_index().map_or(0, |index| index + 1);
+                let read = log.limited_get_log_entries(next, last + 1).await;
+                let read = read.map_err(|error| failed(&error))?;
+                if read.first().is_none_or(|entry| entry.log_id.index != next) {
+                    let lack = format!("the log of {} lacks the committed entry {next}", M::NAME);
+                    return Err(OpenError::Raft(lack));
+                }
+                loading.advance(read.iter().map(entry_bytes).sum());
+                entries = read.into_iter();
+            }
+            if let Some(pause) = self.state.pause() {
+                pause.await;
+            }
+            let applying = raftmq_platform::spawn_blocking(move || {
+                self.apply_until_pause(&mut entries)
+                    .map(|()| (self, entries))
+            });
+            let applied = applying.await.map_err(|error| failed(&error))?;
+            (self, entries) = applied?;
+        }
+        loading.finish();
+        Ok(self)
+    }
+
+    fn apply_until_pause(
+        &mut self,
+        entries: &mut impl Iterator<Item = LogEntry>,
+    ) -> Result<(), OpenError> {
+        for entry in entries {
+            let applied = self.apply_entry(entry);
+            applied.map_err(|error| OpenError::Raft(error.to_string()))?;
+            if self.state.pause().is_some() {
+                break;
+            }
+        }
+        self.report_applied();
+        Ok(())
     }
 
     fn report_applied(&self) {
@@ -128,9 +168,6 @@ impl<M: Replicated> StateMachine<M> {
 
     fn apply_entry(&mut self, entry: LogEntry) -> Result<(), StorageError> {
         let log_id = entry.log_id;
-        if let Some((loading, _)) = &mut self.replay {
-            loading.advance(entry_bytes(&entry));
-        }
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(command) => self.apply_command(log_id, &command)?,
@@ -139,9 +176,6 @@ impl<M: Replicated> StateMachine<M> {
             }
         }
         self.applied = Some(log_id);
-        if let Some((loading, _)) = self.replay.take_if(|(_, last)| *last <= log_id.index) {
-            loading.finish();
-        }
         Ok(())
     }
 

@@ -73,6 +73,9 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
         failure,
         is_reachable,
     } = opened;
+    // Neither state reads the other while no life is up. Both replays end before an error releases the directory.
+    let (table, queues) = tokio::join!(Box::pin(table.replay()), Box::pin(queues.replay()));
+    let (table, queues) = (table?, queues?);
     let followers = Arc::clone(&table.state);
     let table = Group::start(raft_config(&config.timing)?, &config.limits, network, table).await?;
     followers.replayed();
