@@ -173,6 +173,8 @@ pub(super) struct Sessions {
     order: Sorted<Handle>,
     /// By deadline, then by client identifier.
     due: Sorted<Due>,
+    /// Set while a snapshot is loaded. `due` is empty then.
+    is_loading: bool,
     on_nodes: FxHashMap<NodeId, usize>,
     persistent: usize,
     /// Without the subscriptions.
@@ -352,6 +354,27 @@ impl Sessions {
         }
     }
 
+    /// An empty set for the sessions of a snapshot. It has no deadlines until [`Sessions::finish_loading`].
+    pub fn loading() -> Sessions {
+        Sessions {
+            is_loading: true,
+            ..Sessions::default()
+        }
+    }
+
+    /// Sorts the deadlines once. A snapshot has them in no order, and each search would miss the cache many times.
+    pub fn finish_loading(&mut self) {
+        let due_of = |&session: &Handle| {
+            let at_ms = self.all[session].due_ms()?.to_le_bytes();
+            Some(Due { at_ms, session })
+        };
+        let mut all: Vec<Due> = self.order.iter().filter_map(due_of).collect();
+        // The sort is stable, so equal deadlines stay in the order of their clients.
+        all.sort_by_key(|due| due.at_ms());
+        self.due = Sorted::of_ordered(all);
+        self.is_loading = false;
+    }
+
     fn find_in_order(&self, client_id: &str) -> Result<Position, Position> {
         (self.order).find(|known| (*self.all[*known].client_id).cmp(client_id))
     }
@@ -365,7 +388,7 @@ impl Sessions {
     }
 
     fn move_due(&mut self, before: Option<u64>, after: Option<u64>, session: Handle) {
-        if before == after {
+        if before == after || self.is_loading {
             return;
         }
         if let Some(before) = before

@@ -127,7 +127,10 @@ impl Table {
     /// [`RestoreError`] when it is incomplete or damaged.
     pub fn read_from(input: &mut impl Read) -> Result<Table, RestoreError> {
         let version = snapshot_format::read(input)?;
-        let mut table = Table::new();
+        let mut table = Table {
+            sessions: Sessions::loading(),
+            ..Table::new()
+        };
         loop {
             let mut kind = [0];
             input.read_exact(&mut kind)?;
@@ -146,6 +149,7 @@ impl Table {
             }
             read_section(kind[0], input, |record| table.restore(kind[0], record))?;
             if kind[0] == kind::END {
+                table.sessions.finish_loading();
                 return Ok(table);
             }
         }

@@ -39,6 +39,19 @@ impl<T> Default for Sorted<T> {
 }
 
 impl<T> Sorted<T> {
+    /// A list of items that are in order already.
+    pub(super) fn of_ordered(items: Vec<T>) -> Self
+    where
+        T: Copy,
+    {
+        let len = items.len();
+        if len <= CHUNK_MAX {
+            return Sorted(Form::Short(items.into()));
+        }
+        let chunks = items.chunks(CHUNK_MAX).map(Box::from).collect();
+        Sorted(Form::Long(Box::new(Long { chunks, len })))
+    }
+
     /// The number of items.
     pub fn len(&self) -> usize {
         match &self.0 {
