@@ -138,6 +138,65 @@ mod timed {
         .await;
     }
 
+    /// Large retained messages fill the table, and pass through the queue of a reader. So both groups take snapshots.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn snapshots_and_the_copy_for_a_new_node_hold_nobody_up() {
+        let mut cluster = Cluster::start(3).await;
+        let (clients, rounds) = if is_long() { (100_000, 3) } else { (1_000, 1) };
+        Crowd {
+            clients,
+            filters: 2,
+        }
+        .gather(&cluster)
+        .await;
+        let roles = cluster.roles().await;
+        let (leader, replaced) = (roles.leader, roles.followers[0]);
+        let mut reader = cluster.connect(leader, "reader").persistent().open().await;
+        reader.subscribed("large/+", 1).await;
+        let payload = bytes::Bytes::from(vec![b'x'; 256 << 10]);
+        let snapshots_of = |node: &raftmq_cluster_tests::Node| {
+            let files = node
+                .data_dir()
+                .join("snapshots")
+                .read_dir()
+                .expect("a folder");
+            files
+                .flatten()
+                .filter(|file| file.path().extension().is_none())
+                .count()
+        };
+        holds_nobody_up(probe_on(&cluster, leader).await, "the snapshots", async {
+            // The last node takes a snapshot after 88 MiB.
+            for number in 0..rounds * 360 {
+                let topic = format!("large/{number}");
+                assert_eq!(
+                    reader.publish_retained(&topic, 1, payload.clone()).await,
+                    Ok(0)
+                );
+                reader.next_message(SOON).await;
+            }
+            eventually("all have both snapshots", START, async || {
+                let counts = Vec::from_iter(cluster.nodes().iter().map(snapshots_of));
+                (counts == [2; 3])
+                    .then_some(())
+                    .ok_or(format!("{counts:?}"))
+            })
+            .await;
+        })
+        .await;
+        cluster.node_mut(replaced).kill9();
+        cluster.node_mut(replaced).wipe();
+        cluster.node_mut(replaced).start();
+        cluster.not_ready(replaced, START).await;
+        holds_nobody_up(probe_on(&cluster, leader).await, "the copy", async {
+            crate::membership::changes::join(&cluster, leader, replaced).await;
+            cluster.ready(&[replaced]).await;
+        })
+        .await;
+        let log = cluster.node(replaced).log_text();
+        assert!(log.contains("loading the snapshot of the table"), "{log}");
+    }
+
     /// The queue shrinks, so each node writes a snapshot, and removes the segments of the log that held the messages.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_client_that_takes_a_large_backlog_holds_nobody_up() {
