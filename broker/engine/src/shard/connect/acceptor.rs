@@ -15,7 +15,7 @@ use tokio::{
 };
 
 /// With this many clients between accept and CONNACK, the node is in a burst.
-const HANDSHAKES_OF_BURST: u64 = 16;
+pub(super) const HANDSHAKES_OF_BURST: u64 = 16;
 /// The delay that a burst can add to a connection.
 const REST: Duration = Duration::from_millis(3);
 

@@ -99,13 +99,6 @@ pub(in crate::shard) async fn handshake(shard: ShardRef, arrival: AcceptedSocket
     }
 }
 
-/// Like [`handshake`], on a thread that runs no shard.
-pub(super) async fn handshake_for_shards(engine: Arc<Engine>, arrival: AcceptedSocket) {
-    if let Some(connecting) = await_connecting(&engine, arrival).await {
-        hand_over(&engine, connecting, Transport::detach);
-    }
-}
-
 fn hand_over(
     engine: &Engine,
     connecting: Connecting<Transport>,
@@ -121,7 +114,8 @@ fn hand_over(
     }
 }
 
-async fn await_connecting(
+/// Reads CONNECT. Returns `None` if the connection is to be closed.
+pub(super) async fn await_connecting(
     engine: &Engine,
     arrival: AcceptedSocket,
 ) -> Option<Connecting<Transport>> {

@@ -3,11 +3,26 @@
 //! A shard sees such a client only when it is ready for its login. So neither the handshakes of a storm nor its waiting
 //! sockets delay a message. The threads give way to all others, and their gate decides which handshake begins next.
 
-use super::{accept::accept, acceptor::Acceptor, handshake};
-use crate::{engine::Engine, shard::ListenSockets};
-use raftmq_telemetry::arrivals;
-use std::{io, sync::Arc};
-use tokio::runtime::{Builder, Runtime};
+use super::{
+    accept::accept,
+    acceptor::{Acceptor, HANDSHAKES_OF_BURST},
+    handshake::{AcceptedSocket, await_connecting},
+};
+use crate::{
+    engine::Engine,
+    shard::{ListenSockets, event_loop::mailbox::Mail},
+};
+use raftmq_net::transport::Transport;
+use raftmq_telemetry::{arrivals, counters::Stat};
+use std::{io, sync::Arc, time::Duration};
+use tokio::{
+    runtime::{Builder, Runtime},
+    time::{Instant, sleep_until},
+};
+
+/// During a burst, clients go to their shards at this interval, in milliseconds. Handshakes end one by one, and each
+/// client would pay for its own wake-ups and its own commit.
+const BATCH_INTERVAL_MS: u128 = 16;
 
 /// Dropping it ends the threads, and closes the connections that have not reached a shard.
 pub(in crate::shard) struct TlsThreads(Option<Runtime>);
@@ -39,16 +54,34 @@ impl TlsThreads {
             .build()?;
         let handle = runtime.handle().clone();
         let threads = TlsThreads(Some(runtime));
-        let _entered = handle.enter();
+        let (_entered, started) = (handle.enter(), Instant::now());
         for (place, socket) in sockets {
             let (acceptor, listener) = (Acceptor::new(socket)?, engine.listeners[place].clone());
             let shared = engine.clone();
             handle.spawn(accept(engine.clone(), acceptor, listener, move |arrival| {
-                tokio::spawn(handshake::handshake_for_shards(shared.clone(), arrival));
+                tokio::spawn(serve(shared.clone(), arrival, started));
             }));
         }
         Ok(threads)
     }
+}
+
+/// Reads CONNECT, and passes the connection to the client's shard. The intervals of the batches begin at `started`.
+async fn serve(engine: Arc<Engine>, arrival: AcceptedSocket, started: Instant) {
+    let Some(connecting) = await_connecting(&engine, arrival).await else {
+        return;
+    };
+    let peer = connecting.peer;
+    let handed_over = match connecting.moved(Transport::detach) {
+        Ok(handed_over) => Box::new(handed_over),
+        Err(error) => return tracing::debug!(%peer, %error, "connection lost during CONNECT"),
+    };
+    if engine.gauges.get(Stat::Handshakings) >= HANDSHAKES_OF_BURST {
+        let batch_ms = (started.elapsed().as_millis() + 1).next_multiple_of(BATCH_INTERVAL_MS);
+        sleep_until(started + Duration::from_millis(batch_ms as u64)).await;
+    }
+    let mailbox = engine.mailbox_of(&handed_over.request.client_id);
+    mailbox.put(Mail::Adopt(handed_over));
 }
 
 impl Drop for TlsThreads {
