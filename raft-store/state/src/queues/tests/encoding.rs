@@ -367,6 +367,16 @@ fn use_up(mut queues: Queues) {
         records.push(&Record::Ended(claim.session));
     }
     queues.apply(records.as_bytes(), &mut ()).unwrap();
+    while let Some(slice) = queues.next_slice() {
+        let mut records = Records::default();
+        records.push(&Record::Distributed {
+            number: slice.number,
+            after: slice.after,
+            upto: "",
+            targets: &[],
+        });
+        queues.apply(records.as_bytes(), &mut ()).unwrap();
+    }
     let mut records = Records::default();
     for orphan in queues.orphans() {
         records.push(&Record::Reassigned {
