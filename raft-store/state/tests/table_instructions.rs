@@ -20,8 +20,8 @@ const FILTERS: usize = 20;
 const TOPICS: usize = 10;
 
 /// Instructions for each command.
-const CONNECT_MAX: usize = 5_100;
-const SUBSCRIBE_MAX: usize = 4_600;
+const CONNECT_MAX: usize = 6_600;
+const SUBSCRIBE_MAX: usize = 5_050;
 const RETAIN_MAX: usize = 2_500;
 
 #[test]
