@@ -88,7 +88,7 @@ fn a_backlog_grows_changes_during_a_snapshot_and_shrinks_in_small_steps() {
     let published = Record::Published {
         source: Source::Unchecked,
         at_ms: 0,
-        frame: b"message",
+        frame: &[0; 100],
         targets: &targets,
     };
     for _ in 0..MESSAGES {

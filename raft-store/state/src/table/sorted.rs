@@ -151,8 +151,12 @@ impl<T> Sorted<T> {
     /// Halves the chunk of `position`, and returns the same position afterwards.
     #[cold]
     fn split(&mut self, position: Position) -> Position {
-        let upper = self.resize(position, |items| items.split_off(CHUNK_MAX / 2));
-        let upper = upper.into_boxed_slice();
+        // Both halves move. The allocator would leave a block that shrinks by half as large as it was.
+        let mut items = std::mem::take(self.chunk_mut(position)).into_vec();
+        let upper: Box<[T]> = items.drain(CHUNK_MAX / 2..).collect();
+        let mut lower = Vec::with_capacity(items.len());
+        lower.append(&mut items);
+        *self.chunk_mut(position) = lower.into_boxed_slice();
         match &mut self.0 {
             Form::Long(long) => long.chunks.insert(position.chunk + 1, upper),
             Form::Short(lower) => {
