@@ -164,7 +164,7 @@ impl Resolver {
             found.push(local_subscriber(subscriber));
         };
         match reach {
-            Reach::All => table.for_each_subscriber(topic, on_any_node, add),
+            Reach::All | Reach::Present => table.for_each_subscriber(topic, on_any_node, add),
             Reach::Direct => table.for_each_direct_subscriber(topic, |_, direct| add(direct)),
         }
         let is_current = |new: &&PendingSubscription| {

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::ids::{ShardId, shard_of};
 use raftmq_mqtt::{codec::SubscriptionIdentifier, share::candidates};
+use raftmq_net::connect_request::RESERVED_PREFIX;
 use raftmq_store::table::{self, NodeId, ShareMember, Table, Visitor};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ pub enum Reach {
     /// Only subscribers that get no QoS 1 or 2 message from a replicated queue. The leader finds the other receivers of
     /// a broadcast.
     Direct,
+    /// All but the offline sessions with a queue, which only lose a QoS 0 message. Bridges can keep it, so they stay.
+    Present,
 }
 
 /// A subscriber of the asking shard, its overlapping subscriptions merged into one delivery with
@@ -101,6 +104,8 @@ pub struct Destinations {
     pub groups: Vec<ShareGroup>,
     /// Whether the only subscribers are persistent sessions of nodes that are down.
     pub has_only_stranded: bool,
+    /// The subscriptions on this node that [`Reach::Present`] has left out. The first shard has them all.
+    pub absent: usize,
 }
 
 /// Whether a share group's member, given by its client identifier and the filter, may get the publication.
@@ -236,6 +241,14 @@ impl Resolver {
         };
         match reach {
             Reach::All => table.resolve(topic, self.node, &mut collector),
+            Reach::Present => {
+                match table.resolve_present(topic, self.node, RESERVED_PREFIX, &mut collector) {
+                    Some(absent) if shard == Some(ShardId(0)) => collector.found.absent = absent,
+                    Some(0) => {}
+                    Some(_) => collector.found.shards.add(ShardId(0)),
+                    None => table.resolve(topic, self.node, &mut collector),
+                }
+            }
             Reach::Direct => table.for_each_direct_subscriber(topic, |node, subscriber| {
                 if node == self.node {
                     collector.local(subscriber);

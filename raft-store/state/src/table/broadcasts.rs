@@ -12,7 +12,10 @@ use std::sync::Arc;
 use raftmq_proto::versions::WITH_SLICES;
 
 use super::subscribers::Entry;
-use super::{Direction, NodeId, Session, Subscriber, Table};
+use super::{Direction, NodeId, Session, Subscriber, Table, Visitor};
+
+/// Reading this many connections takes well below a millisecond.
+const CONNECTIONS_CHEAP: usize = 1_024;
 
 /// The sizes of broadcasts. They decide the targets in the outbox, so they must be equal on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +84,54 @@ impl Table {
                 });
             }
         }
+    }
+
+    /// Like [`Table::resolve`] without share groups, and without the queued subscriptions of offline sessions, unless
+    /// the client identifier begins with `kept_prefix`. Returns the number of subscriptions that it has left out on
+    /// `me`. `None`: it has visited nothing, because it would read more connections than `resolve` reads subscribers.
+    pub fn resolve_present(
+        &self,
+        topic: &str,
+        me: NodeId,
+        kept_prefix: &str,
+        visitor: &mut impl Visitor,
+    ) -> Option<usize> {
+        let entries = self.entries_of(topic);
+        let queued = entries.iter().flat_map(|entry| entry.queued());
+        let own = queued.filter(|(node, _)| *node == me);
+        let mut absent: usize = own.map(|(_, clients)| clients.len()).sum();
+        if self.sessions.connections.count_on(me) > absent + CONNECTIONS_CHEAP {
+            return None;
+        }
+        for entry in &entries {
+            for (node, clients) in entry.nodes() {
+                if node != me && !clients.is_empty() && self.is_node_up(node) {
+                    visitor.remote(node);
+                }
+            }
+            for (_, clients) in entry.direct().filter(|(node, _)| *node == me) {
+                clients.for_each(|client_id, granted| {
+                    visitor.local(Subscriber {
+                        client_id,
+                        filter: entry.filter,
+                        options: granted.options,
+                        subscription_id: granted.id,
+                    });
+                });
+            }
+        }
+        let kept = self
+            .sessions_from(Some(kept_prefix))
+            .take_while(|session| session.client_id.starts_with(kept_prefix))
+            .filter(|session| session.node == me && !session.connected);
+        let present = self.connected_on(me).chain(kept);
+        for session in present.filter(|session| session.is_persistent) {
+            for queued in matching(session, &entries).filter(has_qos) {
+                absent = absent.saturating_sub(1);
+                visitor.local(queued);
+            }
+        }
+        Some(absent)
     }
 
     /// Visits all subscriptions of one client that match a topic, outside share groups.

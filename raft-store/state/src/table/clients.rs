@@ -62,6 +62,13 @@ impl<'a> Ordinary<'a> {
         }
     }
 
+    pub fn len(self) -> usize {
+        match self {
+            Ordinary::One(..) => 1,
+            Ordinary::Lists(lists) => lists.iter().map(Clients::len).sum(),
+        }
+    }
+
     pub fn for_each(self, mut visit: impl FnMut(&'a Arc<str>, Granted)) {
         match self {
             Ordinary::One(client_id, granted) => visit(client_id, granted),

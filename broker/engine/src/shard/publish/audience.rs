@@ -33,6 +33,8 @@ pub(crate) struct Audience {
     pub(super) is_broadcast: bool,
     /// The subscribers in `own` and `lanes`. [`Reach::Direct`] does not serve QoS 0.
     pub(super) reach: Reach,
+    /// The offline subscribers that this shard counts without a list, for each QoS 0 message that they lose.
+    pub(super) absent: usize,
     /// Set if topics share this list.
     filters: Option<Arc<[FilterId]>>,
     queued: OnceLock<Arc<Queued>>,
@@ -150,6 +152,7 @@ impl Audience {
             has_only_stranded: false,
             is_broadcast: false,
             reach: Reach::All,
+            absent: 0,
             filters: None,
             queued: Arc::new(queued).into(),
             everybody: Arc::new(everybody).into(),
@@ -201,6 +204,7 @@ impl Audience {
             has_only_stranded: found.has_only_stranded,
             is_broadcast: lookup.is_broadcast,
             reach,
+            absent: found.absent,
             filters,
             queued: OnceLock::new(),
             everybody: OnceLock::new(),

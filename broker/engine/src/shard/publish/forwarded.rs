@@ -81,6 +81,7 @@ impl Forwarded<'_> {
         if !budget.try_charge(route.own.len(), bytes, dirty) {
             return false;
         }
+        route.count_absent(publication.qos, self.deliverer.counters);
         let from = route.publisher_session(publication, self.deliverer.sessions);
         let epoch_max = Epoch::last_of(routed_at).into();
         self.deliverer

@@ -7,6 +7,7 @@ use super::{
 use crate::{
     engine::Engine,
     ids::ShardId,
+    metrics::counters::ShardCounters,
     router::{
         Addressee, CacheOwner, Chooser, FilterSet, GroupMember, Reach, ShareGroup, TopicCache,
     },
@@ -15,8 +16,9 @@ use crate::{
         sessions::{SessionKey, Sessions},
     },
 };
-use raftmq_mqtt::{budget::Part, codec::QoS, publication::Publication};
-use raftmq_plugin_api::Extensions;
+use raftmq_mqtt::{budget::Part, codec::QoS, publication::Publication, session::QueuedQos0};
+use raftmq_plugin_api::{Extensions, NoticeKind};
+use raftmq_telemetry::counters::LossReason;
 use std::{
     ops::Deref,
     sync::{
@@ -79,6 +81,14 @@ impl Route {
     #[inline(always)]
     pub(super) fn lacks_subscribers(&self, qos: QoS) -> bool {
         self.reach == Reach::Direct && qos == QoS::AtMostOnce
+    }
+
+    /// Counts the losses of the offline subscribers that the route has no list of.
+    #[inline(always)]
+    pub(super) fn count_absent(&self, qos: QoS, counters: &ShardCounters) {
+        if self.absent > 0 && qos == QoS::AtMostOnce {
+            counters.add_dropped(LossReason::Offline, self.absent as u64);
+        }
     }
 
     /// The streams that capture the topic.
@@ -217,13 +227,27 @@ impl Routes {
         self.resolve_for(topic, Reach::Direct, deliverer)
     }
 
-    /// Like `get`, with all subscribers also if the topic has broadcasts.
+    /// Like `get`, for a QoS 0 message on a topic with broadcasts. The route has the offline sessions only if they keep
+    /// the message, or if a plugin hears of each loss.
     #[cold]
     pub fn complete(&mut self, topic: &str, deliverer: &mut Deliverer<'_>) -> Arc<Route> {
-        if let Some(route) = self.cached(topic).filter(|route| route.reach == Reach::All) {
+        if let Some(route) = self
+            .cached(topic)
+            .filter(|route| route.reach != Reach::Direct)
+        {
             return route.clone();
         }
-        self.resolve_for(topic, Reach::All, deliverer)
+        let limits = deliverer.engine.settings.outbound_limits;
+        let needs_offline = limits.queue_qos_0 != QueuedQos0::Dropped
+            || deliverer
+                .extensions
+                .listeners
+                .have(NoticeKind::MessageDropped);
+        let reach = match needs_offline {
+            true => Reach::All,
+            false => Reach::Present,
+        };
+        self.resolve_for(topic, reach, deliverer)
     }
 
     fn resolve_for(
@@ -326,8 +350,12 @@ impl Routes {
                 });
                 direct.0.clone()
             } else {
+                let reach = match lookup.is_broadcast {
+                    true => reach,
+                    false => Reach::All,
+                };
                 lists.get_or_build(ordinary_key, topic, |meter, filters| {
-                    Audience::new(lookup, Reach::All, own, meter, filters)
+                    Audience::new(lookup, reach, own, meter, filters)
                 })
             };
             Route {

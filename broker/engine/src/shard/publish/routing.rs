@@ -80,6 +80,7 @@ impl Publishing<'_> {
         if !route.own.is_empty() {
             self.deliverer.deliver_local(publication, &route.own, from);
         }
+        route.count_absent(publication.qos, self.counters);
         let delivery_ack = ack.filter(|_| is_acknowledged);
         self.stage_for_lanes(publication, &route.lanes, delivery_ack);
         if route.has_groups() {

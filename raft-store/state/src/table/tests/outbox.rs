@@ -353,3 +353,30 @@ fn the_direct_subscribers_have_a_queued_subscription_only_if_it_overlaps() {
     found.sort();
     assert_eq!(found, ["c0 0", "e 0", "e 1", "ordinary 1"]);
 }
+
+#[test]
+fn the_present_subscribers_lack_the_offline_sessions_that_have_no_kept_name() {
+    #[derive(Default)]
+    struct Found(Vec<String>);
+    impl Visitor for Found {
+        fn local(&mut self, one: Subscriber<'_>) {
+            self.0.push(one.client_id.to_string());
+        }
+        fn remote(&mut self, node: NodeId) {
+            self.0.push(node.to_string());
+        }
+        fn group(&mut self, _: &str, _: &mut dyn Iterator<Item = ShareMember<'_>>) {}
+    }
+    let (mut world, mut found) = (world_of_broadcasts(), Found::default());
+    listens(&mut world, 1, "kept-1", "t", 1);
+    for client in ["b", "c", "kept-1"] {
+        let epoch = world.session(client).epoch.0;
+        world.release(1, client, epoch, true);
+    }
+    let absent = world
+        .table
+        .resolve_present("t", NodeId(1), "kept-", &mut found);
+    found.0.sort();
+    assert_eq!(found.0, ["2", "2", "c0", "e", "e", "kept-1", "ordinary"]);
+    assert_eq!(absent, Some(3));
+}
