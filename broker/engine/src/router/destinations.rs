@@ -121,23 +121,8 @@ pub struct Resolver {
 }
 
 impl Resolver {
-    /// The destinations of `topic` for `shard`. `pending` has the matching subscriptions that may not be in the table
-    /// yet.
-    #[allow(dead_code)]
-    pub fn destinations(
-        &self,
-        table: &Table,
-        topic: &str,
-        shard: ShardId,
-        pending: Vec<PendingSubscription>,
-    ) -> Destinations {
-        Destinations {
-            groups: self.share_groups(table, topic, &pending, &|_, _| true),
-            ..self.subscribers(table, topic, Reach::All, shard, &pending)
-        }
-    }
-
-    /// Like [`Resolver::destinations`], without the share groups.
+    /// The destinations of `topic` for `shard`, without share groups. `pending` has the matching subscriptions that may
+    /// not be in the table yet.
     pub fn subscribers(
         &self,
         table: &Table,
