@@ -22,7 +22,7 @@ Usage: fleet COMMAND ARGUMENTS [OPTIONS]
   create BROKERS N               N devices connect, subscribe to fleet/<number>/cmd and fleet/all, and leave
   import APIS N                  Create the same sessions through the HTTP API of RaftMQ, which is faster
   collect BROKERS N EACH         N devices return to their sessions, and each takes EACH messages
-  publish BROKERS TOPIC N BYTES  Publish N messages with QoS 1. A % in TOPIC becomes the number of the message
+  publish BROKERS TOPIC N BYTES  Publish N messages. A % in TOPIC becomes the number of the message
   storm BROKERS N                N devices connect at once, or as --window or --rate allow, and stay connected
   probe BROKERS SECONDS          Time the QoS 1 round trips of a client on each broker. SIGTERM ends it early
 
@@ -60,6 +60,7 @@ pub const FLAGS: &[Flag] = &[
         "MS",
         "import: all sessions expire at this Unix time in milliseconds",
     ),
+    flag("qos", "N", "publish: 0 or 1 [default: 1]"),
     flag("retain", "", "publish: the messages are retained"),
     flag(
         "echo",
@@ -157,6 +158,7 @@ fn command(words: &[&str], arguments: &Arguments) -> Result<Command, String> {
         let seconds = arguments.number(name, 0.0..=SECONDS_MAX)?;
         Ok::<_, String>(Duration::from_secs_f64(seconds.unwrap_or(default)))
     };
+    let qos = arguments.number("qos", 0..=1_u8)?.unwrap_or(1);
     let visits = |devices, errand| {
         Command::Visit(Visits {
             devices,
@@ -177,10 +179,14 @@ fn command(words: &[&str], arguments: &Arguments) -> Result<Command, String> {
         ["publish", _, topic, ..] if topic.len() > TOPIC_BYTES_MAX => {
             return Err(format!("the topic has more than {TOPIC_BYTES_MAX} bytes"));
         }
+        ["publish", ..] if qos == 0 && arguments.has("echo") => {
+            return Err("--echo needs QoS 1".into());
+        }
         ["publish", _, topic, count, bytes] => Command::Publish(Messages {
             topic: topic.into(),
             count: number(count, COUNT_MAX)?,
             payload_bytes: number(bytes, PAYLOAD_BYTES_MAX)? as usize,
+            qos,
             is_retained: arguments.has("retain"),
             is_echoed: arguments.has("echo"),
             window: window.unwrap_or(500),

@@ -1,4 +1,4 @@
-//! One client publishes messages with QoS 1.
+//! One client publishes messages with QoS 0 or 1.
 
 use serde_json::{Value, json};
 
@@ -16,6 +16,7 @@ pub(super) struct Messages {
     pub(super) topic: String,
     pub(super) count: u64,
     pub(super) payload_bytes: usize,
+    pub(super) qos: u8,
     pub(super) is_retained: bool,
     /// Whether the publisher has a persistent session that receives the messages.
     pub(super) is_echoed: bool,
@@ -46,7 +47,7 @@ impl Messages {
                 let topic = self.topic.replace('%', &sent.to_string());
                 let message = Publish {
                     topic: topic.as_bytes(),
-                    qos: 1,
+                    qos: self.qos,
                     is_retained: self.is_retained,
                     id: (sent % u64::from(u16::MAX)) as u16 + 1,
                     payload: &payload,
@@ -55,6 +56,10 @@ impl Messages {
                 sent += 1;
             }
             client.send(&packets).await?;
+            if self.qos == 0 {
+                acknowledged = sent;
+                continue;
+            }
             match client.receive().await? {
                 Received::Puback => acknowledged += 1,
                 Received::Message(_) => echoes += 1,

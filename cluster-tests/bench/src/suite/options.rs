@@ -14,9 +14,9 @@ Measures RaftMQ on this machine, and compares it with mosquitto if that is insta
 
 Usage: scripts/bench [OPTIONS]
 
-The whole run takes up to 15 minutes, after RaftMQ has been built. Three parts run only if --only names them: growth takes
-about 8 minutes, streams 3 minutes and the time to fill its stream, and fleet about 5 minutes. Streams are compared with
-nats-server if that is installed. For figures that can be compared, the machine must do nothing else.
+The whole run takes up to 15 minutes, after RaftMQ has been built. Three parts run only if --only names them: growth,
+which takes about 8 minutes, streams, with 3 minutes and the time to fill its stream, and fleet. Streams are compared
+with nats-server if that is installed. For figures that can be compared, the machine must do nothing else.
 
 The steps of fleet are quiet, visits, connections, retained, storm and cluster-storm, and for each size of --devices:
 memory, restart, dashboard, broadcast, snapshot, copy, backlog and expiry. It goes on after a failed step, and adds its
@@ -31,7 +31,8 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "only",
         "PART",
-        "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth, streams or fleet (may be repeated)",
+        "Measure this part alone: one-node, latency, clients, three-nodes, persistent, failover, growth, \
+         streams or fleet (may be repeated)",
     ),
     flag(
         "rounds",
@@ -262,7 +263,8 @@ mod tests {
             refused("--only two-nodes")
                 .starts_with(r#"--only "two-nodes": expected one of one-node, "#)
         );
-        let incomplete = "--write-docs needs a whole run, --only growth, --only streams or --only fleet, without --quick";
+        let incomplete = "--write-docs needs a whole run, --only growth, --only streams or --only fleet, \
+            without --quick";
         assert_eq!(refused("--write-docs --quick"), incomplete);
         assert_eq!(refused("--write-docs --only clients"), incomplete);
         assert_eq!(refused("--write-docs --only growth --quick"), incomplete);

@@ -150,7 +150,15 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
         told
     };
     let building = "creating 300 sessions";
-    assert!(run(&[]).await.contains(building));
+    // The step `snapshot` writes about 500 MB.
+    let is_long = std::env::var_os("RAFTMQ_LONG").is_some();
+    let mut steps =
+        "quiet,visits,connections,retained,storm,memory,restart,dashboard,copy,backlog,expiry"
+            .to_owned();
+    if is_long {
+        steps += ",cluster-storm,snapshot";
+    }
+    assert!(run(&["--step", &steps]).await.contains(building));
     let again = run(&["--step", "broadcast"]).await;
     assert!(
         again.contains("wait during a broadcast") && !again.contains(building),
@@ -168,11 +176,11 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
     ] {
         assert!(page.contains(part), "{part}: {page}");
     }
-    // Two in each of the two storms, and eight with the offline sessions.
+    // Two in each storm, and the others with the offline sessions.
     let waits = page
         .lines()
         .filter(|line| line.starts_with('|') && line.contains("**wait**"));
-    assert_eq!(waits.count(), 12, "{page}");
+    assert_eq!(waits.count(), if is_long { 13 } else { 10 }, "{page}");
 }
 
 #[tokio::test]

@@ -204,6 +204,11 @@ impl Fleet<'_, '_, '_> {
         self.call_witnesses(running, 1).await?;
         let mut figures = watch.finish("broadcast").await?;
         figures.push(("broadcast_mb".into(), largest_bytes(running)? / 1e6));
+        let watch = self.watch(running).await?;
+        self.run
+            .generate(&format!("publish {broker} {TOPIC_OF_ALL} 1 64 --qos 0"))
+            .await?;
+        figures.extend(watch.finish("broadcast_qos_0").await?);
         Ok(figures)
     }
 
@@ -214,7 +219,7 @@ impl Fleet<'_, '_, '_> {
         let names = || (0..CLUSTER_NODES).map(|node| snapshots(&running.data_dir(node)));
         let before = names().collect::<Result<Vec<_>, _>>()?;
         let publish = format!(
-            "publish {} filler 128 65536 --retain --echo --window 1",
+            "publish {} filler 128 65536 --retain --echo --window 8",
             running.first_mqtt()
         );
         let watch = self.watch(running).await?;
@@ -289,7 +294,7 @@ impl Fleet<'_, '_, '_> {
         let build_s = self.build_seconds().await?;
         let running = self.who.start(CLUSTER_NODES, None).await?;
         let lead =
-            Duration::from_secs_f64(MARGIN * build_s) + self.run.time(2.0) + Duration::from_secs(2);
+            Duration::from_secs_f64(MARGIN * build_s) + self.run.time(2.0) + Duration::from_secs(3);
         let deadline = Instant::now() + lead;
         let deadline_ms =
             jiff::Timestamp::now().as_millisecond() + i64::try_from(lead.as_millis())?;
@@ -300,9 +305,10 @@ impl Fleet<'_, '_, '_> {
             ))
             .await?;
         let mut watch = self.watch(&running).await?;
-        if watch.begun > deadline {
+        let counted = sessions(&running).await?;
+        if watch.begun > deadline || counted < devices {
             return Err(
-                "the sessions expired before the probe began, because their import was slow".into(),
+                format!("the import was too slow: the probe began at {counted} sessions, or after their deadline").into(),
             );
         }
         tokio::time::sleep_until(deadline.into()).await;

@@ -98,6 +98,8 @@ impl Contender {
         secure: Option<Secure<'_>>,
     ) -> Result<Running, Failure> {
         let mut running = Running::new()?;
+        // The file system completes the removal of the last broker's data now, and not during a measurement.
+        std::fs::File::open(running.folder())?.sync_all()?;
         if self.is_raftmq() {
             self.start_nodes(&mut running, nodes, secure).await?;
         } else {

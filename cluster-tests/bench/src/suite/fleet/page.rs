@@ -76,6 +76,10 @@ const ROWS: &[(&str, &str)] = &[
         "broadcast_wait_ms",
         "**wait** during a broadcast to all, ms",
     ),
+    (
+        "broadcast_qos_0_wait_ms",
+        "**wait** during one with QoS 0, ms",
+    ),
     ("snapshot_wait_ms", "**wait** during snapshots, ms"),
     ("copy_wait_ms", "**wait** during a new node's copy, ms"),
     (

@@ -30,8 +30,6 @@ impl Fleet<'_, '_, '_> {
             }
             None => self.build().await?.0,
         };
-        // Otherwise the nodes' first flushes would wait for the copy.
-        rustix::fs::syncfs(std::fs::File::open(running.folder())?)?;
         let begun = Instant::now();
         self.who
             .start_nodes(&mut running, CLUSTER_NODES, None)
@@ -107,7 +105,7 @@ impl Fleet<'_, '_, '_> {
     }
 }
 
-/// Copies a folder with its permissions.
+/// Copies a folder with its permissions. It flushes the files, for which the flushes of the nodes would otherwise wait.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::create_dir_all(to)?;
     std::fs::set_permissions(to, std::fs::metadata(from)?.permissions())?;
@@ -117,7 +115,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         if entry.file_type()?.is_dir() {
             copy(&entry.path(), &target)?;
         } else {
-            std::fs::copy(entry.path(), target)?;
+            std::fs::copy(entry.path(), &target)?;
+            std::fs::File::open(target)?.sync_all()?;
         }
     }
     Ok(())
