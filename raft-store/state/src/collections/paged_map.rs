@@ -95,6 +95,14 @@ impl<T: Keyed> PagedMap<T> {
         self.values.get(self.find(key)?)
     }
 
+    /// Makes room for `count` values in a map that is empty, so that hardly any is hashed twice.
+    pub fn reserve(&mut self, count: usize) {
+        if self.len() == 0 && count > SHARDED_LEN {
+            let shard = |_| Arc::new(HashTable::with_capacity(count / SHARDS));
+            self.shards = (0..SHARDS).map(shard).collect();
+        }
+    }
+
     /// Adds a value whose key is not in the map.
     pub fn insert(&mut self, value: T) -> Handle {
         if self.len() == SHARDED_LEN && self.shards.len() == 1 {

@@ -1,11 +1,14 @@
 //! Sessions, indexed by client identifier (hashed and sorted) and by their next deadline.
 
+mod loader;
+
 use std::ops::Bound;
 use std::sync::Arc;
 
 use raftmq_proto::v1::{self, ClientAttributes, Will};
 use rustc_hash::FxHashMap;
 
+pub(super) use self::loader::SessionLoader;
 use super::attributes::{Attributes, ConnectionKinds};
 use super::candidates::Candidates;
 use super::connections::Connections;
@@ -242,9 +245,13 @@ impl Sessions {
 
     /// Inserts a session, replacing any with the same client identifier. Returns the new session.
     pub fn insert(&mut self, session: Session) -> Arc<Session> {
+        self.insert_shared(Arc::new(session))
+    }
+
+    #[inline]
+    fn insert_shared(&mut self, session: Arc<Session>) -> Arc<Session> {
         let (key, after, node) = (session.client_id.clone(), session.due_ms(), session.node);
         self.candidates.note(&key);
-        let session = Arc::new(session);
         let (handle, old) = match self.all.find(&*key) {
             Some(handle) => {
                 let old = std::mem::replace(&mut self.all[handle], session.clone());
@@ -352,27 +359,6 @@ impl Sessions {
             all: self.all.values().clone(),
             order: self.order.clone(),
         }
-    }
-
-    /// An empty set for the sessions of a snapshot. It has no deadlines until [`Sessions::finish_loading`].
-    pub fn loading() -> Sessions {
-        Sessions {
-            is_loading: true,
-            ..Sessions::default()
-        }
-    }
-
-    /// Sorts the deadlines once. A snapshot has them in no order, and each search would miss the cache many times.
-    pub fn finish_loading(&mut self) {
-        let due_of = |&session: &Handle| {
-            let at_ms = self.all[session].due_ms()?.to_le_bytes();
-            Some(Due { at_ms, session })
-        };
-        let mut all: Vec<Due> = self.order.iter().filter_map(due_of).collect();
-        // The sort is stable, so equal deadlines stay in the order of their clients.
-        all.sort_by_key(|due| due.at_ms());
-        self.due = Sorted::of_ordered(all);
-        self.is_loading = false;
     }
 
     fn find_in_order(&self, client_id: &str) -> Result<Position, Position> {

@@ -27,7 +27,7 @@ use super::{
     connectors::Connectors,
     outbox::Outbox,
     parts::Parts,
-    sessions::{FrozenSessions, SessionWill, Sessions},
+    sessions::{FrozenSessions, SessionLoader, SessionWill, Sessions},
     snapshot_format::{
         self, FORMAT_VERSION, WITHOUT_ACCOUNTS, WITHOUT_CONNECTORS, WITHOUT_STREAMS, read_section,
         section,
@@ -127,10 +127,7 @@ impl Table {
     /// [`RestoreError`] when it is incomplete or damaged.
     pub fn read_from(input: &mut impl Read) -> Result<Table, RestoreError> {
         let version = snapshot_format::read(input)?;
-        let mut table = Table {
-            sessions: Sessions::loading(),
-            ..Table::new()
-        };
+        let (mut table, mut loader) = (Table::new(), SessionLoader::default());
         loop {
             let mut kind = [0];
             input.read_exact(&mut kind)?;
@@ -147,27 +144,36 @@ impl Table {
                     "format {version} has no {part}"
                 )));
             }
-            read_section(kind[0], input, |record| table.restore(kind[0], record))?;
+            read_section(kind[0], input, |record| {
+                table.restore(kind[0], record, &mut loader)
+            })?;
+            if kind[0] == kind::SESSIONS {
+                loader.index(&mut table.sessions);
+            }
             if kind[0] == kind::END {
-                table.sessions.finish_loading();
+                loader.finish(&mut table.sessions);
                 return Ok(table);
             }
         }
     }
 
-    fn restore(&mut self, kind: u8, record: &[u8]) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        kind: u8,
+        record: &[u8],
+        loader: &mut SessionLoader,
+    ) -> Result<(), RestoreError> {
         let damaged = |error: prost::DecodeError| RestoreError::Record(error.to_string());
         match kind {
             kind::HEAD => self.restore_head(TableHead::decode(record).map_err(damaged)?),
             kind::NODES => self.restore_node(TableNode::decode(record).map_err(damaged)?),
             kind::SESSIONS => {
                 let session = TableSession::decode(record).map_err(damaged)?;
-                let session = session_of(session, &mut self.sessions);
-                self.sessions.insert(session);
+                loader.add(session_of(session, &mut self.sessions));
             }
             kind::SUBSCRIPTIONS => {
-                return self
-                    .restore_subscriptions(TableSubscriptions::decode(record).map_err(damaged)?);
+                let record = TableSubscriptions::decode(record).map_err(damaged)?;
+                return self.restore_subscriptions(record, loader);
             }
             kind::RETAINED => {
                 let message = Arc::new(Message::decode(record).map_err(damaged)?);
@@ -248,8 +254,12 @@ impl Table {
         self.nodes.insert(NodeId(node.node_id), entry);
     }
 
-    fn restore_subscriptions(&mut self, record: TableSubscriptions) -> Result<(), RestoreError> {
-        let Some(session) = self.sessions.get_mut(&record.client_id) else {
+    fn restore_subscriptions(
+        &mut self,
+        record: TableSubscriptions,
+        loader: &mut SessionLoader,
+    ) -> Result<(), RestoreError> {
+        let Some(session) = loader.session(&mut self.sessions, &record.client_id) else {
             return Err(RestoreError::Record(
                 "a subscription without its session".into(),
             ));
