@@ -48,7 +48,7 @@ pub struct Setup {
 impl Setup {
     pub fn new(dice: &mut StdRng) -> Setup {
         let highest = [12, 40, 1000][dice.random_range(0..3)];
-        Setup {
+        let mut setup = Setup {
             nodes: if dice.random_ratio(1, 4) { 5 } else { 3 },
             has_little_room: dice.random_ratio(1, 10),
             manages_members: dice.random_ratio(1, 3),
@@ -61,12 +61,15 @@ impl Setup {
                 highest,
                 front: usize::from(highest / 2),
             },
-            // With 2, the messages of a topic can become broadcasts during the run. With 100, none does.
-            broadcasts: BroadcastSizes {
-                subscriptions_min: [1, 2, 100][dice.random_range(0..3)],
-                slice: dice.random_range(1..=2),
-            },
-        }
+            broadcasts: BroadcastSizes::default(),
+        };
+        // With 2, the messages of a topic can become broadcasts during the run. With 100, none does.
+        let choice = setup.log_keep_bytes.ilog2() as usize;
+        setup.broadcasts = BroadcastSizes {
+            subscriptions_min: [100, 1, 2][choice % 3],
+            slice: 1 + choice % 2,
+        };
+        setup
     }
 
     fn config(&self, machine: &Machine) -> Result<Config, Box<dyn Error>> {
