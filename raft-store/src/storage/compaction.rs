@@ -29,6 +29,8 @@ const TIGHT_BYTES: i64 = 128 << 20;
 const GAIN_BYTES_MIN: u64 = 1 << 20;
 /// A table that has shrunk by less than this needs no snapshot.
 const SHRUNK_BYTES_MIN: u64 = 16 << 20;
+/// The queues drain while they shrink by at least this much from one look to the next.
+const DRAINED_BYTES_MIN: u64 = 1 << 20;
 /// Multiples of [`Limits::log_keep_bytes`] that the leader of the queues keeps for a follower that needs them. A node
 /// that is up gets more, because a snapshot would end its life.
 const KEEP_FOR_DOWN: u64 = 8;
@@ -60,9 +62,27 @@ struct Policy {
     has_shrunk: bool,
 }
 
+/// The size of the queues, except that it stays up while they drain. A falling size would soon be below that of the
+/// log, and all nodes would write a snapshot of a backlog that is gone a moment later.
+#[derive(Default)]
+struct Level {
+    bytes: u64,
+    last_bytes: u64,
+}
+
+impl Level {
+    fn follow(&mut self, queue_bytes: u64) -> u64 {
+        if queue_bytes + DRAINED_BYTES_MIN > self.last_bytes {
+            self.bytes = queue_bytes;
+        }
+        self.last_bytes = queue_bytes;
+        self.bytes
+    }
+}
+
 impl Compaction {
     pub(crate) async fn run(self) {
-        let (mut pause, mut horizon) = (LOOK, 0);
+        let (mut pause, mut horizon, mut level) = (LOOK, 0, Level::default());
         loop {
             tokio::time::sleep(pause).await;
             if self.failure.reason().is_some() {
@@ -73,12 +93,12 @@ impl Compaction {
                 self.failure.set(&full);
                 return;
             }
-            pause = self.tick(&mut horizon).await;
+            pause = self.tick(&mut horizon, &mut level).await;
         }
     }
 
     /// Returns the time until the next call. Both groups vacate the segments before `horizon`.
-    async fn tick(&self, horizon: &mut u64) -> Duration {
+    async fn tick(&self, horizon: &mut u64, level: &mut Level) -> Duration {
         let (table, queues) = (&self.table, &self.queues);
         let (table_bytes, queue_bytes) = (table.snapshot.bytes(), self.replica.snapshot_bytes());
         // The table has grown by no more than its log.
@@ -109,6 +129,7 @@ impl Compaction {
             (self.limits.snapshot_log_bytes, self.limits.log_keep_bytes);
         let (memory_bytes, peak_bytes) = self.state.bytes_and_peak();
         let queues_limit = self.limits.budget.of(Part::Queues).limit_bytes();
+        let level_bytes = level.follow(queue_bytes);
         let of_table = Policy {
             has_shrunk: peak_bytes > memory_bytes + (memory_bytes / 2).max(SHRUNK_BYTES_MIN),
             growth_bytes: staggered(growth_bytes),
@@ -122,7 +143,7 @@ impl Compaction {
             has_shrunk: self.replica.last_snapshot_bytes() > queues_limit.max(2 * queue_bytes),
             // Each logged byte costs at most one more in a snapshot.
             growth_bytes: if has_space {
-                staggered(growth_bytes.max(queue_bytes))
+                staggered(growth_bytes.max(level_bytes))
             } else {
                 u64::MAX
             },
@@ -218,6 +239,13 @@ fn is_worth_vacating(gain_bytes: u64, cost_bytes: u64, spare_bytes: i64) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backlog_keeps_its_level_until_it_has_stopped_draining() {
+        let mut level = Level::default();
+        let levels = [300, 900, 600, 200, 200, 0, 0].map(|mib| level.follow(mib << 20) >> 20);
+        assert_eq!(levels, [300, 900, 900, 900, 200, 200, 0]);
+    }
 
     #[test]
     fn a_fuller_disk_is_vacated_for_a_smaller_gain() {
