@@ -75,19 +75,6 @@ impl Proposer {
         RecordsProposal(self.add(Some(records), urgency))
     }
 
-    /// Ends the wait of the node's lazy proposals.
-    pub fn hurry(&self) {
-        let mut guard = self.proposals.life.lock();
-        if let Some(life) = guard
-            .as_mut()
-            .filter(|life| life.urgency() == Some(Urgency::Lazy))
-        {
-            life.is_awaited = true;
-            drop(guard);
-            self.proposals.more_urgent.notify_one();
-        }
-    }
-
     pub(super) async fn checkpoint(self) -> Result<u64, RecordsLost> {
         let outcome = self.add(None, Urgency::Awaited).await;
         outcome
@@ -406,17 +393,6 @@ mod tests {
         }
         let (batch, _) = proposals.next_batch().expect("a batch");
         assert_eq!(batch.proposals.len(), 2);
-    }
-
-    #[test]
-    fn a_lazy_proposal_can_be_hurried() {
-        let (proposals, proposer) = up();
-        proposer.hurry();
-        drop(propose(&proposer, Urgency::Lazy));
-        let mut awaited = Box::pin(proposals.wait_for(Urgency::Awaited));
-        assert!(awaited.as_mut().now_or_never().is_none());
-        proposer.hurry();
-        assert!(awaited.now_or_never().is_some());
     }
 
     #[test]

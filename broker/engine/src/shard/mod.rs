@@ -241,7 +241,6 @@ impl Shard {
     /// Resolves when all records so far are applied, and fails if one is lost.
     pub(crate) fn records_applied(&mut self) -> tokio::sync::oneshot::Receiver<()> {
         self.output.wake();
-        self.record_sender.hurry();
         self.records.barrier()
     }
 }

@@ -16,19 +16,13 @@ use prost::Message;
 use raftmq_proto::v1::{self, op::Kind};
 use raftmq_store::{Pledge, ProposeError, client_of, table::Outcome};
 use rustc_hash::FxHashMap;
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::sync::{Arc, Weak};
 use tokio::sync::oneshot;
 
 /// A command with more encoded bytes is proposed alone, because the store may send it in parts.
 const SHARED_BYTES_MAX: usize = 63 << 10;
 /// A group with this many commands is proposed at once, before the turn ends.
 const SHARED_OPS_MAX: usize = 2000;
-
-/// The longest wait of a lazy command for an awaited one, whose commit it shares. Lazy records wait as long.
-const LAZY_WAIT: Duration = Duration::from_millis(20);
 
 /// The structures of a waiting command, and of each of its topic filters.
 const WAITING_ITEM_BYTES: usize = 256;
@@ -75,10 +69,6 @@ pub(super) struct Proposals {
     /// The undecided retained messages of all clients.
     retained: usize,
     staged: Group,
-    /// Whether `staged` leaves at the end of this turn. Otherwise all its commands are lazy.
-    is_awaited: bool,
-    /// The number of groups before `staged`.
-    groups: u64,
     /// Keeps the order of the groups while they wait for permits.
     order: Arc<tokio::sync::Mutex<()>>,
     /// The pledge that the retained messages of `staged` share.
@@ -135,18 +125,6 @@ impl Proposals {
         engine: &Arc<Engine>,
         me: &Handle,
     ) {
-        self.add(op, continuation, engine, me);
-        self.hurry();
-    }
-
-    #[inline(always)]
-    fn add(
-        &mut self,
-        op: Option<v1::Op>,
-        continuation: Continuation,
-        engine: &Arc<Engine>,
-        me: &Handle,
-    ) {
         for group in self.stage(op, continuation) {
             self.send(group, engine, me);
         }
@@ -156,19 +134,8 @@ impl Proposals {
         }
     }
 
-    /// Keeps the staged commands from waiting beyond this turn.
-    pub fn hurry(&mut self) {
-        self.is_awaited = !self.staged.continuations.is_empty();
-    }
-
-    /// Proposes the staged commands, unless all are lazy.
-    pub fn submit_awaited(&mut self, engine: &Arc<Engine>, me: &Handle) {
-        if self.is_awaited {
-            self.submit_staged(engine, me);
-        }
-    }
-
-    fn submit_staged(&mut self, engine: &Arc<Engine>, me: &Handle) {
+    /// Proposes the staged commands now.
+    pub fn submit_staged(&mut self, engine: &Arc<Engine>, me: &Handle) {
         if let Some(group) = self.take_staged() {
             self.send(group, engine, me);
         }
@@ -289,8 +256,6 @@ impl Proposals {
             return None;
         }
         self.pledge = Weak::new();
-        self.is_awaited = false;
-        self.groups += 1;
         // A busy shard has groups of similar size, and a list that grows copies its commands.
         let next = Group {
             ops: Vec::with_capacity(self.staged.ops.len()),
@@ -321,38 +286,6 @@ pub(super) async fn ask(shard: &ShardRef, op: v1::Op) -> Result<Outcome, Propose
             .proposals
             .submit(Some(op), continuation, &shard.engine, &shard.me);
         shard.output.wake();
-    }
-    decided.await.unwrap_or(Err(ProposeError::Stopped))
-}
-
-/// Like [`ask`], but the command waits up to [`LAZY_WAIT`] for a later one.
-pub(super) async fn ask_lazily(shard: &ShardRef, op: v1::Op) -> Result<Outcome, ProposeError> {
-    let (reply, mut decided) = oneshot::channel();
-    let begun_group = {
-        let shard = &mut *shard.lock();
-        let proposals = &mut shard.proposals;
-        let begun_group = proposals
-            .staged
-            .continuations
-            .is_empty()
-            .then_some(proposals.groups);
-        proposals.add(
-            Some(op),
-            Continuation::Reply(reply),
-            &shard.engine,
-            &shard.me,
-        );
-        begun_group
-    };
-    // The first command of a group keeps the time for all.
-    if let Some(group) = begun_group {
-        if let Ok(outcome) = tokio::time::timeout(LAZY_WAIT, &mut decided).await {
-            return outcome.unwrap_or(Err(ProposeError::Stopped));
-        }
-        let shard = &mut *shard.lock();
-        if shard.proposals.groups == group {
-            shard.proposals.submit_staged(&shard.engine, &shard.me);
-        }
     }
     decided.await.unwrap_or(Err(ProposeError::Stopped))
 }

@@ -11,7 +11,7 @@ use raftmq_mqtt::publication::Publication;
 use raftmq_store::{
     Proposer, RecordsLost, RecordsProposal, Urgency,
     queues::{Claim, Record, Records, Source, Target},
-    streams::{StreamId, StreamRecord},
+    streams::StreamId,
 };
 use std::{
     collections::VecDeque,
@@ -22,10 +22,6 @@ use tokio::sync::oneshot;
 
 /// Buffers do not keep a larger capacity from one turn to the next.
 const CAPACITY_KEPT_BYTES: usize = 64 * 1024;
-
-/// A shard has *churn* from this many recent ends of persistent connections on. The count halves each second, so that
-/// is 16 to 32 ends a second. With fewer, a lazy end would rarely find a commit to share.
-const ENDS_OF_CHURN: u32 = 32;
 
 /// Work that waits for a proposal.
 pub(super) enum Wait {
@@ -41,10 +37,6 @@ pub(super) enum Wait {
 pub(super) struct RecordBuffer {
     staged: Records,
     urgency: Urgency,
-    /// The staged records are awaited, unless this connection ends first.
-    hurried_for: Option<Claim>,
-    /// See [`ENDS_OF_CHURN`].
-    recent_ends: u32,
     /// The position of the last proposal.
     proposed: u64,
     /// The position of the last proposal whose outcome the shard has handled.
@@ -65,8 +57,6 @@ impl Default for RecordBuffer {
         RecordBuffer {
             staged: Records::default(),
             urgency: Urgency::Lazy,
-            hurried_for: None,
-            recent_ends: 0,
             proposed: 0,
             applied: 0,
             waits: VecDeque::new(),
@@ -79,40 +69,16 @@ impl Default for RecordBuffer {
 }
 
 impl RecordBuffer {
-    /// Stages a record. Nothing waits for `Done` or `Finished`, so those alone are not worth a commit. During churn,
-    /// neither is `Disconnected`.
+    /// Stages a record. Nothing waits for `Done` or `Finished`, so those alone are not worth a commit.
     pub fn push(&mut self, record: &Record<'_>) {
-        match record {
-            Record::Done { .. } | Record::Stream(StreamRecord::Finished { .. }) => {}
-            Record::Disconnected { claim, .. } => self.connection_ended(*claim),
-            _ => self.urgency = Urgency::Awaited,
+        if !matches!(
+            record,
+            Record::Done { .. }
+                | Record::Stream(raftmq_store::streams::StreamRecord::Finished { .. })
+        ) {
+            self.urgency = Urgency::Awaited;
         }
         self.staged.push(record);
-    }
-
-    fn connection_ended(&mut self, claim: Claim) {
-        self.hurried_for.take_if(|hurried| *hurried == claim);
-        self.recent_ends = self.recent_ends.saturating_add(1);
-        if !self.has_churn() {
-            self.hurry();
-        }
-    }
-
-    /// Whether so many clients come and go that the end of a connection waits for the commit of another one's claim.
-    pub fn has_churn(&self) -> bool {
-        self.recent_ends >= ENDS_OF_CHURN
-    }
-
-    /// Call it once a second.
-    pub fn forget_old_ends(&mut self) {
-        self.recent_ends /= 2;
-    }
-
-    /// Like [`RecordBuffer::hurry`], unless the connection ends in this turn.
-    pub fn hurry_for(&mut self, claim: Claim) {
-        if self.hurried_for.replace(claim).is_some() {
-            self.hurry();
-        }
     }
 
     /// Keeps the staged records from waiting for others.
@@ -183,9 +149,6 @@ impl RecordBuffer {
         }
         let next = Records::with_capacity(self.staged_bytes().min(CAPACITY_KEPT_BYTES));
         let records = std::mem::replace(&mut self.staged, next);
-        if self.hurried_for.take().is_some() {
-            self.hurry();
-        }
         let urgency = std::mem::replace(&mut self.urgency, Urgency::Lazy);
         self.proposed += 1;
         self.frame.shrink_to(CAPACITY_KEPT_BYTES);
@@ -341,13 +304,6 @@ impl RecordSender {
         }
     }
 
-    /// Ends the wait of the lazy proposals.
-    pub fn hurry(&self) {
-        if !self.in_flight.is_empty() {
-            self.proposer.hurry();
-        }
-    }
-
     /// The stale claims of the oldest proposal. Close their connections, then call [`RecordBuffer::advance`]. After an
     /// error, close all connections, then call [`RecordBuffer::abandon`].
     pub fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Claim>, RecordsLost>> {
@@ -395,27 +351,6 @@ mod tests {
         assert!(records.pop_due().is_none());
         records.advance();
         assert!(matches!(records.pop_due(), Some(Wait::Task(_))));
-    }
-
-    #[test]
-    fn only_during_churn_does_a_device_leave_without_a_commit_of_its_own() {
-        let leave = |records: &mut RecordBuffer| {
-            records.push(&DONE);
-            records.hurry_for(CLAIM);
-            records.push(&Record::Disconnected {
-                claim: CLAIM,
-                sent_upto: Some(1),
-            });
-            propose(records)
-        };
-        let records = &mut RecordBuffer::default();
-        assert!((1..ENDS_OF_CHURN).all(|_| leave(records) == Urgency::Awaited));
-        assert_eq!(leave(records), Urgency::Lazy);
-        records.push(&DONE);
-        records.hurry_for(CLAIM);
-        assert_eq!(propose(records), Urgency::Awaited, "this client stays");
-        records.forget_old_ends();
-        assert_eq!(leave(records), Urgency::Awaited);
     }
 
     #[test]

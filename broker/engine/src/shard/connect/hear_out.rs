@@ -66,7 +66,6 @@ async fn commands_applied(shard: &ShardRef, client_id: &str) {
         let Some(decided) = shard.lock().releases.awaited(client_id) else {
             return;
         };
-        Shard::enter(shard).proposals.hurry();
         decided.notified().await;
     }
 }

@@ -69,7 +69,7 @@ impl Cursor {
         });
         // The queue accepts bursts only when it knows that the client acknowledges.
         if !self.has_completed_any.replace(true) {
-            records.hurry_for(self.claim);
+            records.hurry();
         }
     }
 

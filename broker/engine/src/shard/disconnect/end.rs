@@ -8,16 +8,13 @@ use crate::{
         connection::state::Connection,
         proposals,
         report::{plugins::client_of, reasons},
-        sessions::{SessionEntry, SessionKey},
+        sessions::SessionKey,
     },
 };
 use raftmq_mqtt::codec::{Diagnostics, Disconnect, ReasonCode, Version};
 use raftmq_net::transport::Transport;
 use raftmq_proto::v1;
-use raftmq_store::{
-    Urgency,
-    table::{Outcome, Refusal},
-};
+use raftmq_store::table::{Outcome, Refusal};
 use raftmq_telemetry::counters::Metric;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -119,7 +116,6 @@ impl Disconnector<'_> {
         };
         self.counters.add(Metric::ClientDisconnected, 1);
         let broken = self.is_counted(&end);
-        let urgency = self.urgency_of_release(key, &connection, &end);
         let (discard_will, expiry_seconds, reason) = match end {
             End::Lost { why } => {
                 self.deliverer
@@ -186,40 +182,7 @@ impl Disconnector<'_> {
             self.deliverer.leave_groups(key);
             self.discard(key);
         }
-        self.release_with(urgency, &client_id, release);
-    }
-
-    /// During churn, a release may wait for the commit of another client's claim, unless more depends on it than the
-    /// state "connected": a will, a share group, a new expiry, or the user's limit on connections.
-    fn urgency_of_release(&self, key: SessionKey, connection: &Connection, end: &End) -> Urgency {
-        let only_goes_offline = |entry: &SessionEntry| {
-            let table = self.engine.store.table().read();
-            entry.expiry_seconds > 0
-                && table
-                    .session(&entry.client_id)
-                    .is_some_and(|it| it.will().is_none())
-                && table
-                    .subscriptions_of(&entry.client_id)
-                    .all(|held| held.share().is_none())
-        };
-        let is_lazy = self.deliverer.records.has_churn()
-            && matches!(
-                end,
-                End::Disconnect {
-                    expiry_seconds: None,
-                    ..
-                }
-            )
-            && connection.identity.limits().is_none()
-            && self
-                .deliverer
-                .sessions
-                .get(key)
-                .is_some_and(only_goes_offline);
-        match is_lazy {
-            true => Urgency::Lazy,
-            false => Urgency::Awaited,
-        }
+        self.release(&client_id, release);
     }
 
     /// Whether a client that has sent DISCONNECT has nothing left to read or to answer. Its socket then needs no
@@ -254,15 +217,6 @@ impl Disconnector<'_> {
     ///
     /// The release follows the commands of this turn, because the table refuses a retained message behind it.
     pub(in crate::shard) fn release(&mut self, client_id: &Arc<str>, release: v1::ReleaseSession) {
-        self.release_with(Urgency::Awaited, client_id, release);
-    }
-
-    fn release_with(
-        &mut self,
-        urgency: Urgency,
-        client_id: &Arc<str>,
-        release: v1::ReleaseSession,
-    ) {
         let engine = self.engine.clone();
         let life = engine.life();
         let under_way = self.releases.begin(client_id);
@@ -274,11 +228,7 @@ impl Disconnector<'_> {
             };
             let mut is_released = false;
             while engine.life() == life && !*engine.stopping.borrow() {
-                let decided = match urgency {
-                    Urgency::Awaited => proposals::ask(&shard, op.clone()).await,
-                    Urgency::Lazy => proposals::ask_lazily(&shard, op.clone()).await,
-                };
-                match decided {
+                match proposals::ask(&shard, op.clone()).await {
                     Ok(Outcome::Refused(Refusal::NodeNotUp)) | Err(_) => {
                         tokio::time::sleep(RELEASE_RETRY).await;
                     }

@@ -31,7 +31,7 @@ impl Shard {
     pub(super) fn end_turn(&mut self, flusher: &Waker) {
         let has_had_input = self.output.is_turn_open();
         self.update_gauges();
-        self.proposals.submit_awaited(&self.engine, &self.me);
+        self.proposals.submit_staged(&self.engine, &self.me);
         if self.has_output() {
             self.flush();
         }

@@ -122,7 +122,6 @@ impl Shard {
     fn sweep(&mut self) {
         self.clock.refresh_wall();
         self.check_lease();
-        self.records.forget_old_ends();
         self.check_connections();
         self.check_certificates();
         self.left_members.forget_old(self.clock.now);

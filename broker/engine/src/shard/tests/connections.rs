@@ -82,33 +82,6 @@ fn a_route_that_is_made_just_after_a_release_keeps_its_entry() {
     });
 }
 
-/// Without churn, a return costs two commits of the table and two of the queues. The clock of the rig stands still, so
-/// the churn lasts.
-#[test]
-fn during_churn_a_return_costs_about_one_commit_of_each_group() {
-    const RETURNS: u64 = 100;
-    let rig = Rig::start();
-    let store = &rig.engine().store;
-    let commits = || store.table().read().applied_index() + store.queues().applied_index();
-    let returns = || {
-        let before = commits();
-        for number in 0..RETURNS {
-            let device = rig.persistent_client(&number.to_string());
-            device.send(&packet(DISCONNECT, &[]));
-            assert!(device.receive_rest().is_empty());
-        }
-        commits() - before
-    };
-    returns();
-    // A busy machine delays some claims beyond the wait of the lazy ends.
-    let least = (0..20)
-        .map(|_| returns())
-        .find(|commits| *commits < RETURNS * 5 / 2);
-    assert!(least.is_some());
-    // The last release finds no claim to share a commit with.
-    assert!(!keeps_entry_after_leaving(&rig.persistent_client("last")));
-}
-
 /// The allocator's next size classes are 32 bytes larger.
 #[test]
 fn an_idle_connection_has_only_its_small_structures() {
