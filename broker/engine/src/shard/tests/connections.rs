@@ -82,6 +82,17 @@ fn a_route_that_is_made_just_after_a_release_keeps_its_entry() {
     });
 }
 
+#[test]
+fn a_socket_with_nothing_under_way_is_closed_without_waiting_for_its_client() {
+    let rig = Rig::start();
+    let client = rig.client("a");
+    let socket =
+        client.turn(|shard, key| std::sync::Arc::downgrade(&connection(shard, key).stream));
+    client.send(&packet(DISCONNECT, &[]));
+    assert!(client.receive_rest().is_empty());
+    assert_eq!(socket.strong_count(), 0);
+}
+
 /// The allocator's next size classes are 32 bytes larger.
 #[test]
 fn an_idle_connection_has_only_its_small_structures() {
