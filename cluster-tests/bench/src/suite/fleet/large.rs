@@ -293,8 +293,9 @@ impl Fleet<'_, '_, '_> {
         const MARGIN: f64 = 1.3;
         let build_s = self.build_seconds().await?;
         let running = self.who.start(CLUSTER_NODES, None).await?;
-        let lead =
-            Duration::from_secs_f64(MARGIN * build_s) + self.run.time(2.0) + Duration::from_secs(3);
+        // The probe begins so long before the deadline.
+        let ahead = 2 * self.glance() + Duration::from_secs(3);
+        let lead = Duration::from_secs_f64(MARGIN * build_s) + self.run.time(2.0) + ahead;
         let deadline = Instant::now() + lead;
         let deadline_ms =
             jiff::Timestamp::now().as_millisecond() + i64::try_from(lead.as_millis())?;
@@ -304,12 +305,16 @@ impl Fleet<'_, '_, '_> {
                 "import {apis} {devices} --expire-at {deadline_ms}"
             ))
             .await?;
+        while sessions(&running).await? != devices {
+            if Instant::now() > deadline {
+                return Err("the nodes have not counted all sessions before their deadline".into());
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        tokio::time::sleep_until((deadline - ahead).into()).await;
         let mut watch = self.watch(&running).await?;
-        let counted = sessions(&running).await?;
-        if watch.begun > deadline || counted < devices {
-            return Err(
-                format!("the import was too slow: the probe began at {counted} sessions, or after their deadline").into(),
-            );
+        if watch.begun > deadline {
+            return Err("the import was so slow that the probe began after the deadline".into());
         }
         tokio::time::sleep_until(deadline.into()).await;
         watch.begun = deadline;
