@@ -24,8 +24,9 @@ use std::sync::Arc;
 const BYTES_AT_ONCE: usize = 1 << 20;
 /// An item may take this fraction of the memory, as much as all queues by default. It is read whole.
 const ITEM_SHARE: u64 = 4;
-/// At most the smallest `cluster.proposal_queue`.
-const ITEMS_AT_ONCE: usize = 64;
+/// Each step waits for the disks. The store has 1,024 places for commands beside those of `cluster.proposal_queue`, and
+/// a node runs one import at a time.
+const ITEMS_AT_ONCE: usize = 512;
 
 pub(super) fn refused(why: impl std::fmt::Display) -> ImportError {
     ImportError::Refused(why.to_string())
