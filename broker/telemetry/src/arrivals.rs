@@ -1,6 +1,7 @@
 //! The rules for expensive work on clients that are not connected yet: TLS handshakes and password checks.
 //!
-//! Connected clients come first, so this work runs on threads that [give way](give_way). Its queues share one [`Order`].
+//! Connected clients come first, so this work runs on threads that [give way](give_way). Its queues share an
+//! [`Order`].
 
 use std::time::Duration;
 
@@ -24,8 +25,8 @@ pub enum End {
 /// Chooses the next client of a queue.
 ///
 /// Clients are served in the order of their arrival until the queue is behind. Then the oldest client is the one most
-/// likely to give up before its CONNACK, and a queue that kept its order would work only for such clients. So the newest
-/// goes first. A share of the turns stays with the oldest, which bounds the wait of a client that never gives up.
+/// likely to give up before its CONNACK, and a queue that kept its order would work only for such clients. So the
+/// newest goes first. Some turns stay with the oldest, which bounds the wait of a client that never gives up.
 #[derive(Debug, Default)]
 pub struct Order {
     turns_behind: u32,

@@ -15,7 +15,7 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// The logins that may be under way for each thread. Logins of up to 64 ms do not slow a thread that signs with RSA 2048.
+/// The logins that may be under way for each thread. Logins of up to 64 ms leave it 1,000 handshakes a second.
 const LOGINS_PER_THREAD: usize = 64;
 /// A login counts for this long. So logins that hang, or a flood of wrong passwords, cannot stop the handshakes.
 const LOGIN_COUNTS_FOR: Duration = Duration::from_secs(1);
@@ -115,19 +115,22 @@ impl Gate {
         self.threads
     }
 
-    /// Waits until a handshake may begin. The caller must not wait for its client while it has the turn.
-    pub async fn turn(&self) -> Turn<'_> {
+    /// Joins the queue at once, and waits until a handshake may begin. The caller must not wait for its client while it
+    /// has the turn.
+    pub fn turn(&self) -> impl Future<Output = Turn<'_>> {
         let (mut turn, called) = self.join(Instant::now());
-        if let Some(called) = called {
-            let _ = called.await;
+        async move {
+            if let Some(called) = called {
+                let _ = called.await;
+            }
+            while self.has_too_many_logins(Instant::now()) {
+                tokio::time::sleep(LOGINS_POLL).await;
+            }
+            // tokio continues a task that has yielded after its other tasks, and after a poll of the sockets.
+            tokio::task::yield_now().await;
+            turn.has_begun = true;
+            turn
         }
-        while self.has_too_many_logins(Instant::now()) {
-            tokio::time::sleep(LOGINS_POLL).await;
-        }
-        // tokio continues a task that has yielded after its other tasks, and after a poll of the sockets.
-        tokio::task::yield_now().await;
-        turn.has_begun = true;
-        turn
     }
 
     /// Counts a client of this gate that waits for the node to check its login.

@@ -363,7 +363,7 @@ impl State {
         None
     }
 
-    /// Moves a queued check back if its rank has become worse. The first checks of a flood were ranked before it showed.
+    /// Moves a queued check back if its rank is worse now. The first checks of a flood were ranked before it showed.
     fn has_fallen_behind(&mut self, tag: Tag) -> bool {
         let check = self.checks.get_mut(&tag).expect("a queued check exists");
         let (rank, arrival) = check.position;

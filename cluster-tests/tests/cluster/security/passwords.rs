@@ -283,6 +283,7 @@ async fn a_flood_of_password_checks_does_not_block_connected_clients() {
     let plugin = http.json(&format!("/api/v1/plugins/1/{PLUGIN}")).await;
     assert_eq!(plugin["attrs"]["turned_away"], told(0x89), "{plugin}");
     assert_eq!(plugin["attrs"]["waiting"], 0, "{plugin}");
+    reported(&cluster, "logins were refused as busy").await;
 }
 
 const RULES: &str = r##"rules = [

@@ -61,7 +61,7 @@ mod timed {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn wrong_passwords_of_known_and_unknown_users_lock_out_nobody() {
-        let folder = folder("max_waiting = 256");
+        let folder = folder("");
         let passwords = folder.path().join("passwords");
         set(&passwords, "eve", "secret").await;
         let eve = fs::read_to_string(&passwords).expect("the file");
@@ -85,7 +85,12 @@ mod timed {
                 }
             });
         }
-        reported(&cluster, "logins were refused as busy").await;
+        eventually("the known user's checks pile up", SOON, async || {
+            let waiting = attribute(&cluster, "waiting").await;
+            let is_flooded = tries.load(Relaxed) > 600 && waiting.as_u64() > Some(200);
+            is_flooded.then_some(()).ok_or(waiting.to_string())
+        })
+        .await;
         for user in &users[1..] {
             by(&cluster, 1, user, "secret").open().await;
         }
