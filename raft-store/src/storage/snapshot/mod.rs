@@ -21,8 +21,8 @@ pub(crate) use self::file::{FileCheck, is_of_known_format, read, read_start, wri
 use crate::raft::types::SnapshotMeta;
 use crate::storage::segments;
 
-/// A file that is being written is flushed after so many bytes. A virtual SSD needs up to 20 ms for them.
-const FLUSH_BYTES: u64 = 4 << 20;
+/// A file that is being written is flushed after so many bytes. Smaller steps slow the snapshot down more.
+const FLUSH_BYTES: u64 = 1 << 20;
 
 /// The only descriptor that this process keeps for a snapshot.
 #[derive(Debug)]
