@@ -190,7 +190,7 @@ async fn a_start_with_much_data_logs_its_progress() {
         for number in 0..count {
             let topic = format!("large/{}", number % 40);
             let answer = client.publish_retained(&topic, 1, payload.clone()).await;
-            assert_eq!(answer, Ok(0));
+            assert_eq!(answer, Ok(0x10), "No matching subscribers");
         }
     };
     // Node 1 takes a snapshot after 72 MiB.

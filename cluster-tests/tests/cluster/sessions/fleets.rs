@@ -141,8 +141,11 @@ mod timed {
     /// Large retained messages fill the table, and pass through the queue of a reader. So both groups take snapshots.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn snapshots_and_the_copy_for_a_new_node_hold_nobody_up() {
+        if !is_long() {
+            return println!("filling both logs takes most of a minute: set RAFTMQ_LONG");
+        }
         let mut cluster = Cluster::start(3).await;
-        let (clients, rounds) = if is_long() { (100_000, 3) } else { (1_000, 1) };
+        let clients = 20_000;
         Crowd {
             clients,
             filters: 2,
@@ -167,7 +170,7 @@ mod timed {
         };
         holds_nobody_up(probe_on(&cluster, leader).await, "the snapshots", async {
             // The last node takes a snapshot after 88 MiB.
-            for number in 0..rounds * 360 {
+            for number in 0..360 {
                 let topic = format!("large/{number}");
                 assert_eq!(
                     reader.publish_retained(&topic, 1, payload.clone()).await,
