@@ -107,7 +107,13 @@ pub fn explain_among(
         ..
     } = *run;
     let resolver = Resolver { node, shards: 1 };
-    let share_groups = resolver.share_groups(table, topic, &[], admits);
+    // The search for groups also passes all ordinary subscribers of this node.
+    let mut has_groups = false;
+    table.for_each_filter(topic, |filter| has_groups |= filter.shared > 0);
+    let share_groups = match has_groups {
+        true => resolver.share_groups(table, topic, &[], admits),
+        false => Vec::new(),
+    };
     let (matched, first) = table.first_subscribers(topic, limit.saturating_add(1));
     let (mut all, mut filters) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for listed in first {
