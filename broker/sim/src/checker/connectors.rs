@@ -55,7 +55,10 @@ fn order(connector: &ConnectorHistory, faults: &mut Vec<String>) {
 
 fn gaps(connector: &ConnectorHistory, seen: &BTreeSet<u64>, faults: &mut Vec<String>) {
     let (progress, refused) = (connector.progress, &connector.refused);
-    if progress.missed > 0 {
+    // Exception: a full stream can drop the first messages of a rewind before that takes effect. They count as missed,
+    // and must have been sent before.
+    let may_miss = connector.is_small && progress.generation > 0;
+    if progress.missed > 0 && !may_miss {
         faults.push(format!(
             "the stream has dropped {} unsent messages",
             progress.missed
@@ -80,7 +83,7 @@ fn gaps(connector: &ConnectorHistory, seen: &BTreeSet<u64>, faults: &mut Vec<Str
             false => faults.push(format!(
                 "message {sequence} is neither a row nor a dead letter"
             )),
-            true if sequence < connector.start
+            true if sequence < connector.start + progress.missed
                 || rewound.contains(&sequence)
                 || refused.contains(&sequence) => {}
             true => faults.push(format!(

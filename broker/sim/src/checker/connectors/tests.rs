@@ -86,6 +86,19 @@ fn a_sound_history_passes_also_with_a_rewind() {
 }
 
 #[test]
+fn a_full_stream_may_drop_the_start_of_a_rewind_if_it_says_so() {
+    let with_missed = |missed| {
+        found(|it| {
+            rewind_to_3(it);
+            it.rows.remove(4);
+            (it.is_small, it.progress.missed) = (true, missed);
+        })
+    };
+    assert_eq!(with_missed(1), "");
+    assert!(with_missed(0).contains("has skipped message 3"));
+}
+
+#[test]
 fn each_fault_is_reported() {
     type Fault = fn(&mut ConnectorHistory);
     let faults: [(&str, Fault); 11] = [
