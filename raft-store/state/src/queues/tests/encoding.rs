@@ -345,6 +345,17 @@ fn damaged(whole: &[u8], mut check: impl FnMut(&[u8])) {
 
 /// Adds a message to each queue, and ends all of them. No memory may remain.
 fn use_up(mut queues: Queues) {
+    // These come first, because a waiting message can create an inherited queue.
+    while let Some(slice) = queues.next_slice() {
+        let mut records = Records::default();
+        records.push(&Record::Distributed {
+            number: slice.number,
+            after: slice.after,
+            upto: "",
+            targets: &[],
+        });
+        queues.apply(records.as_bytes(), &mut ()).unwrap();
+    }
     let claims: Vec<_> = queues
         .iter()
         .map(|(session, queue)| claim(session.0, queue.epoch()))
@@ -367,16 +378,6 @@ fn use_up(mut queues: Queues) {
         records.push(&Record::Ended(claim.session));
     }
     queues.apply(records.as_bytes(), &mut ()).unwrap();
-    while let Some(slice) = queues.next_slice() {
-        let mut records = Records::default();
-        records.push(&Record::Distributed {
-            number: slice.number,
-            after: slice.after,
-            upto: "",
-            targets: &[],
-        });
-        queues.apply(records.as_bytes(), &mut ()).unwrap();
-    }
     let mut records = Records::default();
     for orphan in queues.orphans() {
         records.push(&Record::Reassigned {
