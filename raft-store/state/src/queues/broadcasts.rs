@@ -232,7 +232,9 @@ impl Queues {
         };
         let (slot, at_ms) = (oldest.delivery.slot, self.message(&oldest.delivery).at_ms);
         self.ease();
-        self.distribute(slot, targets, Overflow::Orphan, effects)?;
+        self.without_overshoot(|queues| {
+            queues.distribute(slot, targets, Overflow::Orphan, effects)
+        })?;
         match upto {
             "" => self.finish_oldest(effects)?,
             upto => self.broadcasts.after = upto.into(),

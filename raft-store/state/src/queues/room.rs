@@ -241,6 +241,20 @@ impl Queues {
         })
     }
 
+    /// Runs `work`. If the queues are beyond the mark although the largest have dropped, only the spared ones may grow
+    /// meanwhile. A broadcast adds to a million small queues faster than they can drop, and would fill the whole room.
+    pub(super) fn without_overshoot<T>(&mut self, work: impl FnOnce(&mut Queues) -> T) -> T {
+        let usual = self.pressure;
+        if self.is_beyond_mark()
+            && let Some(pressure) = self.pressure.as_mut().filter(|it| it.retry_bytes != 0)
+        {
+            pressure.ceiling = 1;
+        }
+        let result = work(self);
+        self.pressure = usual;
+        result
+    }
+
     /// Has the largest queues drop messages if all together are beyond the mark.
     #[inline]
     pub(super) fn relieve(&mut self, now_ms: u64, effects: &mut dyn Effects) {

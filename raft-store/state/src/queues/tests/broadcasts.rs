@@ -181,4 +181,14 @@ fn a_lack_of_memory_makes_a_bounded_number_of_queues_drop_in_one_record() {
         replica.slice(replica.queues.last_broadcast(), ("", ""), &all);
     }
     assert_eq!(replica.seen.lost.len(), SHRINKS_MAX);
+
+    // That was too little, so a broadcast now enters no offline queue beyond the mark, however small it is.
+    let small = claim(100_000, 100_000);
+    replica.connect(small, ROOMY);
+    replica.disconnect(small, Some(0));
+    for claims in [&all[..], &[small]] {
+        replica.broadcast(PUBLISHER);
+        replica.slice(replica.queues.last_broadcast(), ("", ""), claims);
+    }
+    assert!(replica.queues.is_beyond_mark() && replica.serials_of(small).is_empty());
 }
