@@ -57,9 +57,10 @@ impl TlsThreads {
         let (_entered, started) = (handle.enter(), Instant::now());
         for (place, socket) in sockets {
             let (acceptor, listener) = (Acceptor::new(socket)?, engine.listeners[place].clone());
-            let shared = engine.clone();
+            // These tasks lock no shard, so they need not come from its scheduler.
+            let (shared, own_threads) = (engine.clone(), handle.clone());
             handle.spawn(accept(engine.clone(), acceptor, listener, move |arrival| {
-                tokio::spawn(serve(shared.clone(), arrival, started));
+                own_threads.spawn(serve(shared.clone(), arrival, started));
             }));
         }
         Ok(threads)
