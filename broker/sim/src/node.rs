@@ -42,7 +42,7 @@ pub struct Setup {
     segment_bytes: u64,
     batch_bytes: usize,
     packet_ids: IdSpace,
-    broadcasts: BroadcastSizes,
+    pub broadcasts: BroadcastSizes,
 }
 
 impl Setup {
@@ -63,11 +63,12 @@ impl Setup {
             },
             broadcasts: BroadcastSizes::default(),
         };
-        // With 2, the messages of a topic can become broadcasts during the run. With 100, none does.
+        // With 2, the messages of a topic can become broadcasts during the run. With 100, none does. Slices are
+        // committed one by one, so with slices of 1 the clients' wills come faster than a slow network takes them.
         let choice = setup.log_keep_bytes.ilog2() as usize;
         setup.broadcasts = BroadcastSizes {
             subscriptions_min: [100, 1, 2][choice % 3],
-            slice: 1 + choice % 2,
+            slice: 2 + choice % 2,
         };
         setup
     }

@@ -49,6 +49,15 @@ const OUTAGES: [Outage; 18] = {
 const RECOVERY_MS: u64 = 20_000;
 const FOR_GOOD_MS: u64 = 1 << 40;
 
+/// Whether all disks are slow in the outage of this seed. Messages that need several commits each would then pile up.
+pub fn has_slow_commits(seed: u64) -> bool {
+    matches!(outage_of(seed), Outage::LeaderRestartsBesideEmptyNode)
+}
+
+fn outage_of(seed: u64) -> Outage {
+    OUTAGES[seed as usize % OUTAGES.len()]
+}
+
 /// Ends with the fault still in place. The seeds take the outages in turn, so that a short search has them all.
 pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
     run.fleet.stir();
@@ -62,7 +71,7 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
     let ids = cluster.ids();
     let others = || ids.clone().filter(|id| *id != leader);
     let follower = others().choose(&mut cluster.dice).expect("several nodes");
-    let outage = OUTAGES[seed as usize % OUTAGES.len()];
+    let outage = outage_of(seed);
     tracing::info!(leader, follower, "outage: {outage:?}");
     match outage {
         Outage::LeaderDies => cluster.end(leader, Ending::PowerCut, FOR_GOOD_MS),

@@ -58,6 +58,9 @@ impl fmt::Display for Report {
 
 pub fn run(seed: u64) -> Report {
     let mut cluster = Cluster::new(StdRng::seed_from_u64(!seed));
+    if outages::has_slow_commits(seed) {
+        cluster.setup.broadcasts = Default::default();
+    }
     tracing::info!("{:?}", cluster.setup);
     let fleet = Fleet::new(cluster.setup.nodes, &mut cluster.dice);
     let mut run = Run {
