@@ -105,6 +105,11 @@ impl Network {
         })))
     }
 
+    /// Whether a commit takes tens of milliseconds even without a fault.
+    pub fn is_slow(&self) -> bool {
+        self.0.lock().latency_ms > 5
+    }
+
     /// A checksum of all delivered bytes and their times.
     pub fn trace(&self) -> u32 {
         self.0.lock().trace.clone().finalize()

@@ -49,7 +49,7 @@ const OUTAGES: [Outage; 18] = {
 const RECOVERY_MS: u64 = 20_000;
 const FOR_GOOD_MS: u64 = 1 << 40;
 
-/// Whether all disks are slow in the outage of this seed. Messages that need several commits each would then pile up.
+/// Whether all disks are slow in the outage of this seed.
 pub fn has_slow_commits(seed: u64) -> bool {
     matches!(outage_of(seed), Outage::LeaderRestartsBesideEmptyNode)
 }
