@@ -15,6 +15,17 @@ const HEADER_BYTES: usize = 2 * size_of::<usize>();
 pub(crate) struct Handle(u32);
 
 impl Handle {
+    /// A small number, for a list beside the values.
+    #[inline]
+    pub fn index(self) -> usize {
+        self.0 as usize
+    }
+
+    #[inline]
+    pub fn from_index(index: usize) -> Handle {
+        Handle(index as u32)
+    }
+
     #[inline]
     fn page(self) -> usize {
         (self.0 >> POSITION_BITS) as usize
@@ -109,11 +120,6 @@ impl<T: Clone> Paged<T> {
         }
         self.len += 1;
         Handle((number << POSITION_BITS) | position)
-    }
-
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        let pages = self.pages.iter_mut().filter(|page| page.taken != 0);
-        pages.flat_map(|page| Arc::make_mut(&mut page.values).iter_mut().flatten())
     }
 
     #[cold]

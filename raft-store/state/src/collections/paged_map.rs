@@ -65,10 +65,6 @@ impl<T: Keyed> PagedMap<T> {
         &self.values
     }
 
-    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.values.iter_mut()
-    }
-
     /// A hash table uses the lowest and the highest bits itself.
     #[inline]
     fn shard_of(&self, hash: u64) -> usize {

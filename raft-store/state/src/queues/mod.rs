@@ -30,6 +30,7 @@ mod enqueue;
 mod fed;
 mod frame;
 mod held;
+mod largest;
 mod limits;
 mod messages;
 mod packet_ids;

@@ -4,8 +4,7 @@
 //! the *ceiling* of all queues until the pressure ends. Nodes refuse publishers only when the whole room is used, so
 //! the space above the mark serves the clients that keep up.
 
-use std::collections::BinaryHeap;
-
+use super::largest::Largest;
 use super::messages::Messages;
 use super::reader::{Malformed, Reader, put_u64};
 use super::{DropPolicy, Effects, Growth, Loss, Queue, QueueLimits, Queues, SessionId};
@@ -15,7 +14,7 @@ pub const WAITING_MAX_BEFORE_AUTO: u32 = 1_000;
 
 /// The mark lies above the budget's warning at 80 %, so that the warning comes before the first loss.
 const MARK_PERCENT: u64 = 90;
-/// A slice is this part of the room. Finding the largest queues reads all of them, so it is not done for each message.
+/// A slice is this part of the room. Finding the largest queues reads all their sizes, so it is not done for each message.
 const SLICES: u64 = 64;
 /// Bounds the time for which one record holds the lock.
 const SLICE_BYTES_MAX: u64 = 2 << 20;
@@ -188,15 +187,20 @@ impl Queues {
             .is_some_and(|pressure| self.bytes() > pressure.mark())
     }
 
+    /// Whether a few thousand more deliveries could make the largest queues drop.
+    pub fn is_near_mark(&self) -> bool {
+        self.pressure
+            .as_ref()
+            .is_some_and(|pressure| !pressure.has_ended_at(self.bytes()))
+    }
+
     pub(super) fn set_room(&mut self, room: Room, now_ms: u64, effects: &mut dyn Effects) {
         if self.pressure.is_none() {
-            for queue in self
-                .sessions
-                .values_mut()
-                .filter(|queue| queue.epoch() != 0)
-            {
-                queue.limits = room.complete(queue.limits);
-            }
+            self.sessions.change_all(|queue| {
+                if queue.epoch() != 0 {
+                    queue.limits = room.complete(queue.limits);
+                }
+            });
         }
         let pressure = self.pressure.get_or_insert_default();
         let is_resized = std::mem::replace(&mut pressure.room, room).bytes != room.bytes;
@@ -288,22 +292,16 @@ impl Queues {
         now_ms: u64,
         effects: &mut dyn Effects,
     ) -> u64 {
-        let may_drop = |queue: &Queue| {
-            queue.bytes() > 0
-                && queue.limits().policy != DropPolicy::Refuse
-                && !shortage.spares(queue, now_ms, &self.messages)
-        };
-        let all = self.iter().filter(|(_, queue)| may_drop(queue));
-        let mut largest: BinaryHeap<_> = all
-            .map(|(session, queue)| (queue.bytes(), session))
-            .collect();
+        let mut largest = Largest::new(SHRINKS_MAX + 1);
         let (mut ceiling, mut shrinks) = (0, 0);
         while self.bytes() > goal
             && (shrinks < SHRINKS_MAX || !self.broadcasts.is_used())
-            && let Some((bytes, session)) = largest.pop()
+            && let Some(((bytes, session), next_bytes)) = largest.pop(&self.sessions, |queue| {
+                !shortage.spares(queue, now_ms, &self.messages)
+            })
         {
             shrinks += 1;
-            let lead = bytes - largest.peek().map_or(0, |(next, _)| *next);
+            let lead = bytes - next_bytes;
             let step = lead.max(bytes / STEPS_MAX).min(self.bytes() - goal);
             if let Some(left) = self.shrink(session, step, Loss::NoRoom, effects) {
                 largest.push((left, session));

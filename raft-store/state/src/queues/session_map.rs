@@ -1,27 +1,66 @@
 //! The queues by session. They lie in pages, without an allocation for each.
 
-use super::{Queue, SessionId};
-use crate::collections::PagedMap;
+use super::{DropPolicy, Queue, SessionId};
+use crate::collections::{Handle, PagedMap};
+
+/// The bytes of a queue that may drop messages. The session decides between equal ones.
+pub(super) type Size = (u64, SessionId);
+
+const NO_SIZE: Size = (0, SessionId(0));
 
 /// A clone shares each page until it changes.
-#[derive(Clone, Debug, Default)]
-pub(super) struct SessionMap(PagedMap<(SessionId, Queue)>);
+#[derive(Debug)]
+pub(super) struct SessionMap {
+    queues: PagedMap<(SessionId, Queue)>,
+    /// By handle, up to the last queue that has had a message. Reading the queues themselves takes 45 ms for a million.
+    /// `None` in a clone, which is seldom searched and must be quick.
+    sizes: Option<Vec<Size>>,
+    /// The queue that was lent last. Only its entry in `sizes` can be outdated.
+    lent: Option<Handle>,
+}
+
+impl Default for SessionMap {
+    fn default() -> SessionMap {
+        SessionMap {
+            queues: PagedMap::default(),
+            sizes: Some(Vec::new()),
+            lent: None,
+        }
+    }
+}
+
+impl Clone for SessionMap {
+    fn clone(&self) -> SessionMap {
+        SessionMap {
+            queues: self.queues.clone(),
+            sizes: None,
+            lent: None,
+        }
+    }
+}
+
+fn size_of_queue((session, queue): &(SessionId, Queue)) -> Size {
+    match queue.limits().policy == DropPolicy::Refuse || queue.bytes() == 0 {
+        true => NO_SIZE,
+        false => (queue.bytes(), *session),
+    }
+}
 
 impl SessionMap {
     #[inline]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.queues.len()
     }
 
     #[inline]
     pub fn get(&self, session: &SessionId) -> Option<&Queue> {
-        self.0.get(session).map(|(_, queue)| queue)
+        self.queues.get(session).map(|(_, queue)| queue)
     }
 
     #[inline]
     pub fn get_mut(&mut self, session: &SessionId) -> Option<&mut Queue> {
-        let handle = self.0.find(session)?;
-        Some(&mut self.0[handle].1)
+        let handle = self.queues.find(session)?;
+        Some(self.lend(handle))
     }
 
     pub fn get_or_insert_with(
@@ -29,28 +68,133 @@ impl SessionMap {
         session: SessionId,
         make: impl FnOnce() -> Queue,
     ) -> &mut Queue {
-        let known = self.0.find(&session);
-        let handle = known.unwrap_or_else(|| self.0.insert((session, make())));
-        &mut self.0[handle].1
+        let known = self.queues.find(&session);
+        let handle = known.unwrap_or_else(|| self.queues.insert((session, make())));
+        self.lend(handle)
+    }
+
+    #[inline]
+    fn lend(&mut self, handle: Handle) -> &mut Queue {
+        if let Some(previous) = self.lent.replace(handle).filter(|lent| *lent != handle) {
+            self.note(previous, size_of_queue(&self.queues[previous]));
+        }
+        &mut self.queues[handle].1
+    }
+
+    fn note(&mut self, handle: Handle, size: Size) {
+        let Some(sizes) = &mut self.sizes else {
+            return;
+        };
+        if let Some(noted) = sizes.get_mut(handle.index()) {
+            *noted = size;
+        } else if size != NO_SIZE {
+            sizes.resize(handle.index(), NO_SIZE);
+            sizes.push(size);
+        }
+    }
+
+    /// Visits the queues that have messages, and do not refuse. The newest tend to come first.
+    pub fn for_each_size(&self, mut visit: impl FnMut(Size, Handle)) {
+        let mut visit = |size: Size, handle| {
+            if size.0 > 0 {
+                visit(size, handle);
+            }
+        };
+        let Some(sizes) = &self.sizes else {
+            let all = self.queues.values().iter();
+            let all = all.filter_map(|entry| Some((entry, self.queues.find(&entry.0)?)));
+            return all.for_each(|(entry, handle)| visit(size_of_queue(entry), handle));
+        };
+        for (index, size) in sizes.iter().enumerate().rev() {
+            let handle = Handle::from_index(index);
+            if self.lent != Some(handle) {
+                visit(*size, handle);
+            }
+        }
+        if let Some(lent) = self.lent {
+            visit(size_of_queue(&self.queues[lent]), lent);
+        }
+    }
+
+    pub fn at(&self, handle: Handle) -> &Queue {
+        &self.queues[handle].1
     }
 
     pub fn remove(&mut self, session: &SessionId) -> Option<Queue> {
-        let handle = self.0.find(session)?;
-        Some(self.0.remove(handle).1)
+        let handle = self.queues.find(session)?;
+        self.lent.take_if(|lent| *lent == handle);
+        self.note(handle, NO_SIZE);
+        Some(self.queues.remove(handle).1)
     }
 
     /// The queues of one page; `None` behind the last page. A queue never changes its page.
     pub fn page(&self, number: usize) -> Option<impl Iterator<Item = (SessionId, &Queue)>> {
-        let page = self.0.values().page(number)?;
+        let page = self.queues.values().page(number)?;
         Some(page.map(|(session, queue)| (*session, queue)))
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Queue)> {
-        let all = self.0.values().iter();
+        let all = self.queues.values().iter();
         all.map(|(session, queue)| (*session, queue))
     }
 
-    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut Queue> {
-        self.0.values_mut().map(|(_, queue)| queue)
+    pub fn change_all(&mut self, mut change: impl FnMut(&mut Queue)) {
+        for session in Vec::from_iter(self.iter().map(|(session, _)| session)) {
+            self.get_mut(&session).into_iter().for_each(&mut change);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::super::largest::Largest;
+    use super::*;
+
+    fn set(map: &mut SessionMap, session: SessionId, bytes: u64) {
+        let queue = map.get_or_insert_with(session, || Queue::unclaimed("a"));
+        queue.held.change().bytes = bytes;
+    }
+
+    proptest! {
+        /// Each popped queue is halved, as a queue that drops.
+        #[test]
+        fn batches_of_the_list_have_the_order_of_all_queues(
+            changes in prop::collection::vec((1..40_u64, 0..12_u64), 0..150),
+            batch in 1..5_usize,
+            is_clone: bool,
+        ) {
+            let mut map = SessionMap::default();
+            for (session, bytes) in changes {
+                match bytes {
+                    10 => _ = map.remove(&SessionId(session)),
+                    11 => if let Some(queue) = map.get_mut(&SessionId(session)) {
+                        queue.limits.policy = DropPolicy::Refuse;
+                    },
+                    _ => set(&mut map, SessionId(session), bytes),
+                }
+            }
+            if is_clone {
+                map = map.clone();
+            }
+            let may_drop = |queue: &Queue| queue.bytes() != 7;
+            let all = map.iter().filter(|(_, queue)| {
+                queue.bytes() > 0 && queue.limits().policy != DropPolicy::Refuse && may_drop(queue)
+            });
+            let all = all.map(|(session, queue)| (queue.bytes(), session));
+            let mut expected = std::collections::BinaryHeap::from_iter(all);
+            let mut largest = Largest::new(batch);
+            while let Some((bytes, session)) = expected.pop() {
+                let next_bytes = expected.peek().map_or(0, |next| next.0);
+                prop_assert_eq!(largest.pop(&map, may_drop), Some(((bytes, session), next_bytes)));
+                if bytes > 2 {
+                    set(&mut map, session, bytes / 2);
+                    expected.push((bytes / 2, session));
+                    largest.push((bytes / 2, session));
+                }
+            }
+            prop_assert_eq!(largest.pop(&map, may_drop), None);
+        }
     }
 }
