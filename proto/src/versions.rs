@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 12] = [
+pub const VERSIONS: [Version; 13] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -101,10 +101,17 @@ pub const VERSIONS: [Version; 12] = [
         changes: "large work has several log entries: the queues store a broadcast once and distribute it in slices, \
                   and the table ends many sessions in slices",
     },
+    Version {
+        number: 13,
+        since: "0.2.0",
+        changes: "the queues have the record Missed, for jobs that a stream drops after a worker has taken them",
+    },
 ];
 
 /// The version from which the table and the queues do large work in slices.
 pub const WITH_SLICES: u32 = 12;
+/// The version from which a worker reports the jobs that the stream has dropped before it could read them.
+pub const WITH_MISSED_JOBS: u32 = 13;
 /// The version from which the cluster has connectors.
 pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.
@@ -215,7 +222,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 12,
+        newest: 13,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

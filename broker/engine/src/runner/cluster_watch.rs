@@ -2,8 +2,8 @@
 
 use crate::engine::Engine;
 use raftmq_proto::versions::{
-    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CONNECTORS, WITH_PUBLISHER_EPOCHS, WITH_SLICES, WITH_STREAMS,
-    WITH_USER_GUARDS,
+    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CONNECTORS, WITH_MISSED_JOBS, WITH_PUBLISHER_EPOCHS,
+    WITH_SLICES, WITH_STREAMS, WITH_USER_GUARDS,
 };
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -51,6 +51,7 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         raise_to(WITH_STREAMS).await;
         raise_to(WITH_CONNECTORS).await;
         raise_to(WITH_SLICES).await;
+        raise_to(WITH_MISSED_JOBS).await;
         let version = store.table().read().protocol_in_use();
         tracing::info!(
             version,

@@ -12,7 +12,8 @@ use raftmq_mqtt::{
     stream_filter::Stamps,
     topic,
 };
-use raftmq_store::Batch;
+use raftmq_proto::versions::WITH_MISSED_JOBS;
+use raftmq_store::{Batch, queues::Record, streams::StreamRecord};
 use raftmq_telemetry::counters::LossReason;
 
 /// The most that a PUBLISH has beyond the frame of its message: packet identifier, subscription identifier and lengths.
@@ -60,6 +61,7 @@ impl Feeder<'_> {
             &*task.source,
             self.reader_of(task)?.granted,
         );
+        let leased_in = self.reader_of(task)?.leased_in;
         let (options, deliverer) = (granted.options, &mut self.deliverer);
         let access = StreamAccess {
             name: &source.name,
@@ -76,6 +78,18 @@ impl Feeder<'_> {
         let has_properties =
             task.client.is_persistent || entry.connection.as_ref()?.version == Version::V5;
         let gap = batch.gap.min(at.end - at.next);
+        if let Some(stream) = leased_in.filter(|_| gap > 0)
+            && deliverer.engine.store.table().read().protocol_in_use() >= WITH_MISSED_JOBS
+        {
+            deliverer
+                .records
+                .push(&Record::Stream(StreamRecord::Missed {
+                    stream,
+                    reader: source.key(task.client.claim.session),
+                    first: at.next,
+                    last: at.next + gap - 1,
+                }));
+        }
         (at.next, at.gap) = (at.next + gap, at.gap + gap);
         let (mut frames, mut stamps) = (FrameSeries::default(), Stamps::default());
         let (now_ms, end, mut last) = (deliverer.clock.unix_ms(), at.end, ("", false));

@@ -237,6 +237,16 @@ impl Queues {
                 it.readers
                     .change(reader, |group| group.finish(first, last, most))
             }),
+            StreamRecord::Missed {
+                stream,
+                reader,
+                first,
+                last,
+            } => self.streams.change_group(stream, effects, |it| {
+                let most = spans_max(it);
+                it.readers
+                    .change(reader, |group| group.miss(first, last, most))
+            }),
             StreamRecord::Returned {
                 stream,
                 reader,

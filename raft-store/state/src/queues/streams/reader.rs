@@ -270,6 +270,15 @@ impl Reader {
         takes_new || wanted < count
     }
 
+    /// Like [`Reader::finish`], and counts the numbers that it has finished as missed.
+    pub(super) fn miss(&mut self, first: u64, last: u64, spans_max: usize) -> bool {
+        let unfinished = |spans: &[Span]| spans.iter().map(|it| it.end - it.first).sum::<u64>();
+        let before = unfinished(&self.spans);
+        let has_new_work = self.finish(first, last, spans_max);
+        self.missed = (self.missed).saturating_add(before - unfinished(&self.spans));
+        has_new_work
+    }
+
     /// Finishes the numbers `first` to `last`. Returns whether members may find work that they did not find before.
     pub(super) fn finish(&mut self, first: u64, last: u64, spans_max: usize) -> bool {
         let (end, count) = (last.saturating_add(1), self.spans.len());

@@ -71,6 +71,14 @@ pub enum StreamRecord<'a> {
         first: u64,
         last: u64,
     },
+    /// Like `Finished`, for numbers that the stream has dropped before their holder read them. They count as missed.
+    /// Protocol version 13.
+    Missed {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        first: u64,
+        last: u64,
+    },
     /// Ends all leases of the claim. Their numbers go to the next taker.
     Returned {
         stream: StreamId,
@@ -112,6 +120,7 @@ const RESTORED: u8 = 10;
 const CONNECTORS: u8 = 11;
 const CONNECTOR_BEGUN: u8 = 12;
 const CONNECTOR_ADVANCED: u8 = 13;
+const MISSED: u8 = 14;
 
 /// Each record begins with its tag, and with its stream, connector or version.
 fn begin(out: &mut Vec<u8>, tag: u8, number: u64) {
@@ -179,8 +188,15 @@ impl<'a> StreamRecord<'a> {
                 reader,
                 first,
                 last,
+            }
+            | Self::Missed {
+                stream,
+                reader,
+                first,
+                last,
             } => {
-                begin(out, FINISHED, stream.0);
+                let is_missed = matches!(self, Self::Missed { .. });
+                begin(out, if is_missed { MISSED } else { FINISHED }, stream.0);
                 reader.append_to(out);
                 put_u64(out, first);
                 put_u64(out, last);
@@ -268,6 +284,12 @@ impl<'a> StreamRecord<'a> {
                 count: from.u64()?,
             },
             FINISHED => Self::Finished {
+                stream,
+                reader: ReaderKey::read(from)?,
+                first: from.u64()?,
+                last: from.u64()?,
+            },
+            MISSED => Self::Missed {
                 stream,
                 reader: ReaderKey::read(from)?,
                 first: from.u64()?,

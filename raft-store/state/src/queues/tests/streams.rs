@@ -217,7 +217,13 @@ proptest! {
                     run(&mut queues, StreamRecord::Taken { stream: ID, reader, claim, count: small }, &mut files);
                     model.take(claim, small, first);
                 }
-                26..34 => {
+                26..28 => {
+                    let (first, last, open) = (position + large % 4, position + small, model.open.len());
+                    run(&mut queues, StreamRecord::Missed { stream: ID, reader, first, last }, &mut files);
+                    model.open.retain(|number, _| !(first..=last).contains(number));
+                    model.missed += (open - model.open.len()) as u64;
+                }
+                28..34 => {
                     let (first, last) = (position + large % 4, position + small);
                     run(&mut queues, StreamRecord::Finished { stream: ID, reader, first, last }, &mut files);
                     model.open.retain(|number, _| !(first..=last).contains(number));
