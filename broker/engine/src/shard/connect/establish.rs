@@ -63,6 +63,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
         mut request,
         mut rest,
         peer,
+        accepted_at_ms,
         tickets,
         handshaking,
         reserved: _reserved,
@@ -82,7 +83,7 @@ pub(in crate::shard) async fn admit(shard: ShardRef, connecting: Connecting<Tran
             listener: &listener,
             rest: &mut rest,
         };
-        win_session(&shard, connect_stream, &mut request, peer).await
+        win_session(&shard, connect_stream, &mut request, peer, accepted_at_ms).await
     };
     let (in_flight, won, authorized) = match won {
         Ok(won) => won,
@@ -211,6 +212,7 @@ async fn win_session(
     connect_stream: ConnectStream<'_>,
     request: &mut ConnectRequest,
     peer: SocketAddr,
+    accepted_at_ms: u64,
 ) -> Result<(ClaimInFlight, WonClaim, Authorized), Refusal> {
     let engine = shard.lock().engine.clone();
     let ConnectStream {
@@ -249,6 +251,9 @@ async fn win_session(
         .await?;
     check_disk_space(&engine, request, listener)?;
     queue_claim::require_queue(&engine, request, &listener.settings).await?;
+    if old_connection::is_superseded(&engine, &request.client_id, accepted_at_ms, (stream, rest)) {
+        return Err(Refusal::hung_up());
+    }
     let mut op = claim::claim_op(request, listener, engine.node_id, stream, peer);
     claim::set_rights(
         &engine,

@@ -28,7 +28,10 @@ use raftmq_net::{
         tls::{Admission, Named},
     },
 };
-use raftmq_telemetry::counters::{Metric, Stat};
+use raftmq_telemetry::{
+    clock::wall_clock_ms,
+    counters::{Metric, Stat},
+};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -51,6 +54,8 @@ pub(crate) struct Connecting<T> {
     /// Bytes received after CONNECT.
     pub rest: Vec<u8>,
     pub peer: SocketAddr,
+    /// Unix milliseconds.
+    pub accepted_at_ms: u64,
     pub tickets: Tickets,
     /// Counts the handshake in the gauge until CONNACK.
     pub handshaking: Counted,
@@ -75,6 +80,7 @@ impl<T> Connecting<T> {
             request: self.request,
             rest: self.rest,
             peer: self.peer,
+            accepted_at_ms: self.accepted_at_ms,
             tickets: self.tickets,
             handshaking: self.handshaking,
             reserved: self.reserved,
@@ -119,6 +125,7 @@ pub(super) async fn await_connecting(
     engine: &Engine,
     arrival: AcceptedSocket,
 ) -> Option<Connecting<Transport>> {
+    let accepted_at_ms = wall_clock_ms();
     let handshaking = engine.gauges.counted(Stat::Handshakings);
     let time_limit = TimeLimit::new(engine.settings.connect_timeout);
     let AcceptedSocket {
@@ -162,6 +169,7 @@ pub(super) async fn await_connecting(
         request,
         rest,
         peer,
+        accepted_at_ms,
         tickets,
         handshaking,
         reserved,

@@ -9,6 +9,7 @@
 //! Messages of the old connection that arrive after the claim are refused (G6). So a connection that has just ended is
 //! heard out, too. `hear_out` has the old node's side.
 
+use super::wait_until_serving::until_closed;
 use crate::{
     engine::Engine,
     scheduler,
@@ -17,6 +18,8 @@ use crate::{
         connection::{read_barrier, state::ConnectionId},
     },
 };
+use futures::FutureExt;
+use raftmq_net::transport::Transport;
 use raftmq_proto::v1;
 use raftmq_telemetry::clock::wall_clock_ms;
 use std::{
@@ -94,6 +97,23 @@ pub(super) async fn finish_old_connection(shard: &ShardRef, client_id: &str, arr
             .sessions
             .of_client(client_id)
             .is_none_or(|entry| !entry.ownership.has_claimed_since(arrival))
+}
+
+/// Whether the client has given this CONNECT up, and has a connection that began after this one was accepted. A busy node
+/// can read a CONNECT after the client's next attempt has succeeded, here or on another node. A takeover would then
+/// leave the client without a connection. Packets behind the CONNECT are handled, so they keep it valid.
+pub(super) fn is_superseded(
+    engine: &Engine,
+    client_id: &str,
+    accepted_at_ms: u64,
+    (stream, rest): (&Transport, &mut Vec<u8>),
+) -> bool {
+    let table = engine.store.table().read();
+    let has_newer = table.session(client_id).is_some_and(|session| {
+        session.connected && session.attributes().connected_at_ms > accepted_at_ms
+    });
+    drop(table);
+    has_newer && until_closed(stream, rest).now_or_never().is_some() && rest.is_empty()
 }
 
 /// Waits until the table has the release of the client's old connection, if that has ended. Disturbs no other CONNECT.

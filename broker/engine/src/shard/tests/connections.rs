@@ -14,6 +14,7 @@ use crate::shard::{
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::{queues::Record, table::EndReason};
+use raftmq_telemetry::{clock::wall_clock_ms, counters::Stat};
 use std::{
     sync::Weak,
     task::Context,
@@ -207,4 +208,24 @@ fn a_task_that_comes_back_sees_the_present_time_and_schedules_the_flusher() {
 #[test]
 fn a_task_that_outlives_its_shard_does_nothing() {
     Handle::new(Weak::new()).enter(|_| panic!("there is no shard"));
+}
+
+#[test]
+fn a_connect_that_its_client_has_given_up_does_not_take_over_from_the_next_attempt() {
+    let rig = Rig::start();
+    let [abandoned, patient] = [(); 2].map(|()| rig.open("a"));
+    let engine = rig.engine().clone();
+    patient.task(|_| async move {
+        until(|| engine.gauges.get(Stat::Handshakings) == 2).await;
+        let accepted_at_ms = wall_clock_ms();
+        until(|| wall_clock_ms() > accepted_at_ms).await;
+    });
+    let current = rig.client("a");
+    abandoned.send_last(ORDINARY.packet("a"));
+    assert_eq!(abandoned.receive_rest(), b"");
+    current.subscribe("t");
+    // [MQTT-3.1.4-3]
+    patient.send(&ORDINARY.packet("a"));
+    assert_eq!(patient.receive(CONNACK)[1], 0);
+    assert_eq!(current.receive(DISCONNECT)[0], 0x8E);
 }

@@ -22,7 +22,7 @@ use raftmq_config::{self as config, Config, MqttConfig, Sources};
 use raftmq_mqtt::codec::Version;
 use raftmq_net::listener::{self, open};
 use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
-use raftmq_store::Readiness;
+use raftmq_store::{Readiness, table::BroadcastSizes};
 use std::{
     io::{Read, Write},
     net::{Shutdown, SocketAddr, TcpStream},
@@ -37,7 +37,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 // The first bytes of packets.
 const CONNECT: u8 = 0x10;
-const CONNACK: u8 = 0x20;
+pub(super) const CONNACK: u8 = 0x20;
 pub(super) const PUBLISH: u8 = 0x30;
 pub(super) const PUBLISH_QOS_1: u8 = 0x32;
 pub(super) const PUBLISH_QOS_2: u8 = 0x34;
@@ -109,7 +109,7 @@ where
 }
 
 /// Runs `work` in one turn of a shard, at a moment when the node serves.
-fn turn_on<T: Send + 'static>(
+pub(super) fn turn_on<T: Send + 'static>(
     mailbox: &Mailbox,
     work: impl FnOnce(&mut Turn<'_>) -> T + Send + 'static,
 ) -> T {
@@ -135,6 +135,20 @@ pub(super) struct Connect {
     pub expiry_seconds: u8,
 }
 
+impl Connect {
+    pub(super) fn packet(self, id: &str) -> Vec<u8> {
+        let (level, flags, properties) = match self.version {
+            Version::V5 => (5, 0, vec![5, 0x11, 0, 0, 0, self.expiry_seconds]),
+            _ => (4, CLEAN_SESSION, Vec::new()),
+        };
+        let header = [level, flags, 0, self.keep_alive_seconds];
+        packet(
+            CONNECT,
+            &[&string("MQTT"), &header, &properties, &string(id)],
+        )
+    }
+}
+
 pub(super) const ORDINARY: Connect = Connect {
     version: Version::V5,
     keep_alive_seconds: 0,
@@ -142,7 +156,7 @@ pub(super) const ORDINARY: Connect = Connect {
 };
 
 /// Starts an engine that retains messages, and has no other extension. Returns it with its MQTT address.
-async fn start_engine(config: &Config) -> (Runner, SocketAddr) {
+async fn start_engine(config: &Config, sizes: BroadcastSizes) -> (Runner, SocketAddr) {
     let sockets = open::tcp(config.mqtt.addr, config.mqtt.shards).expect("a port");
     let address = open::address_of(&sockets).expect("an address");
     let cluster_port = ClusterPort::new(config).expect("plain TCP");
@@ -154,8 +168,10 @@ async fn start_engine(config: &Config) -> (Runner, SocketAddr) {
         }),
         ..Extensions::default()
     };
+    let mut store = store_config(config, config.rpc.addr, cluster_port.dialer());
+    store.limits.broadcasts = sizes;
     let parts = Parts {
-        store: store_config(config, config.rpc.addr, cluster_port.dialer()),
+        store,
         cluster_port,
         listeners: listener::all(config).expect("plain TCP"),
         extensions: Arc::new(ExtensionsCell::new(extensions)),
@@ -185,6 +201,10 @@ impl Rig {
     }
 
     pub(super) fn with(change: impl FnOnce(&mut MqttConfig)) -> Rig {
+        Rig::with_sizes(BroadcastSizes::default(), change)
+    }
+
+    pub(super) fn with_sizes(sizes: BroadcastSizes, change: impl FnOnce(&mut MqttConfig)) -> Rig {
         let data_dir = tempfile::tempdir().expect("a directory");
         let mut loaded = config::load(&Sources::default()).expect("valid defaults");
         let (config, local) = (&mut loaded.config, SocketAddr::from(([127, 0, 0, 1], 0)));
@@ -197,7 +217,7 @@ impl Rig {
             .enable_all()
             .build()
             .expect("a runtime");
-        let (runner, address) = runtime.block_on(start_engine(config));
+        let (runner, address) = runtime.block_on(start_engine(config, sizes));
         let engine = runner.engine();
         let started = Instant::now();
         while !matches!(engine.store.readiness(), Readiness::Ready)
@@ -262,24 +282,21 @@ impl Rig {
     }
 
     pub(super) fn connect(&self, id: &str, connect: Connect) -> Client {
+        let client = self.open(id);
+        client.send(&connect.packet(id));
+        assert_eq!(client.receive(CONNACK)[1], 0);
+        client
+    }
+
+    /// A client that has sent nothing yet.
+    pub(super) fn open(&self, id: &str) -> Client {
         let socket = TcpStream::connect(self.address).expect("a socket");
         socket.set_read_timeout(Some(DEADLINE)).expect("a timeout");
-        let client = Client {
+        Client {
             id: id.to_owned(),
             socket,
             engine: self.engine().clone(),
-        };
-        let (level, flags, properties) = match connect.version {
-            Version::V5 => (5, 0, vec![5, 0x11, 0, 0, 0, connect.expiry_seconds]),
-            _ => (4, CLEAN_SESSION, Vec::new()),
-        };
-        let header = [level, flags, 0, connect.keep_alive_seconds];
-        client.send(&packet(
-            CONNECT,
-            &[&string("MQTT"), &header, &properties, &string(id)],
-        ));
-        assert_eq!(client.receive(CONNACK)[1], 0);
-        client
+        }
     }
 }
 
