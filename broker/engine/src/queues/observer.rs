@@ -33,6 +33,17 @@ pub(crate) struct News {
 }
 
 impl News {
+    #[inline(always)]
+    fn pass(&mut self, target: Target<'_>, message: &Message) {
+        let is_same = |last: &mut Passed| std::ptr::eq(&*last.message.frame, &*message.frame);
+        let mut last = self.passed.pop_if(is_same).unwrap_or_else(|| Passed {
+            message: message.clone(),
+            targets: Vec::new(),
+        });
+        target.append_to(&mut last.targets);
+        self.passed.push(last);
+    }
+
     /// A mailbox counts only the frames, so they must not pin their blocks while they wait there.
     fn detach_frames(&mut self) {
         let passed = self.passed.iter_mut().map(|passed| &mut passed.message);
@@ -217,14 +228,12 @@ impl Effects for Observer {
         let Path::Direct(client_id) = target.path else {
             return;
         };
-        let passed = &mut self.news_for(client_id).passed;
-        let same = passed.pop_if(|last| std::ptr::eq(&*last.message.frame, &*message.frame));
-        let mut last = same.unwrap_or_else(|| Passed {
-            message: message.clone(),
-            targets: Vec::new(),
-        });
-        target.append_to(&mut last.targets);
-        passed.push(last);
+        // See `Target::absent`.
+        if client_id.is_empty() {
+            let all = self.news.iter_mut();
+            return all.for_each(|news| news.get_or_insert_default().pass(target, message));
+        }
+        self.news_for(client_id).pass(target, message);
     }
 
     fn orphaned(&mut self) {

@@ -2,16 +2,18 @@
 //! of its receivers, whereas a link carries a message once for all subscribers of a node.
 
 use super::{
-    ALLOCATION_BYTES, GroupMember, LocalSubscriber, PendingSubscription, Reach, Resolver,
+    ALLOCATION_BYTES, GroupMember, LocalSubscriber, PendingSubscription, Resolver,
     destinations::local_subscriber,
     merging::{NO_LOCAL, QOS_BITS, RETAIN_AS_PUBLISHED, merge_overlapping, own_messages},
     pending::Unconfirmed,
 };
 use raftmq_mqtt::publication::Publication;
+use raftmq_net::connect_request::RESERVED_PREFIX;
 use raftmq_store::{
     queues::{Options, Path, Target},
-    table::{self, Epoch, NodeId, SessionId, Table},
+    table::{self, Epoch, NodeId, Selection, SessionId, Table},
 };
+use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
 /// The QoS in a byte of subscription options.
@@ -103,17 +105,25 @@ impl Addressee {
             }
     }
 
-    /// Appends the subscriber to the targets of a record, unless No Local excludes it [MQTT-3.8.3-3].
-    pub fn append_target(&self, publication: &Publication<'_>, targets: &mut Vec<u8>) {
+    /// The subscriber as a target of a record, unless No Local excludes it [MQTT-3.8.3-3].
+    #[inline(always)]
+    pub fn target(&self, publication: &Publication<'_>) -> Option<Target<'_>> {
         let is_own = || *self.client_id == *publication.publisher;
         if (self.options & NO_LOCAL != 0 && is_own()) || (self.only_own && !is_own()) {
-            return;
+            return None;
         }
         let mut target = self
             .recipient
             .target(&self.client_id, self.options, publication);
         target.options.packed_ids = &self.packed_ids;
-        target.append_to(targets);
+        Some(target)
+    }
+
+    /// Appends its [target](Addressee::target) to those of a record.
+    pub fn append_target(&self, publication: &Publication<'_>, targets: &mut Vec<u8>) {
+        if let Some(target) = self.target(publication) {
+            target.append_to(targets);
+        }
     }
 }
 
@@ -147,26 +157,65 @@ impl GroupMember {
     }
 }
 
+/// How many subscribers a topic has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Size {
+    /// Its routes name all subscribers.
+    Usual,
+    /// See [`Table::is_crowded`].
+    Crowded,
+    /// Crowded, and the leader finds the subscribers with a queue. See [`Table::is_broadcast`].
+    Broadcast,
+}
+
+impl Size {
+    /// The size of a topic name.
+    pub fn of(table: &Table, topic: &str) -> Size {
+        match table.is_crowded(topic) {
+            false => Size::Usual,
+            true if table.is_broadcast(topic) => Size::Broadcast,
+            true => Size::Crowded,
+        }
+    }
+}
+
 impl Resolver {
     /// The subscribers of `topic` outside share groups, also offline ones and those whose node is down. `pending` has
-    /// the matching subscriptions that may not be in the table yet.
+    /// the matching subscriptions that may not be in the table yet. Also returns the number of offline QoS 0
+    /// subscriptions that it has left out of a crowd.
     pub fn addressees(
         &self,
         table: &Table,
         topic: &str,
-        reach: Reach,
+        size: Size,
         pending: Vec<PendingSubscription>,
-    ) -> Vec<Addressee> {
+    ) -> (Vec<Addressee>, usize) {
         let (mut found, on_any_node) = (Vec::new(), |_| true);
         let mut unconfirmed = Unconfirmed::among(&pending);
         let mut add = |subscriber: table::Subscriber<'_>| {
             unconfirmed.confirm(&subscriber);
             found.push(local_subscriber(subscriber));
         };
-        match reach {
-            Reach::All | Reach::Present => table.for_each_subscriber(topic, on_any_node, add),
-            Reach::Direct => table.for_each_direct_subscriber(topic, |_, direct| add(direct)),
+        let mut queued = FxHashSet::default();
+        if size == Size::Crowded {
+            table.for_each_queued_subscriber(topic, |one| {
+                queued.insert(one.client_id.clone());
+                add(one);
+            });
         }
+        let absent = match size {
+            Size::Usual => {
+                table.for_each_subscriber(topic, on_any_node, add);
+                None
+            }
+            _ => {
+                table.for_each_in_crowd(topic, (Selection::Direct, None), RESERVED_PREFIX, |one| {
+                    if !queued.contains(one.client_id) {
+                        add(one);
+                    }
+                })
+            }
+        };
         let is_current = |new: &&PendingSubscription| {
             table
                 .session(&new.client_id)
@@ -181,29 +230,45 @@ impl Resolver {
             }));
         }
         let mut all = merged(table, found);
-        if reach == Reach::Direct {
+        if size == Size::Broadcast {
             all.retain(|one| !one.is_queued());
         }
-        all
+        (all, absent.map_or(0, |absent| absent.of(Selection::Direct)))
     }
 }
 
-/// The next receivers of a broadcast.
+/// The next receivers of a broadcast, or of a sweep.
 pub struct BroadcastSlice {
-    /// They all get the message from their queues.
+    /// The receivers.
     pub subscribers: Vec<Addressee>,
     /// The client identifier at which the slice ends; `None`: it is the last.
     pub upto: Option<Arc<str>>,
 }
 
 impl BroadcastSlice {
-    /// The slice behind the client `after`, without the sessions that are younger than the log entry `routed_at`.
+    /// The subscribers with a queue behind the client `after`, without the sessions that are younger than the log entry
+    /// `routed_at`.
     pub fn find(table: &Table, topic: &str, routed_at: u64, after: &str) -> BroadcastSlice {
         let mut found = Vec::new();
         let upto = table.broadcast_slice(topic, after, |one| found.push(local_subscriber(one)));
         let mut subscribers = merged(table, found);
         let youngest = SessionId(Epoch::last_of(routed_at).into());
         subscribers.retain(|one| one.is_queued() && one.recipient.session <= youngest);
+        BroadcastSlice { subscribers, upto }
+    }
+
+    /// See [`Table::slice_on_node`].
+    pub fn on_node(
+        table: &Table,
+        topic: &str,
+        place: (Selection, NodeId),
+        after: &str,
+        is_meant: impl Fn(&str) -> bool,
+    ) -> BroadcastSlice {
+        let mut found = Vec::new();
+        let add = |one: table::Subscriber<'_>| found.push(local_subscriber(one));
+        let upto = table.slice_on_node(topic, place, after, is_meant, add);
+        let subscribers = merged(table, found);
         BroadcastSlice { subscribers, upto }
     }
 }
@@ -254,7 +319,10 @@ mod tests {
     fn targets(cluster: &Cluster, qos: u32, pending: Vec<PendingSubscription>) -> Vec<u8> {
         let (message, mut targets) = (message(qos), Vec::new());
         let publication = publication_of(&message, Origin::Client).expect("a QoS");
-        for addressee in RESOLVER.addressees(&cluster.table, "t", Reach::All, pending) {
+        for addressee in RESOLVER
+            .addressees(&cluster.table, "t", Size::Usual, pending)
+            .0
+        {
             addressee.append_target(&publication, &mut targets);
         }
         targets

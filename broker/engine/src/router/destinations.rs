@@ -8,7 +8,7 @@ use super::{
 use crate::ids::{ShardId, shard_of};
 use raftmq_mqtt::{codec::SubscriptionIdentifier, share::candidates};
 use raftmq_net::connect_request::RESERVED_PREFIX;
-use raftmq_store::table::{self, NodeId, ShareMember, Table, Visitor};
+use raftmq_store::table::{self, ListCounts, NodeId, Selection, ShareMember, Table, Visitor};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -39,11 +39,9 @@ impl ShardSet {
 pub enum Reach {
     /// All of them.
     All,
-    /// Only subscribers that get no QoS 1 or 2 message from a replicated queue. The leader finds the other receivers of
-    /// a broadcast.
-    Direct,
-    /// All but the offline sessions with a queue, which only lose a QoS 0 message. Bridges can keep it, so they stay.
-    Present,
+    /// For a [crowded](Table::is_crowded) topic: those in these lists, maybe without the offline ones. Bridges can keep
+    /// a QoS 0 message, so they stay.
+    Crowd(Selection),
 }
 
 /// A subscriber of the asking shard, its overlapping subscriptions merged into one delivery with
@@ -104,8 +102,8 @@ pub struct Destinations {
     pub groups: Vec<ShareGroup>,
     /// Whether the only subscribers are persistent sessions of nodes that are down.
     pub has_only_stranded: bool,
-    /// The subscriptions on this node that [`Reach::Present`] has left out. The first shard has them all.
-    pub absent: usize,
+    /// The offline subscriptions of this node, if [`Reach::Crowd`] has left them out.
+    pub absent: Option<ListCounts>,
 }
 
 /// Whether a share group's member, given by its client identifier and the filter, may get the publication.
@@ -151,12 +149,16 @@ impl Resolver {
     }
 
     /// The shards of this node that have subscribers of `topic`. Ignores share groups, because the publisher's node has
-    /// already chosen their member. The subscribers of a broadcast are too many to read, so it names all shards.
+    /// already chosen their member. The subscribers of a crowded topic are too many to read, so it names all shards.
     pub fn local_shards(&self, table: &Table, topic: &str) -> ShardSet {
-        match table.is_broadcast(topic) {
-            true => ShardSet((0..self.shards as u16).map(ShardId).collect()),
+        match table.is_crowded(topic) {
+            true => ShardSet(self.all_shards().collect()),
             false => self.collect(table, topic, Reach::All, None, &[]).shards,
         }
+    }
+
+    fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..self.shards as u16).map(ShardId)
     }
 
     /// The share groups of `topic`. Pending subscriptions form the members of a group that the table does not have yet.
@@ -226,21 +228,22 @@ impl Resolver {
         };
         match reach {
             Reach::All => table.resolve(topic, self.node, &mut collector),
-            Reach::Present => {
-                match table.resolve_present(topic, self.node, RESERVED_PREFIX, &mut collector) {
-                    Some(absent) if shard == Some(ShardId(0)) => collector.found.absent = absent,
-                    Some(0) => {}
-                    Some(_) => collector.found.shards.add(ShardId(0)),
-                    None => table.resolve(topic, self.node, &mut collector),
+            Reach::Crowd(lists) => {
+                table.for_each_subscribed_node(topic, lists, |node, _| {
+                    if node != self.node && table.is_node_up(node) {
+                        collector.remote(node);
+                    }
+                });
+                let (place, add) = ((lists, Some(self.node)), |one: table::Subscriber<'_>| {
+                    collector.local(one)
+                });
+                let absent = table.for_each_in_crowd(topic, place, RESERVED_PREFIX, add);
+                if absent.is_some_and(|absent| absent.of(lists) > 0) {
+                    let others = self.all_shards().filter(|other| Some(*other) != shard);
+                    collector.found.shards = ShardSet(others.collect());
                 }
+                collector.found.absent = absent;
             }
-            Reach::Direct => table.for_each_direct_subscriber(topic, |node, subscriber| {
-                if node == self.node {
-                    collector.local(subscriber);
-                } else if table.is_node_up(node) {
-                    collector.remote(node);
-                }
-            }),
         }
         let unconfirmed = std::mem::replace(&mut collector.unconfirmed, Unconfirmed::among(&[]));
         for new in unconfirmed.rest().filter(|new| self.is_here(table, new)) {

@@ -16,7 +16,7 @@ mod pending;
 pub mod testing;
 mod wildcard_changes;
 
-pub use addressees::{Addressee, BroadcastSlice, Recipient, queued_addressees_of};
+pub use addressees::{Addressee, BroadcastSlice, Recipient, Size, queued_addressees_of};
 pub use cache::{CacheOwner, TopicCache};
 pub(crate) use chooser::Chooser;
 pub use destinations::{GroupMember, LocalSubscriber, Reach, Resolver, ShardSet, ShareGroup};

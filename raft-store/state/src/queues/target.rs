@@ -114,6 +114,16 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// The target that stands for the offline QoS 0 subscribers which the record does not name. `routed_at` is as for
+    /// [`Target::subscribers`]. No client has the empty identifier, so a node that does not know this target ignores it.
+    pub fn absent(routed_at: u64) -> Self {
+        Target {
+            session: SessionId(routed_at),
+            path: Path::Direct(""),
+            options: Options::default(),
+        }
+    }
+
     /// Whether the first of the encoded targets has [`Path::Subscribers`].
     #[inline]
     pub(super) fn is_broadcast(targets: &[u8]) -> bool {

@@ -1,4 +1,4 @@
-//! Reads the subscribers of a topic that has very many with a queue: those in slices, and the others without them.
+//! Reads the subscribers of a topic that has very many with a queue, in slices.
 //!
 //! A subscription is *queued* if its session is persistent and its QoS is 1 or 2. All others outside share groups are
 //! *direct*.
@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use raftmq_proto::versions::WITH_SLICES;
 
+use super::clients::Ordinary;
 use super::subscribers::Entry;
-use super::{Direction, NodeId, Session, Subscriber, Table, Visitor};
+use super::{Direction, NodeId, Selection, Session, Subscriber, Table};
 
-/// Reading this many connections takes well below a millisecond.
-const CONNECTIONS_CHEAP: usize = 1_024;
+/// All nodes can have such a slice in flight, whereas only the leader distributes a broadcast.
+const SLICE_ON_NODE_MAX: usize = 1_024;
 
 /// The sizes of broadcasts. They decide the targets in the outbox, so they must be equal on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,13 @@ pub struct BroadcastSizes {
     pub subscriptions_min: usize,
     /// The subscribers in one slice.
     pub slice: usize,
+}
+
+impl BroadcastSizes {
+    /// A route names the offline subscribers unless its subscribers exceed the connections by this number.
+    pub(super) fn absent_min(self) -> usize {
+        self.subscriptions_min / 2
+    }
 }
 
 impl Default for BroadcastSizes {
@@ -56,84 +64,6 @@ impl Table {
         is_possible && count >= least
     }
 
-    /// Visits the direct subscriptions of a topic with their nodes, whether these are up or not. If such a client also
-    /// has a queued one, it visits that too, maybe more than once. The caller can so tell that the queue gets the
-    /// message.
-    pub fn for_each_direct_subscriber(
-        &self,
-        topic: &str,
-        mut visit: impl FnMut(NodeId, Subscriber<'_>),
-    ) {
-        let entries = self.entries_of(topic);
-        for entry in &entries {
-            for (node, clients) in entry.direct() {
-                clients.for_each(|client_id, granted| {
-                    let direct = Subscriber {
-                        client_id,
-                        filter: entry.filter,
-                        options: granted.options,
-                        subscription_id: granted.id,
-                    };
-                    visit(node, direct);
-                    let may_overlap = entries.len() > 1 && !has_qos(&direct);
-                    let session = may_overlap.then(|| self.session(client_id)).flatten();
-                    if let Some(session) = session.filter(|session| session.is_persistent) {
-                        let queued = matching(session, &entries).filter(has_qos);
-                        queued.for_each(|queued| visit(node, queued));
-                    }
-                });
-            }
-        }
-    }
-
-    /// Like [`Table::resolve`] without share groups, and without the queued subscriptions of offline sessions, unless
-    /// the client identifier begins with `kept_prefix`. Returns the number of subscriptions that it has left out on
-    /// `me`. `None`: it has visited nothing, because it would read more connections than `resolve` reads subscribers.
-    pub fn resolve_present(
-        &self,
-        topic: &str,
-        me: NodeId,
-        kept_prefix: &str,
-        visitor: &mut impl Visitor,
-    ) -> Option<usize> {
-        let entries = self.entries_of(topic);
-        let queued = entries.iter().flat_map(|entry| entry.queued());
-        let own = queued.filter(|(node, _)| *node == me);
-        let mut absent: usize = own.map(|(_, clients)| clients.len()).sum();
-        if self.sessions.connections.count_on(me) > absent + CONNECTIONS_CHEAP {
-            return None;
-        }
-        for entry in &entries {
-            for (node, clients) in entry.nodes() {
-                if node != me && !clients.is_empty() && self.is_node_up(node) {
-                    visitor.remote(node);
-                }
-            }
-            for (_, clients) in entry.direct().filter(|(node, _)| *node == me) {
-                clients.for_each(|client_id, granted| {
-                    visitor.local(Subscriber {
-                        client_id,
-                        filter: entry.filter,
-                        options: granted.options,
-                        subscription_id: granted.id,
-                    });
-                });
-            }
-        }
-        let kept = self
-            .sessions_from(Some(kept_prefix))
-            .take_while(|session| session.client_id.starts_with(kept_prefix))
-            .filter(|session| session.node == me && !session.connected);
-        let present = self.connected_on(me).chain(kept);
-        for session in present.filter(|session| session.is_persistent) {
-            for queued in matching(session, &entries).filter(has_qos) {
-                absent = absent.saturating_sub(1);
-                visitor.local(queued);
-            }
-        }
-        Some(absent)
-    }
-
     /// Visits all subscriptions of one client that match a topic, outside share groups.
     pub fn for_each_subscription_to(
         &self,
@@ -152,10 +82,45 @@ impl Table {
         &self,
         topic: &str,
         after: &str,
-        mut visit: impl FnMut(Subscriber<'_>),
+        visit: impl FnMut(Subscriber<'_>),
     ) -> Option<Arc<str>> {
         let entries = self.entries_of(topic);
         let lists = entries.iter().flat_map(|entry| entry.queued());
+        let bounds = (after, self.broadcast_sizes.slice);
+        self.slice_of(&entries, lists, bounds, |_| true, visit)
+    }
+
+    /// Like [`Table::broadcast_slice`], for all clients at once.
+    pub fn for_each_queued_subscriber(&self, topic: &str, visit: impl FnMut(Subscriber<'_>)) {
+        let entries = self.entries_of(topic);
+        let lists = entries.iter().flat_map(|entry| entry.queued());
+        self.slice_of(&entries, lists, ("", usize::MAX), |_| true, visit);
+    }
+
+    /// Like [`Table::broadcast_slice`], for the clients in the `lists` of one node. Visits only those that are meant.
+    pub fn slice_on_node(
+        &self,
+        topic: &str,
+        (lists, node): (Selection, NodeId),
+        after: &str,
+        is_meant: impl Fn(&str) -> bool,
+        visit: impl FnMut(Subscriber<'_>),
+    ) -> Option<Arc<str>> {
+        let entries = self.entries_of(topic);
+        let lists = entries.iter().flat_map(|entry| lists.of(*entry));
+        let lists = lists.filter(|(other, _)| *other == node);
+        let bounds = (after, self.broadcast_sizes.slice.min(SLICE_ON_NODE_MAX));
+        self.slice_of(&entries, lists, bounds, is_meant, visit)
+    }
+
+    fn slice_of<'a>(
+        &'a self,
+        entries: &[Entry<'a>],
+        lists: impl Iterator<Item = (NodeId, Ordinary<'a>)>,
+        (after, count_max): (&str, usize),
+        is_meant: impl Fn(&str) -> bool,
+        mut visit: impl FnMut(Subscriber<'_>),
+    ) -> Option<Arc<str>> {
         let behind =
             lists.map(|(_, list)| list.behind(Direction::Ascending, Bound::Excluded(after)));
         let mut lists: Vec<_> = behind.collect();
@@ -166,12 +131,14 @@ impl Table {
         while let Some(mut head) = heads.peek_mut() {
             let Reverse((client_id, list)) = *head;
             if last != Some(client_id) {
-                if count >= self.broadcast_sizes.slice.max(1) {
+                if count >= count_max.max(1) {
                     return last.cloned();
                 }
                 (last, count) = (Some(client_id), count + 1);
-                if let Some(session) = self.session(client_id) {
-                    matching(session, &entries).for_each(&mut visit);
+                if is_meant(client_id)
+                    && let Some(session) = self.session(client_id)
+                {
+                    matching(session, entries).for_each(&mut visit);
                 }
             }
             match lists[list].next() {
@@ -182,19 +149,19 @@ impl Table {
         None
     }
 
-    fn entries_of(&self, topic: &str) -> Vec<Entry<'_>> {
+    pub(super) fn entries_of(&self, topic: &str) -> Vec<Entry<'_>> {
         let mut entries = Vec::new();
         self.for_each_routed(topic, |entry| entries.push(entry));
         entries
     }
 }
 
-fn has_qos(subscriber: &Subscriber<'_>) -> bool {
+pub(super) fn has_qos(subscriber: &Subscriber<'_>) -> bool {
     subscriber.options & super::targets::QOS_BITS > 0
 }
 
 /// The subscriptions of a session to these filters, outside share groups.
-fn matching<'a>(
+pub(super) fn matching<'a>(
     session: &'a Session,
     entries: &[Entry<'_>],
 ) -> impl Iterator<Item = Subscriber<'a>> {

@@ -255,11 +255,6 @@ impl<'a> Entry<'a> {
         self.lists(0, 2)
     }
 
-    /// Like [`Entry::nodes`], without the [`Entry::queued`] subscribers.
-    pub fn direct(self) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
-        self.lists(0, 1)
-    }
-
     /// Like [`Entry::nodes`], with only the subscriptions of persistent sessions that have QoS 1 or 2.
     pub fn queued(self) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
         self.lists(1, 2)
@@ -277,7 +272,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The subscribers in a range of [`OnNode::lists`].
-    fn lists(self, start: usize, end: usize) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
+    pub fn lists(self, start: usize, end: usize) -> impl Iterator<Item = (NodeId, Ordinary<'a>)> {
         let (one, several) = match self.subscribers {
             FilterSubscribers::Nobody => (None, &[][..]),
             FilterSubscribers::One {

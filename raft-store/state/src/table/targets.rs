@@ -61,14 +61,11 @@ impl Table {
     /// Sorted by session and subscription identifier, because the order of the routing index differs between nodes.
     fn persistent_matches(&self, message: &Message) -> Vec<Match<'_>> {
         let mut matches: Vec<Match<'_>> = Vec::new();
-        self.for_each_routed(&message.topic, |entry| {
-            for (_, clients) in entry.nodes() {
-                clients.for_each(|client_id, granted| {
-                    // [MQTT-3.8.3-3]
-                    if granted.options & NO_LOCAL == 0 || **client_id != *message.client_id {
-                        matches.extend(self.persistent_match(client_id, granted));
-                    }
-                });
+        self.for_each_queued_subscriber(&message.topic, |one| {
+            let (options, id) = (one.options, one.subscription_id);
+            // [MQTT-3.8.3-3]
+            if options & NO_LOCAL == 0 || **one.client_id != *message.client_id {
+                matches.extend(self.persistent_match(one.client_id, Granted { options, id }));
             }
         });
         matches.sort_unstable_by_key(|found| (found.session.id, found.granted.id));

@@ -17,7 +17,7 @@ use raftmq_mqtt::{
     session::{Delivery, DropReason, Offer, QueuedQos0, Session, Waiting},
 };
 use raftmq_net::connect_request::{DELETION_COPY, RAISED_MESSAGE, is_reserved};
-use raftmq_store::queues::{Options, Path, SessionId, Source, Target};
+use raftmq_store::queues::{Claim, Options, Path, SessionId, Source, Target};
 
 /// The result of offering a message.
 pub(in crate::shard) enum Enqueued {
@@ -43,7 +43,10 @@ pub(in crate::shard) fn offer(
     delivered: &mut u64,
 ) -> Enqueued {
     let offered = match &entry.cursor {
-        Some(_) if is_proposed_by_owner(entry, delivery.qos) => {
+        Some(cursor) if is_proposed_by_owner(entry, delivery.qos) => {
+            if entry.connection.is_none() && has_later_claim(engine, cursor.claim) {
+                return Enqueued::Dropped(DropReason::Offline);
+            }
             if entry.connection.is_none() && are_queues_busy(engine) {
                 return Enqueued::Dropped(DropReason::QueueFull);
             }
@@ -57,7 +60,7 @@ pub(in crate::shard) fn offer(
             propose_raised(entry, message, delivery, RAISED_MESSAGE, records);
             return Enqueued::Proposed;
         }
-        Some(cursor) if entry.connection.is_some() && cursor.has_qos_0() => {
+        Some(cursor) if entry.connection.is_some() && cursor.meets_live_qos_0() => {
             entry.session.outbound.enqueue(message.stored(), delivery)
         }
         _ if message.publication().payload.len() >= LARGE_PAYLOAD_BYTES
@@ -122,6 +125,13 @@ fn send_without_copy(
 /// Whether a message that nobody waits for must be dropped.
 fn are_queues_busy(engine: &Engine) -> bool {
     engine.store.queues().is_congested() || engine.are_queues_full()
+}
+
+/// Whether the client has moved, although this node's table does not show that yet. Its new node may have the message.
+#[cold]
+fn has_later_claim(engine: &Engine, claim: Claim) -> bool {
+    let queues = engine.store.queues().read();
+    (queues.queue(claim.session)).is_some_and(|queue| queue.epoch() > claim.epoch)
 }
 
 /// Only retained messages come here with QoS 1 or 2: `deliver_upto` leaves the others to the publisher's record.

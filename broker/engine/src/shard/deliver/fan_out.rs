@@ -166,7 +166,7 @@ impl Deliverer<'_> {
             let Some(entry) = self
                 .sessions
                 .get_mut(key)
-                .filter(|entry| entry.ownership.epoch() <= epoch_max)
+                .filter(|entry| entry.ownership.is_older(epoch_max))
             else {
                 continue;
             };

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `fan_out` | one message to all its subscribers on this shard |
 //! | `subscriber` | finds a subscriber's session, and applies the options of its subscription |
+//! | `absent` | the offline subscribers of a crowded topic, in slices |
 //! | `enqueue` | one message to one session: sends, queues or drops it |
 //! | `send_queued` | sends queued messages when the client can take them |
 //! | `acknowledged` | a subscriber's PUBACK, PUBREC and PUBCOMP |
@@ -19,6 +20,7 @@
 //! | `busy_member` | passes a job of a stalled or full member of a share group to the next one |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
 
+pub(super) mod absent;
 mod acknowledged;
 mod busy_member;
 pub(super) mod cursor;
@@ -52,6 +54,7 @@ use share_group_leavers::LeftMembers;
 /// Delivers messages. It borrows only the parts below it, so it cannot route, answer a publisher or stage a command.
 pub(crate) struct Deliverer<'s> {
     pub(super) left_members: &'s mut LeftMembers,
+    pub(super) sweeps: &'s mut absent::Sweeps,
     pub(super) reports: &'s mut Reports,
     pub(super) output: &'s mut Output,
     pub(super) records: &'s mut RecordBuffer,
@@ -83,6 +86,7 @@ impl Deliverer<'_> {
     pub(super) fn reborrow(&mut self) -> Deliverer<'_> {
         Deliverer {
             left_members: self.left_members,
+            sweeps: self.sweeps,
             reports: self.reports,
             output: self.output,
             records: self.records,
@@ -104,6 +108,7 @@ macro_rules! borrow_deliverer {
     ($shard:ident) => {
         Deliverer {
             left_members: &mut $shard.left_members,
+            sweeps: &mut $shard.sweeps,
             reports: &mut $shard.reports,
             output: &mut $shard.output,
             records: &mut $shard.records,

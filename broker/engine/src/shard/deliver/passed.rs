@@ -1,13 +1,16 @@
 //! Delivers messages that came through the queues' log to sessions that store nothing there: ordinary sessions, and
 //! subscriptions with QoS 0. Every node gets all of them, and finds its own receivers.
 
-use super::{Deliverer, subscriber::passed_to};
+use super::{Deliverer, absent::Present, subscriber::passed_to};
 use crate::{
     queues::{Passed, publication_in},
     shard::sessions::SessionKey,
 };
 use raftmq_mqtt::publication::{self, Publication};
-use raftmq_store::queues::{Path, Target};
+use raftmq_store::{
+    queues::{Path, Target},
+    table::Selection,
+};
 
 impl Deliverer<'_> {
     pub(in crate::shard) fn deliver_passed(&mut self, all: &[Passed]) {
@@ -16,11 +19,16 @@ impl Deliverer<'_> {
             let Some(publication) = publication_in(&passed.message) else {
                 continue;
             };
-            let mut targets = &passed.targets[..];
+            let (mut targets, mut has_absent) = (&passed.targets[..], false);
             while let Ok(target) = Target::take(&mut targets) {
                 let Path::Direct(client_id) = target.path else {
                     continue;
                 };
+                if client_id.is_empty() {
+                    has_absent = true;
+                    self.sweep_unnamed(&publication, &passed.targets, target.session.0);
+                    continue;
+                }
                 let subscriber = self
                     .receiver(client_id, target)
                     .and_then(|key| passed_to(key, target.options));
@@ -52,9 +60,35 @@ impl Deliverer<'_> {
                     None => {}
                 }
             }
+            if !has_absent && !own.is_empty() && publication.target.is_none() {
+                self.finish_sweeps(publication.topic, Selection::Direct);
+            }
             self.deliver_local(&publication, &own, None);
             own.clear();
         }
+    }
+
+    /// Serves [`Target::absent`].
+    #[cold]
+    fn sweep_unnamed(&mut self, publication: &Publication<'_>, mut targets: &[u8], routed_at: u64) {
+        let targets = std::iter::from_fn(|| Target::take(&mut targets).ok());
+        let named = targets.filter_map(|target| match target.path {
+            Path::Direct(client_id) if target.options.group.is_empty() => Some(client_id.into()),
+            _ => None,
+        });
+        // An upper bound, which matters only if the sweep has no room.
+        let (mut count, table) = (0, self.engine.store.table().read());
+        table.for_each_subscribed_node(
+            publication.topic,
+            Selection::Direct,
+            |node, subscriptions| {
+                if node.0 == self.engine.node_id {
+                    count += subscriptions;
+                }
+            },
+        );
+        drop(table);
+        self.deliver_absent(publication, (&Present::from_iter(named), count), routed_at);
     }
 
     /// The entry of the target's session, if this shard has it. A later session of the same client gets nothing.

@@ -81,14 +81,16 @@ pub(in crate::shard) fn own_subscriber(
         Some(key) => key,
         None => known_session(sessions, table, engine, &subscriber.client_id)?,
     };
-    // The end of a connection invalidates the routes that were made before it.
-    let is_offline = || {
-        table
-            .session(&subscriber.client_id)
-            .is_some_and(|it| !it.connected)
-    };
-    if table.has_persistent_sessions() && is_offline() {
-        sessions.get_mut(key)?.ownership.keep_for_routes();
+    if table.has_persistent_sessions()
+        && let Some(session) = table.session(&subscriber.client_id)
+    {
+        let ownership = &mut sessions.get_mut(key)?.ownership;
+        // The session's previous node may have queued a message that is older than this claim.
+        ownership.see(session.epoch.into());
+        // The end of a connection invalidates the routes that were made before it.
+        if !session.connected {
+            ownership.keep_for_routes();
+        }
     }
     Some(OwnSubscriber {
         key,

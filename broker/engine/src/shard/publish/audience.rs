@@ -7,15 +7,18 @@ use crate::{
     ids::{ShardId, shard_of},
     router::{
         ALLOCATION_BYTES, Addressee, Charge, FilterSet, GroupMember, Meter, PendingSubscription,
-        Reach, ShareGroup, bytes_of,
+        Reach, ShareGroup, Size, bytes_of,
     },
     shard::{
-        deliver::subscriber::{OwnSubscriber, own_subscriber},
+        deliver::{
+            absent::Present,
+            subscriber::{OwnSubscriber, own_subscriber},
+        },
         sessions::Sessions,
     },
 };
 use raftmq_plugin_api::Extensions;
-use raftmq_store::table::{FilterId, NodeId, Table, accounts::Request};
+use raftmq_store::table::{FilterId, ListCounts, NodeId, Table, accounts::Request};
 use std::{
     cell::Cell,
     sync::{Arc, OnceLock},
@@ -29,12 +32,12 @@ pub(crate) struct Audience {
     nodes: Vec<NodeId>,
     /// Whether the only subscribers are persistent sessions of nodes that are down.
     pub(super) has_only_stranded: bool,
-    /// Whether the leader finds the subscribers with a queue. The later lists then lack them.
-    pub(super) is_broadcast: bool,
-    /// The subscribers in `own` and `lanes`. [`Reach::Direct`] does not serve QoS 0.
+    /// The later lists of a broadcast lack the subscribers with a queue.
+    pub(super) size: Size,
+    /// The subscribers in `own` and `lanes`. The direct ones of a crowd do not serve QoS 0.
     pub(super) reach: Reach,
-    /// The offline subscribers that this shard counts without a list, for each QoS 0 message that they lose.
-    pub(super) absent: usize,
+    /// Set if `own` lacks the offline subscribers: its clients, and the numbers of the others on all shards.
+    pub(super) absent: Option<Box<(Present, ListCounts)>>,
     /// Set if topics share this list.
     filters: Option<Arc<[FilterId]>>,
     queued: OnceLock<Arc<Queued>>,
@@ -42,11 +45,11 @@ pub(crate) struct Audience {
     charge: Charge,
 }
 
-/// An audience with [`Reach::Direct`]. As a type of its own it has a place of its own among the shared lists.
+/// The direct subscribers of a crowd. As a type of its own it has a place of its own among the shared lists.
 pub(super) struct DirectAudience(pub Arc<Audience>);
 
 /// The other shards, and the indexes of the links, that have subscribers.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Lanes {
     pub shards: Vec<ShardId>,
     pub links: Vec<usize>,
@@ -67,6 +70,8 @@ pub(super) struct Queued {
 /// The subscribers on all nodes.
 pub(super) struct Addressees {
     pub all: Vec<Addressee>,
+    /// The offline QoS 0 subscriptions that `all` lacks.
+    pub absent: usize,
     _charge: Charge,
 }
 
@@ -87,8 +92,7 @@ pub(super) struct Lookup<'a> {
     pub table: &'a Table,
     pub topic: &'a str,
     pub pending: &'a [PendingSubscription],
-    /// See [`Table::is_broadcast`].
-    pub is_broadcast: bool,
+    pub size: Size,
 }
 
 impl Groups {
@@ -143,6 +147,7 @@ impl Audience {
         };
         let everybody = Addressees {
             all: Vec::new(),
+            absent: 0,
             _charge: charge.another(0),
         };
         Audience {
@@ -150,9 +155,9 @@ impl Audience {
             lanes: Lanes::default(),
             nodes: Vec::new(),
             has_only_stranded: false,
-            is_broadcast: false,
+            size: Size::Usual,
             reach: Reach::All,
-            absent: 0,
+            absent: None,
             filters: None,
             queued: Arc::new(queued).into(),
             everybody: Arc::new(everybody).into(),
@@ -188,6 +193,11 @@ impl Audience {
                 .subscribers(table, lookup.topic, reach, shard, lookup.pending);
         let ids = found.own.iter().map(|own| bytes_of(&own.subscription_ids));
         let id_bytes: usize = ids.sum();
+        let absent = found.absent.map(|counts| {
+            let present = found.own.iter().map(|own| own.client_id.clone());
+            Box::new((Present::from_iter(present), counts))
+        });
+        let id_bytes = id_bytes + absent.as_ref().map_or(0, |absent| absent.0.bytes());
         let mut own = Vec::with_capacity(found.own.len());
         let resolved = found.own.into_iter();
         own.extend(resolved.filter_map(|own| own_subscriber(sessions, table, engine, own)));
@@ -202,9 +212,9 @@ impl Audience {
             lanes,
             nodes: found.nodes,
             has_only_stranded: found.has_only_stranded,
-            is_broadcast: lookup.is_broadcast,
+            size: lookup.size,
             reach,
-            absent: found.absent,
+            absent,
             filters,
             queued: OnceLock::new(),
             everybody: OnceLock::new(),
@@ -218,13 +228,18 @@ impl Audience {
         extensions: &Extensions,
         topic: &str,
     ) -> Arc<Addressees> {
-        self.later_list(&self.everybody, (engine, extensions, topic), |all| {
-            let all = readers(engine, extensions, topic, all);
-            Addressees {
-                _charge: self.charge_for::<Addressees>(&all, 0),
-                all,
-            }
-        })
+        self.later_list(
+            &self.everybody,
+            (engine, extensions, topic),
+            |all, absent| {
+                let all = readers(engine, extensions, topic, all);
+                Addressees {
+                    absent,
+                    _charge: self.charge_for::<Addressees>(&all, 0),
+                    all,
+                }
+            },
+        )
     }
 
     pub(super) fn with_queues(
@@ -233,12 +248,15 @@ impl Audience {
         extensions: &Extensions,
         topic: &str,
     ) -> Arc<Queued> {
-        self.later_list(&self.queued, (engine, extensions, topic), |all| {
+        self.later_list(&self.queued, (engine, extensions, topic), |all, absent| {
             let (subscribers, others): (Vec<_>, Vec<_>) =
                 all.into_iter().partition(Addressee::is_queued);
-            let has_queues = self.is_broadcast || !subscribers.is_empty();
+            let has_queues = self.size == Size::Broadcast || !subscribers.is_empty();
             let subscribers = readers(engine, extensions, topic, subscribers);
-            let lanes = self.lanes_of(engine, &others);
+            let lanes = match (absent, &self.absent) {
+                (0, None) => self.lanes_of(engine, &others),
+                _ => self.lanes.clone(),
+            };
             Queued {
                 has_queues,
                 is_awaited: subscribers.iter().any(|one| !one.recipient.in_memory),
@@ -255,7 +273,7 @@ impl Audience {
         &self,
         shared: &OnceLock<Arc<L>>,
         (engine, extensions, topic): (&Engine, &Extensions, &str),
-        build: impl FnOnce(Vec<Addressee>) -> L,
+        build: impl FnOnce(Vec<Addressee>, usize) -> L,
     ) -> Arc<L> {
         if let Some(list) = shared.get() {
             return list.clone();
@@ -268,14 +286,10 @@ impl Audience {
             && pending.is_empty()
             && !rules.is_some_and(|rules| rules.restricts_reading())
             && FilterSet::of(&table, topic).0.key() == self.filters.as_deref();
-        let reach = match self.is_broadcast {
-            true => Reach::Direct,
-            false => Reach::All,
-        };
-        let all = engine.resolver().addressees(&table, topic, reach, pending);
+        let (all, absent) = (engine.resolver()).addressees(&table, topic, self.size, pending);
         let is_common = is_common && !has_restricted_roles(&table, &all);
         drop(table);
-        let list = Arc::new(build(all));
+        let list = Arc::new(build(all, absent));
         if is_common {
             let _ = shared.set(list.clone());
         }

@@ -46,7 +46,7 @@ impl Publishing<'_> {
     /// The caller must add the record as a condition, too.
     #[inline(always)]
     pub(super) fn begin_broadcast(&mut self, route: &Route, ack: AckId) -> Option<Target<'static>> {
-        route.is_broadcast.then(|| self.open_broadcast(ack))
+        route.is_broadcast().then(|| self.open_broadcast(ack))
     }
 
     #[cold]
@@ -70,7 +70,7 @@ impl Publishing<'_> {
         publication: &Publication<'_>,
         route: &Route,
     ) -> Source {
-        match route.is_broadcast || !self.broadcasts.0.is_empty() {
+        match route.is_broadcast() || !self.broadcasts.0.is_empty() {
             true => Source::Ordinary {
                 client: topic_key(publication.topic),
                 epoch: 0,

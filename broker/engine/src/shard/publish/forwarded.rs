@@ -78,10 +78,13 @@ impl Forwarded<'_> {
                 &resolved
             }
         };
-        if !budget.try_charge(route.own.len(), bytes, dirty) {
+        // A visitor cannot start the task of a sweep.
+        if (route.absent.is_some() && !budget.is_unlimited())
+            || !budget.try_charge(route.own.len(), bytes, dirty)
+        {
             return false;
         }
-        route.count_absent(publication.qos, self.deliverer.counters);
+        route.deliver_absent(publication, routed_at, &mut self.deliverer);
         let from = route.publisher_session(publication, self.deliverer.sessions);
         let epoch_max = Epoch::last_of(routed_at).into();
         self.deliverer

@@ -25,9 +25,9 @@ use raftmq_mqtt::{
 };
 use raftmq_store::{
     Pledge,
-    queues::{Claim, Source},
+    queues::{Claim, Source, Target},
 };
-use raftmq_telemetry::log_limit::LogLimit;
+use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
 use std::sync::Arc;
 
 static REFUSED: LogLimit = LogLimit::new(1);
@@ -153,6 +153,7 @@ impl Publishing<'_> {
                 self.defer_to_queues(ack);
             }
             self.deliverer.deliver_local(publication, &route.own, from);
+            route.deliver_absent(publication, self.routes.routed_at(), &mut self.deliverer);
             let lanes = queued.map_or(&route.lanes, |queued| &queued.lanes);
             self.stage_for_lanes(publication, lanes, Some(ack));
             self.publish_to_groups(publication, route, source, Some(ack));
@@ -181,12 +182,20 @@ impl Publishing<'_> {
         let mut is_awaited = publisher.durability == Durability::Disk;
         let (chooser, relief) = (self.chooser(publication), self.relief(publication));
         let broadcast = self.begin_broadcast(route, ack);
+        let everybody = route.everybody(self.engine, self.extensions, publication.topic);
+        let absent = match everybody.absent {
+            0 => None,
+            count => self.target_for_absent(publication.topic, count),
+        };
         let mut draft = self.deliverer.records.draft(publication);
         if let Some(subscribers) = broadcast {
             is_awaited = true;
             draft.add_target(subscribers);
         }
-        for subscriber in route.everybody(self.engine, self.extensions, publication.topic) {
+        if let Some(absent) = absent {
+            draft.add_target(absent);
+        }
+        for subscriber in &everybody.all {
             is_awaited |= subscriber.is_queued() && !subscriber.recipient.in_memory;
             draft.add_subscriber(subscriber);
         }
@@ -213,6 +222,16 @@ impl Publishing<'_> {
         if is_awaited {
             self.defer_to_queues(ack);
         }
+    }
+
+    /// The target that has each shard sweep its offline subscribers, or `None` if counting them here is enough.
+    #[cold]
+    fn target_for_absent(&mut self, topic: &str, count: usize) -> Option<Target<'static>> {
+        if self.deliverer.sweeps_absent(topic) {
+            return Some(Target::absent(self.routes.routed_at()));
+        }
+        self.counters.add_dropped(LossReason::Offline, count as u64);
+        None
     }
 
     /// Why the queues do not take a message, if they do not.
@@ -258,7 +277,7 @@ impl Publishing<'_> {
             .subscribers
             .iter()
             .any(|subscriber| refuses(subscriber.recipient))
-            || (route.is_broadcast && self.is_broadcast_refused(publication, &queues))
+            || (route.is_broadcast() && self.is_broadcast_refused(publication, &queues))
             || match queues.room().is_some_and(|room| room.pins) {
                 true => {
                     let mut chosen = self.chooser(publication).members(groups, 0);

@@ -7,18 +7,15 @@ use super::{
 use crate::{
     engine::Engine,
     ids::ShardId,
-    metrics::counters::ShardCounters,
-    router::{
-        Addressee, CacheOwner, Chooser, FilterSet, GroupMember, Reach, ShareGroup, TopicCache,
-    },
+    router::{CacheOwner, Chooser, FilterSet, GroupMember, Reach, ShareGroup, Size, TopicCache},
     shard::{
-        deliver::{Deliverer, subscriber::OwnSubscriber},
+        deliver::{Deliverer, absent::lists_for, subscriber::OwnSubscriber},
         sessions::{SessionKey, Sessions},
     },
 };
-use raftmq_mqtt::{budget::Part, codec::QoS, publication::Publication, session::QueuedQos0};
-use raftmq_plugin_api::{Extensions, NoticeKind};
-use raftmq_telemetry::counters::LossReason;
+use raftmq_mqtt::{budget::Part, codec::QoS, publication::Publication};
+use raftmq_plugin_api::Extensions;
+use raftmq_store::table::Selection;
 use std::{
     ops::Deref,
     sync::{
@@ -74,20 +71,33 @@ impl Route {
             && !self.has_groups()
             && !self.has_only_stranded
             && self.captors.is_none()
-            && !self.is_broadcast
+            && self.size == Size::Usual
+    }
+
+    /// Whether the leader finds the subscribers with a queue.
+    #[inline(always)]
+    pub(super) fn is_broadcast(&self) -> bool {
+        self.size == Size::Broadcast
     }
 
     /// Whether a message with this QoS needs [`Routes::complete`] instead. No queue brings QoS 0 to a subscriber.
     #[inline(always)]
     pub(super) fn lacks_subscribers(&self, qos: QoS) -> bool {
-        self.reach == Reach::Direct && qos == QoS::AtMostOnce
+        self.reach == Reach::Crowd(Selection::Direct) && qos == QoS::AtMostOnce
     }
 
-    /// Counts the losses of the offline subscribers that the route has no list of.
+    /// Serves the offline subscribers of this shard that `own` lacks.
     #[inline(always)]
-    pub(super) fn count_absent(&self, qos: QoS, counters: &ShardCounters) {
-        if self.absent > 0 && qos == QoS::AtMostOnce {
-            counters.add_dropped(LossReason::Offline, self.absent as u64);
+    pub(super) fn deliver_absent(
+        &self,
+        publication: &Publication<'_>,
+        routed_at: u64,
+        deliverer: &mut Deliverer<'_>,
+    ) {
+        if let Some((present, counts)) = self.absent.as_deref()
+            && let count @ 1.. = counts.of(lists_for(publication.qos))
+        {
+            deliverer.deliver_absent(publication, (present, count), routed_at);
         }
     }
 
@@ -133,9 +143,9 @@ impl Route {
         engine: &Engine,
         extensions: &Extensions,
         topic: &str,
-    ) -> &[Addressee] {
+    ) -> &Addressees {
         let find = || self.addressees(engine, extensions, topic);
-        &self.everybody.get_or_init(find).all
+        self.everybody.get_or_init(find)
     }
 
     #[inline]
@@ -224,39 +234,31 @@ impl Routes {
         if let Some(route) = self.cached(topic) {
             return route.clone();
         }
-        self.resolve_for(topic, Reach::Direct, deliverer)
+        self.resolve_for(topic, Selection::Direct, deliverer)
     }
 
-    /// Like `get`, for a QoS 0 message on a topic with broadcasts. The route has the offline sessions only if they keep
-    /// the message, or if a plugin hears of each loss.
+    /// Like `get`, for a QoS 0 message on a crowded topic.
     #[cold]
     pub fn complete(&mut self, topic: &str, deliverer: &mut Deliverer<'_>) -> Arc<Route> {
-        if let Some(route) = self
-            .cached(topic)
-            .filter(|route| route.reach != Reach::Direct)
-        {
-            return route.clone();
+        let cached = self.cached(topic);
+        match cached.filter(|route| !route.lacks_subscribers(QoS::AtMostOnce)) {
+            Some(route) => route.clone(),
+            None => self.resolve_for(topic, Selection::All, deliverer),
         }
-        let limits = deliverer.engine.settings.outbound_limits;
-        let needs_offline = limits.queue_qos_0 != QueuedQos0::Dropped
-            || deliverer
-                .extensions
-                .listeners
-                .have(NoticeKind::MessageDropped);
-        let reach = match needs_offline {
-            true => Reach::All,
-            false => Reach::Present,
-        };
-        self.resolve_for(topic, reach, deliverer)
     }
 
     fn resolve_for(
         &mut self,
         topic: &str,
-        reach: Reach,
+        lists: Selection,
         deliverer: &mut Deliverer<'_>,
     ) -> Arc<Route> {
-        let route = self.resolve(topic, reach, deliverer.engine, deliverer.sessions);
+        let route = self.resolve(topic, lists, deliverer.engine, deliverer.sessions);
+        match (route.reach, &route.absent) {
+            (Reach::All, _) => deliverer.finish_sweeps(topic, Selection::All),
+            (Reach::Crowd(lists), None) => deliverer.finish_sweeps(topic, lists),
+            (Reach::Crowd(_), Some(_)) => {}
+        }
         deliverer.output.refresh_links(&deliverer.engine.links);
         route
     }
@@ -304,12 +306,12 @@ impl Routes {
         route.map_or(self.first_round_robin, |route| route.peek_round_robin())
     }
 
-    /// Looks the route up in the table. Creates the links and the session entries that it needs. `reach` applies to a
-    /// topic with broadcasts.
+    /// Looks the route up in the table. Creates the links and the session entries that it needs. `of_crowd` applies to
+    /// a crowded topic.
     fn resolve(
         &mut self,
         topic: &str,
-        reach: Reach,
+        of_crowd: Selection,
         engine: &Engine,
         sessions: &mut Sessions,
     ) -> Arc<Route> {
@@ -320,7 +322,7 @@ impl Routes {
                 table,
                 topic,
                 pending,
-                is_broadcast: table.is_broadcast(topic),
+                size: Size::of(table, topic),
             };
             let (ordinary, shared) = FilterSet::of(table, topic);
             // The filters of the table say nothing about pending subscriptions.
@@ -344,16 +346,16 @@ impl Routes {
                 })
             });
             let own = (self.id, sessions);
-            let audience = if lookup.is_broadcast && reach == Reach::Direct {
+            let reach = match lookup.size {
+                Size::Usual => Reach::All,
+                _ => Reach::Crowd(of_crowd),
+            };
+            let audience = if reach == Reach::Crowd(Selection::Direct) {
                 let direct = lists.get_or_build(ordinary_key, topic, |meter, filters| {
                     DirectAudience(Arc::new(Audience::new(lookup, reach, own, meter, filters)))
                 });
                 direct.0.clone()
             } else {
-                let reach = match lookup.is_broadcast {
-                    true => reach,
-                    false => Reach::All,
-                };
                 lists.get_or_build(ordinary_key, topic, |meter, filters| {
                     Audience::new(lookup, reach, own, meter, filters)
                 })

@@ -80,7 +80,7 @@ impl Publishing<'_> {
         if !route.own.is_empty() {
             self.deliverer.deliver_local(publication, &route.own, from);
         }
-        route.count_absent(publication.qos, self.counters);
+        route.deliver_absent(publication, self.routes.routed_at(), &mut self.deliverer);
         let delivery_ack = ack.filter(|_| is_acknowledged);
         self.stage_for_lanes(publication, &route.lanes, delivery_ack);
         if route.has_groups() {

@@ -28,6 +28,8 @@ pub(crate) enum LostEpoch {
 /// The node owns the session while `epoch` is above `ended`.
 pub(crate) struct Ownership {
     epoch: u64,
+    /// See [`Ownership::is_older`].
+    latest: u64,
     /// The highest epoch that is known to have ended. A claim up to it cannot be won any more.
     ended: u64,
     claims: u32,
@@ -46,6 +48,7 @@ impl Ownership {
     pub fn owned(epoch: u64) -> Ownership {
         Ownership {
             epoch,
+            latest: epoch,
             ended: 0,
             claims: 0,
             last_arrival: 0,
@@ -93,6 +96,18 @@ impl Ownership {
 
     pub fn win(&mut self, LatestEpoch(epoch): LatestEpoch) {
         self.epoch = epoch;
+        self.see(epoch);
+    }
+
+    /// Notes a claim of this node that the table has, and whose outcome the shard may not have yet.
+    pub fn see(&mut self, epoch: u64) {
+        self.latest = self.latest.max(epoch);
+    }
+
+    /// Whether no claim is known that follows `epoch_max`.
+    #[inline(always)]
+    pub fn is_older(&self, epoch_max: u64) -> bool {
+        self.latest <= epoch_max
     }
 
     /// Keeps the entry of an offline session, because a cached route may hold its key.

@@ -2,6 +2,7 @@
 
 use super::rig::*;
 use crate::scheduler;
+use crate::shard::sessions::ownership::Ownership;
 use crate::shard::{
     Shard, connection::state::Written, output::LARGE_PAYLOAD_BYTES,
     policy::access::PublishDecision, testing::publication,
@@ -11,6 +12,8 @@ use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,
 };
+use raftmq_store::queues::{Options, Path, Source, Target};
+use raftmq_telemetry::clock::wall_clock_ms;
 use std::{sync::Arc, time::Duration};
 
 #[test]
@@ -75,6 +78,65 @@ fn a_message_that_is_older_than_a_connection_is_not_delivered_to_it() {
         }
     });
     assert!(client.receive(PUBLISH).ends_with(b"new"));
+}
+
+#[test]
+fn a_message_that_is_older_than_a_claim_in_flight_does_not_wait_for_its_connection() {
+    let rig = Rig::with(|mqtt| mqtt.queue_qos0 = true);
+    let client = rig.persistent_client("a");
+    client.subscribe("t");
+    client.turn(|shard, key| {
+        // As on the client's new node, between the table's entry and the outcome of the claim.
+        let ownership = &mut shard.sessions.get_mut(key).expect("a session").ownership;
+        let epoch = std::mem::replace(ownership, Ownership::unowned()).epoch();
+        let route = shard.publishing().route("t");
+        for (payload, epoch_max) in [(b"old", epoch - 1), (b"new", epoch)] {
+            let message = Publication {
+                payload,
+                ..publication(QoS::AtMostOnce)
+            };
+            (shard.deliverer()).deliver_upto(&message, &route.own, None, epoch_max);
+        }
+    });
+    assert!(client.receive(PUBLISH).ends_with(b"new"));
+}
+
+#[test]
+fn a_qos_0_message_that_enters_the_queue_behind_a_live_one_is_dropped() {
+    let rig = Rig::with(|mqtt| mqtt.queue_qos0 = true);
+    let client = rig.persistent_client("a");
+    client.subscribe("t");
+    // As the client's previous node does.
+    let propose = |payload: &'static [u8], qos| {
+        client.turn(move |shard, key| {
+            let session = shard.sessions.get(key).expect("a session").id();
+            let message = Publication {
+                payload,
+                ..publication(QoS::AtLeastOnce)
+            };
+            let (path, options) = (
+                Path::Queue,
+                Options {
+                    qos,
+                    ..Options::default()
+                },
+            );
+            let mut draft = shard.records.draft(&message);
+            draft.add_target(Target {
+                session,
+                path,
+                options,
+            });
+            draft.stage(Source::Unchecked, wall_clock_ms());
+        });
+    };
+    propose(b"first", 0);
+    assert!(client.receive(PUBLISH).ends_with(b"first"));
+    client.send(&publish("t"));
+    assert!(client.receive(PUBLISH).ends_with(b"payload"));
+    propose(b"late", 0);
+    propose(b"last", 1);
+    assert!(client.receive(PUBLISH_QOS_1).ends_with(b"last"));
 }
 
 #[test]

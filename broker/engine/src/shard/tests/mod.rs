@@ -6,6 +6,7 @@
 mod accounts;
 mod caches;
 mod connections;
+mod crowds;
 mod guards;
 mod messages;
 mod operator;

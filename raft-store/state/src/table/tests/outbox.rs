@@ -344,39 +344,58 @@ fn the_slices_of_a_broadcast_have_each_client_once_although_clients_move() {
     }
 }
 
-#[test]
-fn the_direct_subscribers_have_a_queued_subscription_only_if_it_overlaps() {
-    let (world, mut found) = (world_of_broadcasts(), Vec::new());
-    world.table.for_each_direct_subscriber("t", |_, one| {
-        found.push(format!("{} {}", one.client_id, one.options));
+/// The subscriptions of `t` that a route names, and the numbers of the absent direct ones and of all absent ones.
+fn in_crowd(world: &World, lists: Selection, node: Option<NodeId>) -> (String, Option<[usize; 2]>) {
+    let mut found = Vec::new();
+    let absent = (world.table).for_each_in_crowd("t", (lists, node), "kept-", |one| {
+        found.push(format!("{}:{}", one.client_id, one.options));
     });
     found.sort();
-    assert_eq!(found, ["c0 0", "e 0", "e 1", "ordinary 1"]);
+    let counts = absent.map(|it| [Selection::Direct, Selection::All].map(|lists| it.of(lists)));
+    (found.join(" "), counts)
 }
 
-#[test]
-fn the_present_subscribers_lack_the_offline_sessions_that_have_no_kept_name() {
-    #[derive(Default)]
-    struct Found(Vec<String>);
-    impl Visitor for Found {
-        fn local(&mut self, one: Subscriber<'_>) {
-            self.0.push(one.client_id.to_string());
-        }
-        fn remote(&mut self, node: NodeId) {
-            self.0.push(node.to_string());
-        }
-        fn group(&mut self, _: &str, _: &mut dyn Iterator<Item = ShareMember<'_>>) {}
-    }
-    let (mut world, mut found) = (world_of_broadcasts(), Found::default());
-    listens(&mut world, 1, "kept-1", "t", 1);
-    for client in ["b", "c", "kept-1"] {
+fn leave(world: &mut World, clients: &[&str]) {
+    for client in clients {
         let epoch = world.session(client).epoch.0;
         world.release(1, client, epoch, true);
     }
-    let absent = world
-        .table
-        .resolve_present("t", NodeId(1), "kept-", &mut found);
-    found.0.sort();
-    assert_eq!(found.0, ["2", "2", "c0", "e", "e", "kept-1", "ordinary"]);
-    assert_eq!(absent, Some(3));
+}
+
+#[test]
+fn the_direct_subscribers_have_a_queued_subscription_only_if_it_overlaps() {
+    let mut world = world_of_broadcasts();
+    leave(&mut world, &["c0"]);
+    assert!(world.table.is_crowded("t") && !world.table.is_crowded("u"));
+    let named = "c0:0 e:0 e:1 ordinary:1".to_owned();
+    assert_eq!(in_crowd(&world, Selection::Direct, None), (named, None));
+}
+
+#[test]
+fn many_offline_subscribers_are_only_counted_unless_they_have_a_kept_name() {
+    let mut world = world_of_broadcasts();
+    let sleepers = ["kept-1", "s1", "s2", "s3", "s4"];
+    for client in sleepers {
+        listens(&mut world, 1, client, "t", 0);
+    }
+    leave(&mut world, &sleepers);
+    leave(&mut world, &["b", "c", "c0"]);
+    let named = "e:0 e:1 kept-1:0 ordinary:1".to_owned();
+    for (lists, node, absent) in [
+        (Selection::All, Some(NodeId(1)), [5, 8]),
+        (Selection::Direct, Some(NodeId(1)), [5, 5]),
+        (Selection::Direct, None, [5, 5]),
+    ] {
+        assert_eq!(in_crowd(&world, lists, node), (named.clone(), Some(absent)));
+    }
+    let slice = |after: &str| {
+        let (mut found, place) = (String::new(), (Selection::Direct, NodeId(1)));
+        let is_meant = |client_id: &str| client_id != "s2";
+        let upto = (world.table).slice_on_node("t", place, after, is_meant, |one| {
+            found += one.client_id;
+        });
+        (found, upto)
+    };
+    assert_eq!(slice("kept-1"), ("ordinarys1".into(), Some("s2".into())));
+    assert_eq!(slice("s2"), ("s3s4".into(), None));
 }
