@@ -29,6 +29,7 @@ pub fn check(history: &History, roles: &[Role]) -> Vec<String> {
         )
     }) {
         match roles[reader].session {
+            _ if roles[reader].qos == QoS::AtMostOnce => checker.unqueued(reader),
             Session::Persistent => checker.persistent(&[reader]),
             Session::Ordinary => checker.ordinary(reader),
         }
@@ -74,6 +75,20 @@ impl<'a> Checker<'a> {
         let (reader, from) = (self.roles[reader].name, self.roles[from].name);
         self.violations
             .push(format!("{promise}: {reader} {fault} {item:?} of {from}"));
+    }
+
+    /// A subscription with QoS 0. It can miss any message.
+    fn unqueued(&mut self, reader: ClientIndex) {
+        // Exceptions: the repeat of a QoS 1 message is a new message, and wills travel apart from QoS 2 messages.
+        let counts = |delivery: &&Delivery| match delivery.item {
+            Item::Message(from, _) => self.roles[from].qos != QoS::AtLeastOnce,
+            Item::Will(..) => false,
+        };
+        let live = self.record(reader).deliveries.iter();
+        let live = live.filter(|delivery| !delivery.is_retained);
+        let deliveries: Vec<_> = live.filter(counts).copied().collect();
+        self.at_most_once(reader, &deliveries);
+        self.order(reader, &deliveries, 0);
     }
 
     /// One persistent session, or the members of a share group together.

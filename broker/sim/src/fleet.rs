@@ -160,6 +160,7 @@ const TEAMS: [(RangeInclusive<usize>, &[Team]); 3] = {
             &[role(LOSSY_READER, Persistent, ExactlyOnce, ReadLossy)],
             &[role("ledger", Persistent, ExactlyOnce, ReadRefusing)],
             &[role("watch", Persistent, ExactlyOnce, ReadSmall)],
+            &[role("siren", Persistent, AtMostOnce, Read), role("sign", Persistent, AtMostOnce, Read)],
             &[role("visitor", Ordinary, ExactlyOnce, Read)],
             &[role("guest", Ordinary, AtLeastOnce, Read)],
             &[

@@ -36,6 +36,7 @@ pub struct Setup {
     pub has_little_room: bool,
     /// The cluster admits empty disks without a command.
     pub manages_members: bool,
+    queues_qos_0: bool,
     shards: usize,
     pub snapshot_log_bytes: u64,
     log_keep_bytes: u64,
@@ -52,6 +53,7 @@ impl Setup {
             nodes: if dice.random_ratio(1, 4) { 5 } else { 3 },
             has_little_room: dice.random_ratio(1, 10),
             manages_members: dice.random_ratio(1, 3),
+            queues_qos_0: dice.random_ratio(1, 3),
             shards: dice.random_range(1..=2),
             snapshot_log_bytes: 2 << dice.random_range(10..16),
             log_keep_bytes: 1 << dice.random_range(4..14),
@@ -85,6 +87,7 @@ impl Setup {
             ),
             ("node.max_memory", "1GiB".to_owned()),
             ("cluster.peers", peers.join(",")),
+            ("mqtt.queue_qos0", self.queues_qos_0.to_string()),
             ("listener.small.addr", "0.0.0.0:1884".to_owned()),
             ("listener.small.max_queued_messages", "8".to_owned()),
             ("listener.strict.addr", "0.0.0.0:1885".to_owned()),

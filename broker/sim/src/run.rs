@@ -21,6 +21,9 @@ use std::fmt;
 pub const RECOVERY_MS: u64 = 90_000;
 /// The time without a delivery after which no more can come.
 const SILENCE_MS: u64 = 2500;
+/// After this wait for an acknowledgement the clients stay, and choose a ready node. By chance they could otherwise leave
+/// before each answer, or keep a refusing queue full.
+const RESTLESS_MS: u64 = 5000;
 const LOOK_INTERVAL_MS: u64 = 10;
 const VIOLATIONS_SHOWN: usize = 8;
 
@@ -247,6 +250,11 @@ impl Run {
     ) -> Result<(), Stuck> {
         let since_ms = now_ms();
         self.until(what, limit_ms, |run| {
+            if now_ms() > since_ms + RESTLESS_MS {
+                let mut ids = run.cluster.ids();
+                let ready = ids.find(|id| Some(*id) != except && run.cluster.is_ready(*id));
+                (run.fleet.clients.iter_mut()).for_each(|client| client.stay(ready));
+            }
             if let Some(node) = except {
                 run.fleet
                     .clients

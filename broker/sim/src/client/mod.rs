@@ -25,6 +25,7 @@ use wire::{Closed, Wire};
 /// The clients are stirred this long before a fault. Messages cost most of the processor time, and those in flight at
 /// a fault find the most.
 pub const STIR_MS: u64 = 15;
+const STAY_MS: u64 = 100;
 const IN_FLIGHT_MAX: usize = 4;
 const PING_INTERVAL_MS: u64 = 1000;
 /// The packet identifier of SUBSCRIBE and UNSUBSCRIBE. Messages have lower ones.
@@ -124,6 +125,14 @@ impl Client {
     pub fn stir(&mut self) {
         if self.dice.random_ratio(3, 4) {
             self.publish_at_ms = now_ms() + self.dice.random_range(0..2 * STIR_MS);
+        }
+    }
+
+    /// Keeps the client from leaving by choice for a moment. If it must connect again, it takes this node.
+    pub fn stay(&mut self, next_node: Option<usize>) {
+        self.next_node = next_node;
+        if let Some(link) = &mut self.link {
+            link.leave_at_ms = link.leave_at_ms.max(now_ms() + STAY_MS);
         }
     }
 
