@@ -60,8 +60,8 @@ pub async fn run(options: &Options) -> Result<(), Failure> {
             Files::write(folder, devices.clone())?;
             json!({"users": devices.end - devices.start})
         }
-        Command::Import(devices, expiry_ms) => {
-            import::run(&dialer.brokers, devices.clone(), *expiry_ms).await?
+        Command::Import(devices, qos, expiry_ms) => {
+            import::run(&dialer.brokers, devices.clone(), *qos, *expiry_ms).await?
         }
         Command::Visit(visits) => visits.run(dialer).await?,
         Command::Publish(messages) => messages.publish(dialer).await?,

@@ -189,13 +189,18 @@ impl Client {
         Ok(())
     }
 
-    /// Whether the broker has not closed the connection.
-    pub(super) fn is_open(&mut self) -> bool {
-        loop {
+    /// Why the connection has ended, if it has.
+    pub(super) fn end(&mut self) -> Option<String> {
+        let error = loop {
             if let Err(error) = self.read_now() {
-                return error.kind() == ErrorKind::WouldBlock;
+                break error;
             }
-        }
+        };
+        let last = Packet::split(&self.received[self.used_bytes..])
+            .ok()
+            .flatten();
+        let told = last.and_then(|(packet, _)| decode(packet, &mut Vec::new()).err());
+        (error.kind() != ErrorKind::WouldBlock).then(|| told.unwrap_or(error.into()).to_string())
     }
 
     /// The next packet. DISCONNECT is an error, and so is a refusal in SUBACK or PUBACK.

@@ -17,10 +17,12 @@ use crate::suite::http;
 /// Sessions in one request, which then has about 1 MB.
 const SESSIONS_PER_FILE: u64 = 4_096;
 
-/// Gives each node an equal share of the sessions. With `expiry_ms`, all expire at that Unix time.
+/// Gives each node an equal share of the sessions, which subscribe with `qos`. With `expiry_ms`, all expire at that Unix
+/// time.
 pub(super) async fn run(
     nodes: &[SocketAddr],
     devices: Range<u64>,
+    qos: u8,
     expiry_ms: Option<u64>,
 ) -> Result<Value, Failure> {
     let now_ms = jiff::Timestamp::now().as_millisecond().cast_unsigned();
@@ -34,7 +36,7 @@ pub(super) async fn run(
         imports.spawn(async move {
             for from in (first..end).step_by(SESSIONS_PER_FILE as usize) {
                 let part = from..end.min(from + SESSIONS_PER_FILE);
-                upload(node, part, left_at_ms.unwrap_or(now_ms)).await?;
+                upload(node, part, qos, left_at_ms.unwrap_or(now_ms)).await?;
             }
             Ok::<_, Failure>(())
         });
@@ -45,9 +47,14 @@ pub(super) async fn run(
     Ok(json!({"devices": count}))
 }
 
-async fn upload(node: SocketAddr, devices: Range<u64>, left_at_ms: u64) -> Result<(), Failure> {
+async fn upload(
+    node: SocketAddr,
+    devices: Range<u64>,
+    qos: u8,
+    left_at_ms: u64,
+) -> Result<(), Failure> {
     let count = devices.end - devices.start;
-    let body = json!({"file": STANDARD.encode(backup(devices, left_at_ms))});
+    let body = json!({"file": STANDARD.encode(backup(devices, qos, left_at_ms))});
     let answer: Value = serde_json::from_str(&http::post(node, "/api/v1/backup", &body).await?)?;
     match answer["sessions"]["imported"] == count {
         true => Ok(()),
@@ -59,9 +66,11 @@ async fn upload(node: SocketAddr, devices: Range<u64>, left_at_ms: u64) -> Resul
     }
 }
 
-fn backup(devices: Range<u64>, left_at_ms: u64) -> Vec<u8> {
+fn backup(devices: Range<u64>, qos: u8, left_at_ms: u64) -> Vec<u8> {
     // A node waits for one log entry of each group that a batch of items concerns. So the queues follow all sessions.
-    let sessions = devices.clone().map(|device| session(device, left_at_ms));
+    let sessions = devices
+        .clone()
+        .map(|device| session(device, qos, left_at_ms));
     let queues = devices.map(|device| {
         let empty = Fields::default().bytes(1, client_id(device));
         Fields::default().bytes(5, empty.0)
@@ -78,7 +87,7 @@ fn backup(devices: Range<u64>, left_at_ms: u64) -> Vec<u8> {
 }
 
 /// A `BackupItem` with a `BackupSession`. `proto/raftmq/v1/table.proto` has the numbers of the fields.
-fn session(device: u64, left_at_ms: u64) -> Fields {
+fn session(device: u64, qos: u8, left_at_ms: u64) -> Fields {
     let peer = format!("127.0.1.{}:{}", device % 250 + 1, device % 28_000 + 32_768);
     let attributes = Fields::default()
         .number(2, 5)
@@ -93,8 +102,8 @@ fn session(device: u64, left_at_ms: u64) -> Fields {
         .number(4, left_at_ms)
         .bytes(6, attributes.0);
     for filter in filters(device) {
-        let with_qos_1 = Fields::default().bytes(1, filter).number(3, 1);
-        session = session.bytes(7, with_qos_1.0);
+        let subscription = Fields::default().bytes(1, filter).number(3, qos.into());
+        session = session.bytes(7, subscription.0);
     }
     Fields::default().bytes(4, session.0)
 }

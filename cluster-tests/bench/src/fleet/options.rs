@@ -60,7 +60,7 @@ pub const FLAGS: &[Flag] = &[
         "MS",
         "import: all sessions expire at this Unix time in milliseconds",
     ),
-    flag("qos", "N", "publish: 0 or 1 [default: 1]"),
+    flag("qos", "N", "publish, import: 0 or 1 [default: 1]"),
     flag("retain", "", "publish: the messages are retained"),
     flag(
         "echo",
@@ -102,8 +102,8 @@ const TOPIC_BYTES_MAX: usize = 1_000;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Command {
     Files(PathBuf, Range<u64>),
-    /// With the Unix time in milliseconds at which the sessions expire.
-    Import(Range<u64>, Option<u64>),
+    /// With the QoS of the subscriptions, and the Unix time in milliseconds at which the sessions expire.
+    Import(Range<u64>, u8, Option<u64>),
     Visit(Visits),
     Publish(Messages),
     Storm(Storm),
@@ -171,6 +171,7 @@ fn command(words: &[&str], arguments: &Arguments) -> Result<Command, String> {
         ["create", _, count] => visits(devices(count)?, Errand::Subscribe),
         ["import", _, count] => Command::Import(
             devices(count)?,
+            qos,
             arguments.number("expire-at", 0..=u64::MAX)?,
         ),
         ["collect", _, count, each] => {

@@ -84,7 +84,13 @@ impl Storm {
             }
         }
         let seconds = begun.elapsed().as_secs_f64();
-        clients.retain_mut(Client::is_open);
+        clients.retain_mut(|client| match client.end() {
+            Some(reason) => {
+                crowd.count_failure(format!("after CONNACK: {reason}"));
+                false
+            }
+            None => true,
+        });
         let figures = json!({
             "devices": count,
             "connected": clients.len(),
@@ -104,6 +110,11 @@ impl Storm {
 }
 
 impl Crowd {
+    fn count_failure(&self, reason: String) {
+        let mut failures = self.failures.lock().expect("no panic");
+        *failures.entry(reason).or_default() += 1;
+    }
+
     /// Returns the connection, and the number of failed attempts.
     async fn arrive(
         self: Arc<Self>,
@@ -122,12 +133,7 @@ impl Crowd {
                 Ok(Err(reason)) => reason.to_string(),
                 Err(_) => "gave up".to_owned(),
             };
-            *self
-                .failures
-                .lock()
-                .expect("no panic")
-                .entry(reason)
-                .or_default() += 1;
+            self.count_failure(reason);
             retries += 1;
             sleep_until(begun + ATTEMPT_INTERVAL).await;
             hello = self.dialer.hello()?;

@@ -19,8 +19,8 @@ which takes about 8 minutes, streams, with 3 minutes and the time to fill its st
 with nats-server if that is installed. For figures that can be compared, the machine must do nothing else.
 
 The steps of fleet are quiet, visits, connections, retained, storm and cluster-storm, and for each size of --devices:
-memory, restart, dashboard, broadcast, snapshot, copy, backlog and expiry. It goes on after a failed step, and adds its
-figures to those that the folder of --output has.
+memory, restart, dashboard, broadcast, snapshot, copy, backlog, expiry, sweep and shortage. It goes on after a failed step,
+and adds its figures to those that the folder of --output has.
 
 The exit status is 1 if a broker lost a message, and 2 for wrong arguments.
 ";

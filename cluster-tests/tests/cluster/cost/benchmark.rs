@@ -155,6 +155,7 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
     let mut steps =
         "quiet,visits,connections,retained,storm,memory,restart,dashboard,copy,backlog,expiry"
             .to_owned();
+    steps += ",sweep,shortage";
     if is_long {
         steps += ",cluster-storm,snapshot";
     }
@@ -180,7 +181,7 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
     let waits = page
         .lines()
         .filter(|line| line.starts_with('|') && line.contains("**wait**"));
-    assert_eq!(waits.count(), if is_long { 13 } else { 10 }, "{page}");
+    assert_eq!(waits.count(), if is_long { 15 } else { 12 }, "{page}");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Three nodes with many offline sessions: their memory, their restart, and the waits during large work.
 
+mod broadcasts;
 mod build;
 
 use std::collections::BTreeSet;
@@ -8,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::nodes::Contender;
+use super::nodes::{Contender, Role};
 use super::options::Step;
 use super::watch::{Figures, Watch, busy_cores, largest_bytes, needed_budget_bytes};
 use super::{Run, Table};
 use crate::Failure;
-use crate::fleet::{Dialer, Probe, TOPIC_OF_ALL, topic_of};
+use crate::fleet::{Dialer, Probe, topic_of};
 use crate::suite::broker::Running;
 use crate::suite::http;
 use crate::suite::numbers::exact;
@@ -62,7 +63,7 @@ pub(super) async fn measure(run: &mut Run<'_, '_>, who: &Contender, devices: u64
     let shared = Step::ALL
         .into_iter()
         .skip_while(|&step| step != Step::Memory);
-    for step in shared.filter(|&step| step != Step::Expiry) {
+    for step in shared.take_while(|&step| step != Step::Expiry) {
         if !fleet.run.options.has(step) {
             continue;
         }
@@ -84,6 +85,17 @@ pub(super) async fn measure(run: &mut Run<'_, '_>, who: &Contender, devices: u64
     if fleet.run.options.has(Step::Expiry) {
         let outcome = Box::pin(fleet.expiry()).await;
         fleet.conclude(Step::Expiry, outcome);
+    }
+    if who.role != Role::RaftMq {
+        return;
+    }
+    if fleet.run.options.has(Step::Sweep) {
+        let outcome = Box::pin(fleet.sweep()).await;
+        fleet.conclude(Step::Sweep, outcome);
+    }
+    if fleet.run.options.has(Step::Shortage) {
+        let outcome = Box::pin(fleet.shortage()).await;
+        fleet.conclude(Step::Shortage, outcome);
     }
 }
 
@@ -192,23 +204,6 @@ impl Fleet<'_, '_, '_> {
         let mut figures = watch.finish("dashboard").await?;
         figures.push(("page_s".into(), slowest.as_secs_f64()));
         figures.push(("failed_pages_count".into(), failed.into()));
-        Ok(figures)
-    }
-
-    async fn broadcast(&self, running: &Running) -> Result<Figures, Failure> {
-        let watch = self.watch(running).await?;
-        let broker = running.first_mqtt();
-        self.run
-            .generate(&format!("publish {broker} {TOPIC_OF_ALL} 1 64"))
-            .await?;
-        self.call_witnesses(running, 1).await?;
-        let mut figures = watch.finish("broadcast").await?;
-        figures.push(("broadcast_mb".into(), largest_bytes(running)? / 1e6));
-        let watch = self.watch(running).await?;
-        self.run
-            .generate(&format!("publish {broker} {TOPIC_OF_ALL} 1 64 --qos 0"))
-            .await?;
-        figures.extend(watch.finish("broadcast_qos_0").await?);
         Ok(figures)
     }
 

@@ -116,10 +116,23 @@ impl Contender {
         nodes: u16,
         secure: Option<Secure<'_>>,
     ) -> Result<(), Failure> {
+        let settings = |running: &Running, node| {
+            let settings = secure.map(|secure| secure.settings(running.port(TLS_PORT + node)));
+            settings.into_iter().flatten().collect()
+        };
+        self.start_with(running, nodes, settings).await
+    }
+
+    /// Like `start_nodes`, with these arguments of `--set` for each node.
+    pub(super) async fn start_with(
+        &self,
+        running: &mut Running,
+        nodes: u16,
+        settings: impl Fn(&Running, u16) -> Vec<String>,
+    ) -> Result<(), Failure> {
         for node in 0..nodes {
             let mut command = running.node(&self.program, node, nodes);
-            let settings = secure.map(|secure| secure.settings(running.port(TLS_PORT + node)));
-            for setting in settings.into_iter().flatten() {
+            for setting in settings(running, node) {
                 command.arg("--set").arg(setting);
             }
             running.start(command)?;

@@ -23,11 +23,13 @@ pub(super) enum Step {
     Copy,
     Backlog,
     Expiry,
+    Sweep,
+    Shortage,
 }
 
 impl Step {
     /// In the order of a run. The backlog would enlarge the snapshots of a later step.
-    pub(super) const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Quiet,
         Self::Visits,
         Self::Connections,
@@ -42,6 +44,8 @@ impl Step {
         Self::Copy,
         Self::Backlog,
         Self::Expiry,
+        Self::Sweep,
+        Self::Shortage,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -60,6 +64,8 @@ impl Step {
             Self::Copy => "copy",
             Self::Backlog => "backlog",
             Self::Expiry => "expiry",
+            Self::Sweep => "sweep",
+            Self::Shortage => "shortage",
         }
     }
 }

@@ -80,6 +80,14 @@ const ROWS: &[(&str, &str)] = &[
         "broadcast_qos_0_wait_ms",
         "**wait** during one with QoS 0, ms",
     ),
+    (
+        "sweep_wait_ms",
+        "**wait** during two for QoS 0 subscriptions, with `queue_qos0`, ms",
+    ),
+    (
+        "shortage_wait_ms",
+        "**wait** during five that exceed the queues' memory, ms",
+    ),
     ("snapshot_wait_ms", "**wait** during snapshots, ms"),
     ("copy_wait_ms", "**wait** during a new node's copy, ms"),
     (
