@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{replicas_agree, resumes_with};
 
-/// Three slices.
+/// Nine slices.
 const CROWD: Crowd = Crowd {
     clients: 8_200,
     filters: 2,
@@ -59,7 +59,7 @@ async fn each_queue_gets_each_broadcast_once_although_the_leader_dies_with_the_p
     acknowledged(&mut publisher, 4).await;
     let entries = applied_entries(&cluster, roles.leader).await - before;
     assert!(
-        entries >= 4 * 4,
+        entries >= 4 * 10,
         "one entry for a message, and one for each slice: {entries}"
     );
 

@@ -16,7 +16,7 @@ use super::subscribers::Entry;
 use super::{Direction, NodeId, Selection, Session, Subscriber, Table};
 
 /// All nodes can have such a slice in flight, whereas only the leader distributes a broadcast.
-const SLICE_ON_NODE_MAX: usize = 1_024;
+const SLICE_ON_NODE_MAX: usize = 256;
 
 /// The sizes of broadcasts. They decide the targets in the outbox, so they must be equal on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,11 +35,12 @@ impl BroadcastSizes {
 }
 
 impl Default for BroadcastSizes {
-    /// A receiver costs about a microsecond to find, and less to enqueue. So each step takes a few milliseconds.
+    /// Among a million, finding a receiver and enqueuing for it miss the processor's caches, and take up to 3 µs each. A
+    /// round trip can meet several slices.
     fn default() -> Self {
         BroadcastSizes {
             subscriptions_min: 8_192,
-            slice: 4_096,
+            slice: 1_024,
         }
     }
 }
