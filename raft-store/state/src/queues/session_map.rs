@@ -7,14 +7,18 @@ use crate::collections::{Handle, PagedMap};
 pub(super) type Size = (u64, SessionId);
 
 const NO_SIZE: Size = (0, SessionId(0));
+/// The sizes in a block of 4 KiB. Allocating the whole list at once would take 100 ms for a million queues.
+const BLOCK_LEN: usize = 256;
+
+type Block = Box<[Size; BLOCK_LEN]>;
 
 /// A clone shares each page until it changes.
 #[derive(Debug)]
 pub(super) struct SessionMap {
     queues: PagedMap<(SessionId, Queue)>,
-    /// By handle, up to the last queue that has had a message. Reading the queues themselves takes 45 ms for a million.
+    /// By handle, in the blocks whose queues have had a message. Reading the queues themselves takes 45 ms for a million.
     /// `None` in a clone, which is seldom searched and must be quick.
-    sizes: Option<Vec<Size>>,
+    sizes: Option<Vec<Option<Block>>>,
     /// The queue that was lent last. Only its entry in `sizes` can be outdated.
     lent: Option<Handle>,
 }
@@ -85,11 +89,12 @@ impl SessionMap {
         let Some(sizes) = &mut self.sizes else {
             return;
         };
-        if let Some(noted) = sizes.get_mut(handle.index()) {
-            *noted = size;
+        let (number, place) = (handle.index() / BLOCK_LEN, handle.index() % BLOCK_LEN);
+        if let Some(Some(block)) = sizes.get_mut(number) {
+            block[place] = size;
         } else if size != NO_SIZE {
-            sizes.resize(handle.index(), NO_SIZE);
-            sizes.push(size);
+            sizes.resize(sizes.len().max(number + 1), None);
+            sizes[number].insert(Box::new([NO_SIZE; BLOCK_LEN]))[place] = size;
         }
     }
 
@@ -105,10 +110,13 @@ impl SessionMap {
             let all = all.filter_map(|entry| Some((entry, self.queues.find(&entry.0)?)));
             return all.for_each(|(entry, handle)| visit(size_of_queue(entry), handle));
         };
-        for (index, size) in sizes.iter().enumerate().rev() {
-            let handle = Handle::from_index(index);
-            if self.lent != Some(handle) {
-                visit(*size, handle);
+        for (number, block) in sizes.iter().enumerate().rev() {
+            let Some(block) = block else { continue };
+            for (place, size) in block.iter().enumerate().rev() {
+                let handle = Handle::from_index(number * BLOCK_LEN + place);
+                if self.lent != Some(handle) {
+                    visit(*size, handle);
+                }
             }
         }
         if let Some(lent) = self.lent {
@@ -166,6 +174,8 @@ mod tests {
             is_clone: bool,
         ) {
             let mut map = SessionMap::default();
+            // The other queues then lie in two blocks.
+            (100..280).for_each(|session| set(&mut map, SessionId(session), 0));
             for (session, bytes) in changes {
                 match bytes {
                     10 => _ = map.remove(&SessionId(session)),
