@@ -33,7 +33,6 @@ impl Fleet<'_, '_, '_> {
         let watch = self.watch(&running).await?;
         self.publish_to_all(&running, 1).await?;
         self.publish_to_all(&running, 0).await?;
-        let figures = watch.finish("sweep").await?;
         let (api, expected) = (running.http()[0], 2 * self.table.devices);
         let all_queued = async || {
             let sums: Value = serde_json::from_str(&http::get(api, "/api/v1/stats/sum").await?)?;
@@ -43,6 +42,7 @@ impl Fleet<'_, '_, '_> {
             }
         };
         running.until(all_queued).await?;
+        let figures = watch.finish("sweep").await?;
         self.call_witnesses(&running, 2).await?;
         Ok(figures)
     }
