@@ -10,9 +10,9 @@ use super::{NodeId, Subscriber, Table};
 /// The subscriptions outside share groups that a look-up concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Selection {
-    /// Those that get no QoS 1 or 2 message from a replicated queue.
+    /// The subscriptions that no replicated queue serves with QoS 1 or 2.
     Direct,
-    /// All of them.
+    /// All subscriptions.
     All,
 }
 
