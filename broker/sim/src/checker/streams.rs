@@ -244,6 +244,18 @@ impl StreamChecker<'_, '_> {
         self.stream.first_at(since_ms.unwrap_or(u64::MAX))
     }
 
+    /// The latest start that explains the first delivery. Expired and filtered messages can lie between it and its gap.
+    fn begin_of(&self, arrivals: &[Arrival]) -> u64 {
+        match arrivals.first() {
+            None => u64::MAX,
+            Some((Place { sequence, gap: 0 }, _)) => *sequence,
+            Some((Place { sequence, gap }, at_ms)) => {
+                let gap_end = self.stream.first_at(*at_ms).min(*sequence);
+                gap_end.saturating_sub(*gap).max(1)
+            }
+        }
+    }
+
     /// The numbers ascend from `next`, and each skipped message is dropped and told. Returns the next number.
     fn series(&mut self, reader: ClientIndex, mut next: u64, arrivals: &[Arrival]) -> u64 {
         for &(Place { sequence, gap }, at_ms) in arrivals {
@@ -297,7 +309,7 @@ impl StreamChecker<'_, '_> {
             let arrivals = Vec::from_iter(deliveries.filter_map(|it| Some((it.place?, it.at_ms))));
             let from = match start {
                 Start::Sequence(sequence) => sequence,
-                _ => self.due_from(start, since_ms).min(begin_of(&arrivals)),
+                _ => self.due_from(start, since_ms).min(self.begin_of(&arrivals)),
             };
             let next = self.series(reader, from, &arrivals);
             if !connection.has_ended && !connection.is_unsubscribing {
@@ -321,7 +333,7 @@ impl StreamChecker<'_, '_> {
                 Some(_) => self.report_of(reader, format!("has {} twice", place.sequence)),
             }
         }
-        let from = self.durable_from(&[reader]).min(begin_of(&arrivals));
+        let from = self.durable_from(&[reader]).min(self.begin_of(&arrivals));
         let next = self.series(reader, from, &arrivals);
         self.end(reader, next);
         // Exception: the stream can drop messages while the reader's subscription is under way.
@@ -355,11 +367,4 @@ impl StreamChecker<'_, '_> {
             ));
         }
     }
-}
-
-/// The number at which the first delivery says that the reader began.
-fn begin_of(arrivals: &[Arrival]) -> u64 {
-    arrivals
-        .first()
-        .map_or(u64::MAX, |(it, _)| it.sequence.saturating_sub(it.gap))
 }

@@ -141,6 +141,23 @@ fn a_gap_passes_if_a_limit_explains_it_and_the_readers_know() {
 }
 
 #[test]
+fn an_expired_message_may_follow_the_first_gap_of_a_reader() {
+    let found = |gap| {
+        let (mut history, mut roles) = (sound(), roles());
+        roles[METER].work = Work::Expire;
+        trim(&mut history, 3, MAX_BYTES);
+        let reader = history.of(HISTORIAN);
+        reader.connections[0].subscribed_at_ms = Some(30);
+        reader.deliveries.drain(..3);
+        reader.deliveries[0].place = Some(Place { sequence: 4, gap });
+        check(&history, &roles).join("\n")
+    };
+    assert_eq!(found(1), "");
+    assert_eq!(found(2), "");
+    assert!(found(3).contains("is told a gap of 3"));
+}
+
+#[test]
 fn a_lost_message_is_reported() {
     assert_reports("the stream lacks Message(0, 5)", publish_again);
 }
