@@ -274,6 +274,11 @@ fn take_profiles(folder: &Path) -> Vec<(String, String)> {
             .filter(|_| name.starts_with(&format!("{COUNTS}.")))
         {
             let profile = std::fs::read(file.path()).expect("a thread's counts");
+            if let Some(kept) = std::env::var_os("RAFTMQ_KEEP_PROFILES") {
+                let node = folder.file_stem().unwrap_or_default().to_string_lossy();
+                let copy = Path::new(&kept).join(format!("{node}-{name}"));
+                std::fs::write(copy, &profile).expect("RAFTMQ_KEEP_PROFILES names a folder");
+            }
             profiles.push((thread.into(), String::from_utf8_lossy(&profile).into()));
             std::fs::remove_file(file.path()).expect("the file is deleted");
         }
