@@ -123,7 +123,8 @@ impl Worker {
             let raft = self.raft.clone();
             let before = metrics.borrow().last_log_index;
             let writing = tokio::spawn(async move {
-                write(raft, merged).await;
+                // Spawning would copy this large future several times.
+                Box::pin(write(raft, merged)).await;
                 drop(permit);
             });
             // Raft flushes all entries that wait before it reads its followers' answers, and sends them nothing until

@@ -5,6 +5,8 @@ use std::collections::BinaryHeap;
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
+use super::unshared;
+
 /// The bits of a handle that hold the position within its page.
 const POSITION_BITS: u32 = 6;
 /// The counters of an `Arc`, which share the allocation of a page.
@@ -54,6 +56,13 @@ struct Page<T> {
     values: Arc<[Option<T>]>,
     /// One bit for each position that has a value.
     taken: u64,
+}
+
+impl<T: Clone> Page<T> {
+    #[inline(always)]
+    fn values_mut(&mut self) -> &mut [Option<T>] {
+        unshared(&mut self.values, |values| values.into())
+    }
 }
 
 impl<T> Default for Paged<T> {
@@ -113,7 +122,7 @@ impl<T: Clone> Paged<T> {
             page.values = std::iter::repeat_n(None, Self::PAGE_LEN).collect();
         }
         let position = page.taken.trailing_ones();
-        Arc::make_mut(&mut page.values)[position as usize] = Some(value);
+        page.values_mut()[position as usize] = Some(value);
         page.taken |= 1 << position;
         if page.taken == Self::FULL {
             self.with_room.pop();
@@ -137,7 +146,7 @@ impl<T: Clone> Paged<T> {
     #[inline]
     pub fn remove(&mut self, handle: Handle) -> T {
         let page = &mut self.pages[handle.page()];
-        let value = Arc::make_mut(&mut page.values)[handle.position()].take();
+        let value = page.values_mut()[handle.position()].take();
         if page.taken == Self::FULL {
             self.with_room.push(Reverse(handle.page() as u32));
         }
@@ -165,8 +174,7 @@ impl<T> Index<Handle> for Paged<T> {
 impl<T: Clone> IndexMut<Handle> for Paged<T> {
     #[inline]
     fn index_mut(&mut self, handle: Handle) -> &mut T {
-        let values = Arc::make_mut(&mut self.pages[handle.page()].values);
-        let value = values[handle.position()].as_mut();
+        let value = self.pages[handle.page()].values_mut()[handle.position()].as_mut();
         value.expect("a handle names a value")
     }
 }

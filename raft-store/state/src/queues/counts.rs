@@ -81,7 +81,7 @@ pub(super) struct Sums {
 }
 
 impl Sums {
-    #[inline]
+    #[inline(always)]
     pub fn add(&mut self, queue: &Queue) {
         if !queue.is_connected() {
             self.combine(queue, u64::saturating_add);
@@ -91,7 +91,7 @@ impl Sums {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn subtract(&mut self, queue: &Queue) {
         if !queue.is_connected() {
             self.combine(queue, u64::saturating_sub);
@@ -110,6 +110,7 @@ impl Sums {
         result
     }
 
+    #[inline(never)]
     fn combine(&mut self, queue: &Queue, by: impl Fn(u64, u64) -> u64) {
         match self
             .offline

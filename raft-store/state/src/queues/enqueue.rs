@@ -7,6 +7,7 @@ use super::reader::Malformed;
 use super::room::STEPS_MAX;
 use super::streams::StreamId;
 use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, Target};
+use crate::collections::Handle;
 
 /// The fate of a share group's job whose member is full.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,7 +91,7 @@ impl Queues {
         effects: &mut dyn Effects,
     ) {
         let (options, message) = (target.options, self.messages.get(slot));
-        let Some(queue) = self.queue(target.session) else {
+        let Some(handle) = self.sessions.find(&target.session) else {
             // The session has ended since the message was routed.
             if !options.group.is_empty() {
                 let delivery = self.messages.delivery(slot, options);
@@ -99,12 +100,12 @@ impl Queues {
             return;
         };
         match self.excess(
-            queue,
+            self.sessions.at(handle),
             message.frame.len() as u64,
             options.qos,
             message.at_ms,
         ) {
-            None => self.append(slot, target, effects),
+            None => self.append(handle, slot, target, effects),
             // Orphans belong to no queue, so nothing could make them give way.
             Some(_)
                 if overflow == Overflow::Orphan
@@ -116,7 +117,7 @@ impl Queues {
                 self.orphan(delivery, effects);
             }
             Some(loss) if self.make_place(slot, target, loss, effects) => {
-                self.append(slot, target, effects)
+                self.append(handle, slot, target, effects)
             }
             Some(loss) => {
                 if let Some(queue) = self.queue(target.session) {
@@ -180,18 +181,22 @@ impl Queues {
         })
     }
 
-    /// Adds a delivery, whatever the limits say.
+    /// Adds a delivery to the target's queue at `handle`, whatever the limits say.
     #[inline]
-    pub(super) fn append(&mut self, slot: Slot, target: Target<'_>, effects: &mut dyn Effects) {
+    pub(super) fn append(
+        &mut self,
+        handle: Handle,
+        slot: Slot,
+        target: Target<'_>,
+        effects: &mut dyn Effects,
+    ) {
         let (
             Target {
                 session, options, ..
             },
             messages,
         ) = (target, &mut self.messages);
-        let Some(queue) = self.sessions.get_mut(&session) else {
-            return;
-        };
+        let queue = self.sessions.lend(handle);
         self.sums.change(queue, |queue| {
             queue.push(messages.delivery(slot, options), messages)
         });

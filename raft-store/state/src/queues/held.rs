@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::{Delivery, Fed};
-use crate::collections::Chunked;
+use crate::collections::{Chunked, unshared};
 
 /// The deliveries of a queue, and the QoS 2 packet identifiers of its client.
 #[derive(Clone, Debug, Default)]
@@ -41,9 +41,10 @@ impl Deref for Held {
 }
 
 impl Held {
-    #[inline]
+    #[inline(always)]
     pub fn change(&mut self) -> &mut Content {
-        Arc::make_mut(self.0.get_or_insert_default())
+        let content = self.0.get_or_insert_with(new_content);
+        unshared(content, |content| Arc::new(content.clone()))
     }
 
     /// Frees all memory that the content does not need.
@@ -55,4 +56,9 @@ impl Held {
             self.change().deliveries.shrink_head_to(0);
         }
     }
+}
+
+#[inline(never)]
+fn new_content() -> Arc<Content> {
+    Arc::default()
 }

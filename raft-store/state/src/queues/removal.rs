@@ -75,15 +75,15 @@ impl Queues {
         let mut positions = Vec::new();
         for (index, at, slot) in self.find_unsent(claim, &numbers) {
             let target = targets[index];
-            let heir = self
-                .queue(target.session)
-                .filter(|_| target.session != claim.session)
-                .filter(|heir| self.may_take_over(heir, claim.session, slot, now_ms));
-            match target.path {
-                Path::Direct(_) => effects.passed(target, self.messages.get(slot)),
-                _ if heir.is_some_and(|heir| !heir.is_full(now_ms, &self.messages)) => {
-                    self.append(slot, target, effects);
-                }
+            let heir = self.sessions.find(&target.session).filter(|heir| {
+                let heir = self.sessions.at(*heir);
+                target.session != claim.session
+                    && self.may_take_over(heir, claim.session, slot, now_ms)
+                    && !heir.is_full(now_ms, &self.messages)
+            });
+            match (target.path, heir) {
+                (Path::Direct(_), _) => effects.passed(target, self.messages.get(slot)),
+                (_, Some(heir)) => self.append(heir, slot, target, effects),
                 _ => continue,
             }
             positions.push(at);

@@ -19,8 +19,8 @@ pub(super) struct SessionMap {
     /// By handle, in the blocks whose queues have had a message. Reading the queues themselves takes 45 ms for a million.
     /// `None` in a clone, which is seldom searched and must be quick.
     sizes: Option<Vec<Option<Block>>>,
-    /// The queue that was lent last. Only its entry in `sizes` can be outdated.
-    lent: Option<Handle>,
+    /// The queue that was lent last. Only its entry in `sizes` can be outdated. The next record often names it again.
+    lent: Option<(SessionId, Handle)>,
 }
 
 impl Default for SessionMap {
@@ -50,21 +50,34 @@ fn size_of_queue((session, queue): &(SessionId, Queue)) -> Size {
     }
 }
 
+#[cold]
+fn add_block(sizes: &mut Vec<Option<Block>>, number: usize) -> &mut Block {
+    sizes.resize(sizes.len().max(number + 1), None);
+    sizes[number].insert(Box::new([NO_SIZE; BLOCK_LEN]))
+}
+
 impl SessionMap {
     #[inline]
     pub fn len(&self) -> usize {
         self.queues.len()
     }
 
-    #[inline]
-    pub fn get(&self, session: &SessionId) -> Option<&Queue> {
-        self.queues.get(session).map(|(_, queue)| queue)
+    #[inline(always)]
+    pub fn find(&self, session: &SessionId) -> Option<Handle> {
+        match self.lent {
+            Some((lent, handle)) if lent == *session => Some(handle),
+            _ => self.queues.find(session),
+        }
     }
 
     #[inline]
+    pub fn get(&self, session: &SessionId) -> Option<&Queue> {
+        self.find(session).map(|handle| self.at(handle))
+    }
+
+    #[inline(always)]
     pub fn get_mut(&mut self, session: &SessionId) -> Option<&mut Queue> {
-        let handle = self.queues.find(session)?;
-        Some(self.lend(handle))
+        self.find(session).map(|handle| self.lend(handle))
     }
 
     pub fn get_or_insert_with(
@@ -72,19 +85,22 @@ impl SessionMap {
         session: SessionId,
         make: impl FnOnce() -> Queue,
     ) -> &mut Queue {
-        let known = self.queues.find(&session);
+        let known = self.find(&session);
         let handle = known.unwrap_or_else(|| self.queues.insert((session, make())));
         self.lend(handle)
     }
 
     #[inline]
-    fn lend(&mut self, handle: Handle) -> &mut Queue {
-        if let Some(previous) = self.lent.replace(handle).filter(|lent| *lent != handle) {
+    pub fn lend(&mut self, handle: Handle) -> &mut Queue {
+        if let Some((_, previous)) = self.lent.filter(|(_, lent)| *lent != handle) {
             self.note(previous, size_of_queue(&self.queues[previous]));
         }
-        &mut self.queues[handle].1
+        let (session, queue) = &mut self.queues[handle];
+        self.lent = Some((*session, handle));
+        queue
     }
 
+    #[inline(always)]
     fn note(&mut self, handle: Handle, size: Size) {
         let Some(sizes) = &mut self.sizes else {
             return;
@@ -93,8 +109,7 @@ impl SessionMap {
         if let Some(Some(block)) = sizes.get_mut(number) {
             block[place] = size;
         } else if size != NO_SIZE {
-            sizes.resize(sizes.len().max(number + 1), None);
-            sizes[number].insert(Box::new([NO_SIZE; BLOCK_LEN]))[place] = size;
+            add_block(sizes, number)[place] = size;
         }
     }
 
@@ -110,27 +125,29 @@ impl SessionMap {
             let all = all.filter_map(|entry| Some((entry, self.queues.find(&entry.0)?)));
             return all.for_each(|(entry, handle)| visit(size_of_queue(entry), handle));
         };
+        let lent = self.lent.map(|(_, handle)| handle);
         for (number, block) in sizes.iter().enumerate().rev() {
             let Some(block) = block else { continue };
             for (place, size) in block.iter().enumerate().rev() {
                 let handle = Handle::from_index(number * BLOCK_LEN + place);
-                if self.lent != Some(handle) {
+                if lent != Some(handle) {
                     visit(*size, handle);
                 }
             }
         }
-        if let Some(lent) = self.lent {
+        if let Some(lent) = lent {
             visit(size_of_queue(&self.queues[lent]), lent);
         }
     }
 
+    #[inline]
     pub fn at(&self, handle: Handle) -> &Queue {
         &self.queues[handle].1
     }
 
     pub fn remove(&mut self, session: &SessionId) -> Option<Queue> {
         let handle = self.queues.find(session)?;
-        self.lent.take_if(|lent| *lent == handle);
+        self.lent.take_if(|(_, lent)| *lent == handle);
         self.note(handle, NO_SIZE);
         Some(self.queues.remove(handle).1)
     }
