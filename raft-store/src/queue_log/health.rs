@@ -19,6 +19,7 @@ use crate::config::Timing;
 use crate::raft::groups::Group;
 use crate::storage::log::FlushTimes;
 use crate::storage::reserve::Reserve;
+use crate::stream_files::MajoritySpace;
 use raftmq_mqtt::budget::{Budget, Part};
 
 /// Older reports do not count. With long leases the limit is two leases, so that it outlasts an election.
@@ -57,9 +58,11 @@ struct Reports {
     /// Only on the leader: the spare bytes of each node.
     spare_bytes: BTreeMap<u64, (Moment, i64)>,
     majority_spare_bytes: Option<i64>,
+    /// When this node asked for that figure.
+    asked_at: Option<Moment>,
     /// Only on the leader. A member that is down stays, because it has to load the states again.
     shares: BTreeMap<u64, (Moment, MemoryShares)>,
-    /// Only on the leader: its last answer, if that had the figures of a majority.
+    /// Only on the leader: its last answer, if that had the figures of a majority, with the time of the oldest.
     latest: Option<(Moment, QueuesReport)>,
     /// See [`Health::awaits_compaction`].
     waits_since: Option<Moment>,
@@ -147,7 +150,11 @@ impl Health {
         };
         let space = streams.space();
         // The writer of the only node is always needed, also between two measurements.
-        let elsewhere = majority_bytes.map(|spare| if voters == 1 { i64::MIN } else { spare });
+        let asked_ago = reports.asked_at.map(|at| Moment::now().since(at));
+        let elsewhere = majority_bytes.map(|spare| MajoritySpace {
+            spare_bytes: if voters == 1 { i64::MIN } else { spare },
+            age: asked_ago.unwrap_or_default() + self.age_max,
+        });
         space.judge(self.replica.snapshot_bytes(), own_bytes, elsewhere);
         let margin = space
             .margin_bytes()
@@ -208,7 +215,8 @@ impl Health {
             smallest_shares,
         };
         let is_of_majority = nodes.len() > self.voters() / 2;
-        reports.latest = is_of_majority.then_some((now, report));
+        let oldest = nodes.values().map(|(at, _)| *at).min();
+        reports.latest = oldest.filter(|_| is_of_majority).map(|at| (at, report));
         report
     }
 
@@ -243,8 +251,11 @@ impl Health {
     }
 
     /// Records the leader's answer.
-    pub(crate) fn heard(&self, report: QueuesReport) {
-        self.reports.lock().majority_spare_bytes = Some(report.majority_spare_bytes);
+    pub(crate) fn heard(&self, report: QueuesReport, asked_at: Moment) {
+        let mut reports = self.reports.lock();
+        reports.majority_spare_bytes = Some(report.majority_spare_bytes);
+        reports.asked_at = Some(asked_at);
+        drop(reports);
         let smallest = report.smallest_shares.unwrap_or_default();
         self.budget
             .of(Part::Table)

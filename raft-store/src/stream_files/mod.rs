@@ -52,7 +52,7 @@ pub use self::offline::OfflineStreams;
 pub use self::reading::{Batch, ReadLimits, StreamReadError};
 pub(crate) use self::repair::Held;
 pub use self::space::DiskSpace;
-pub(crate) use self::space::Space;
+pub(crate) use self::space::{MajoritySpace, Space};
 use self::writer::{Job, Writer};
 use crate::queues::{Effects, Queues};
 use crate::storage::failure::Failure;

@@ -18,8 +18,16 @@ use raftmq_platform::disk;
 use crate::clock::Moment;
 use crate::storage::reserve::Reserve;
 
-/// The reports of other nodes can be old. After this time of lacking space alone, a node believes them.
-const CONFIRMATION: Duration = Duration::from_millis(400);
+/// The time that a node's report may take to reach the leader.
+const TRANSIT: Duration = Duration::from_millis(400);
+
+/// The leader's word on the disks of a majority.
+#[derive(Clone, Copy)]
+pub(crate) struct MajoritySpace {
+    pub(crate) spare_bytes: i64,
+    /// The reports behind it can be this old.
+    pub(crate) age: Duration,
+}
 
 /// The disk of a data directory. Each value is `u64::MAX` if the file system has no size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +59,8 @@ struct Findings {
     is_needed: bool,
     /// Since when only this node lacks space.
     alone_since: Option<Moment>,
+    /// Whether the others have had space after that. Disks can fill at the same moment, so an older report proves nothing.
+    is_confirmed: bool,
 }
 
 impl Space {
@@ -75,21 +85,23 @@ impl Space {
     }
 
     /// Takes the [spare bytes](Reserve::spare_bytes) of this node, and those of a majority if a recent report has them.
-    pub(crate) fn judge(&self, snapshot_bytes: u64, own: i64, majority: Option<i64>) {
-        let (mut findings, margin) = (self.findings.lock(), self.margin_bytes());
+    pub(crate) fn judge(&self, snapshot_bytes: u64, own: i64, majority: Option<MajoritySpace>) {
+        let (mut findings, margin, now) =
+            (self.findings.lock(), self.margin_bytes(), Moment::now());
         self.is_short.store(own < margin, Ordering::Relaxed);
-        let is_alone = own < margin && majority.is_some_and(|spare| spare >= margin);
+        let others = majority.filter(|it| own < margin && it.spare_bytes >= margin);
+        let since = findings.alone_since.unwrap_or(now);
         *findings = Findings {
             snapshot_bytes,
-            is_needed: majority.is_some_and(|spare| spare < margin),
-            alone_since: is_alone.then(|| findings.alone_since.unwrap_or_else(Moment::now)),
+            is_needed: majority.is_some_and(|it| it.spare_bytes < margin),
+            alone_since: others.map(|_| since),
+            is_confirmed: others.is_some_and(|it| now.since(since) >= it.age + TRANSIT),
         };
     }
 
     /// Whether a majority without this node stores the messages, so that this node can fetch them later.
     pub(super) fn may_leave_gaps(&self) -> bool {
-        let since = self.findings.lock().alone_since;
-        since.is_some_and(|since| Moment::now().since(since) >= CONFIRMATION)
+        self.findings.lock().is_confirmed
     }
 
     /// Measures the disk. Returns how much of the backlog the writer may write.

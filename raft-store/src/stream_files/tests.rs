@@ -486,6 +486,11 @@ async fn applying_waits_for_a_slow_disk_and_memory_stays_bounded() {
     node.expect_from(2_950).await;
 }
 
+fn majority(spare_bytes: i64, age_seconds: u64) -> Option<super::MajoritySpace> {
+    let age = Duration::from_secs(age_seconds);
+    Some(super::MajoritySpace { spare_bytes, age })
+}
+
 #[tokio::test]
 async fn a_backlog_without_space_holds_back_the_snapshot_until_it_is_written() {
     let node = Node::with_stream(0).await;
@@ -496,7 +501,7 @@ async fn a_backlog_without_space_holds_back_the_snapshot_until_it_is_written() {
     assert!(node.files.space().refuses());
     node.expect_from(1).await;
 
-    node.files.space().judge(0, -1, Some(-1));
+    node.files.space().judge(0, -1, majority(-1, 0));
     node.flush().await;
     node.expect_files_of_state();
     assert!(node.damaged().is_empty() && node.failure.reason().is_none());
@@ -537,8 +542,14 @@ async fn a_full_disk_never_stops_applying_and_keeps_the_log_for_its_gaps() {
 #[tokio::test]
 async fn a_node_that_alone_lacks_space_takes_snapshots_and_remembers_its_gaps() {
     let mut node = Node::with_stream(NO_SPACE).await;
-    node.files.space().judge(0, -1, Some(i64::MAX));
+    node.files.space().judge(0, -1, majority(i64::MAX, 0));
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    // This report is older than the lack of space. The other disks may be full, too.
+    node.files.space().judge(0, -1, majority(i64::MAX, 3_600));
     node.publish_up_to(600).await;
+    node.expect_no_flush().await;
+
+    node.files.space().judge(0, -1, majority(i64::MAX, 0));
     node.take_snapshot().await;
     assert_eq!(node.restart(0).await.damaged(), [1, 513]);
 }

@@ -88,7 +88,10 @@ impl Renewal {
                 let (node_id, health) = (self.local.node_id, &self.queue_health);
                 let granted = self.leases.grant((node_id, incarnation), applied);
                 granted.inspect(|_| {
-                    health.heard(health.report_to(node_id, spare_bytes, Some(health.shares())))
+                    health.heard(
+                        health.report_to(node_id, spare_bytes, Some(health.shares())),
+                        sent,
+                    )
                 })
             }
             Some(Leader::Other(id, member)) => {
@@ -147,13 +150,14 @@ impl Renewal {
             is_stalled: self.queue_health.is_stalled(),
             flush_us: u64::try_from(self.queue_health.flush_times().average.as_micros()).ok(),
         };
+        let asked_at = Moment::now();
         let reply = client
             .lease(request)
             .await
             .map_err(|status| status.message().to_owned())?
             .into_inner();
         if let Some(report) = reply.queues {
-            self.queue_health.heard(report);
+            self.queue_health.heard(report, asked_at);
         }
         self.stream_copy.heard(reply.copies);
         let mut grown = false;
