@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 13] = [
+pub const VERSIONS: [Version; 14] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -106,12 +106,19 @@ pub const VERSIONS: [Version; 13] = [
         since: "0.2.0",
         changes: "the queues have the record Missed, for jobs that a stream drops after a worker has taken them",
     },
+    Version {
+        number: 14,
+        since: "0.2.0",
+        changes: "a queue drops a QoS 0 message from the earlier node of its session",
+    },
 ];
 
 /// The version from which the table and the queues do large work in slices.
 pub const WITH_SLICES: u32 = 12;
 /// The version from which a worker reports the jobs that the stream has dropped before it could read them.
 pub const WITH_MISSED_JOBS: u32 = 13;
+/// The version from which a QoS 0 message for offline sessions names the claims that its proposer knows.
+pub const WITH_HOLDERS: u32 = 14;
 /// The version from which the cluster has connectors.
 pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.
@@ -222,7 +229,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 13,
+        newest: 14,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

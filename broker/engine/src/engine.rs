@@ -103,6 +103,8 @@ pub struct Engine {
     pub(crate) moves: Arc<Moves>,
     /// Set for good when the cluster uses a protocol in which commands and records name the publisher's connection.
     pub(crate) names_publishers: AtomicBool,
+    /// Whether all nodes know [`Source::Holder`](raftmq_store::queues::Source::Holder).
+    pub(crate) names_holders: AtomicBool,
     /// Set for good when the cluster uses the commands and records of `versions::WITH_BUDGETS`.
     pub(crate) uses_budgets: AtomicBool,
     /// Counts the node's lives in the cluster.

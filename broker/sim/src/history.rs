@@ -214,7 +214,7 @@ pub struct History {
     pub has_lacked_space: bool,
     /// Any queue may have dropped messages.
     pub has_little_room: bool,
-    /// A time at which the new cluster had begun to use the protocol that orders connections, and lets queues refuse.
+    /// A time at which the new cluster had begun to use the protocol that orders connections and moves, and lets queues refuse.
     pub settled_at_ms: Option<u64>,
     /// The time of the latest delivery.
     pub delivered_at_ms: u64,

@@ -198,6 +198,7 @@ impl Effects for Observer {
             Loss::NoRoom => LossReason::NoRoom,
             Loss::Expired => LossReason::Expired,
             Loss::Purged => LossReason::Purged,
+            Loss::Overtaken => LossReason::Offline,
             Loss::SessionEnded => self.duties.chosen_ends.reason(queue),
         };
         let mut lost = Lost {

@@ -2,8 +2,8 @@
 
 use crate::engine::Engine;
 use raftmq_proto::versions::{
-    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CONNECTORS, WITH_MISSED_JOBS, WITH_PUBLISHER_EPOCHS,
-    WITH_SLICES, WITH_STREAMS, WITH_USER_GUARDS,
+    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CONNECTORS, WITH_HOLDERS, WITH_MISSED_JOBS,
+    WITH_PUBLISHER_EPOCHS, WITH_SLICES, WITH_STREAMS, WITH_USER_GUARDS,
 };
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -52,6 +52,8 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         raise_to(WITH_CONNECTORS).await;
         raise_to(WITH_SLICES).await;
         raise_to(WITH_MISSED_JOBS).await;
+        raise_to(WITH_HOLDERS).await;
+        engine.names_holders.store(true, Ordering::Relaxed);
         let version = store.table().read().protocol_in_use();
         tracing::info!(
             version,

@@ -149,6 +149,7 @@ impl Runner {
             takeovers,
             moves,
             names_publishers: false.into(),
+            names_holders: false.into(),
             uses_budgets: false.into(),
             lives,
             delayed_due,

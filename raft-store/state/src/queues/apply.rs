@@ -77,9 +77,12 @@ impl Queues {
                 if self.admit(source)? && !targets.is_empty() {
                     self.ease();
                     let slot = self.messages.insert_from(proposal, frame, at_ms);
-                    match Target::is_broadcast(targets) || self.broadcasts.holds(source) {
-                        true => self.distribute_later(slot, source, targets, effects)?,
-                        false => self.distribute(slot, targets, Overflow::Orphan, effects)?,
+                    if let Source::Holder { epoch_max } = source {
+                        self.distribute_upto(epoch_max, slot, targets, effects)?;
+                    } else if Target::is_broadcast(targets) || self.broadcasts.holds(source) {
+                        self.distribute_later(slot, source, targets, effects)?;
+                    } else {
+                        self.distribute(slot, targets, Overflow::Orphan, effects)?;
                     }
                     self.messages.release(slot);
                     match source {
@@ -177,7 +180,7 @@ impl Queues {
     /// Registers a message with its source. Returns `false` for a duplicate [MQTT-4.3.3-10].
     fn admit(&mut self, source: Source) -> Result<bool, Refusal> {
         Ok(match source {
-            Source::Unchecked => true,
+            Source::Unchecked | Source::Holder { .. } => true,
             Source::Session { claim, packet_id } => self.admit_packet(claim, packet_id)?,
             Source::Ordinary { client, epoch } => {
                 // An ordinary session has only one claim.

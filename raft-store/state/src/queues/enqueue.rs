@@ -83,6 +83,27 @@ impl Queues {
         Ok(())
     }
 
+    /// Leaves out the queues that have a claim behind `epoch_max`.
+    #[cold]
+    pub(super) fn distribute_upto(
+        &mut self,
+        epoch_max: u64,
+        slot: Slot,
+        mut targets: &[u8],
+        effects: &mut dyn Effects,
+    ) -> Result<(), Malformed> {
+        while !targets.is_empty() {
+            let target = Target::take(&mut targets)?;
+            match self.queue(target.session) {
+                Some(queue) if queue.epoch() > epoch_max => {
+                    effects.lost(queue, self.messages.get(slot), Loss::Overtaken);
+                }
+                _ => self.enqueue(slot, target, Overflow::Orphan, effects),
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn enqueue(
         &mut self,
         slot: Slot,

@@ -118,6 +118,8 @@ pub enum Loss {
     Expired,
     /// All queues together were short of memory, and this one was among the largest.
     NoRoom,
+    /// A later claim of the session reached the queue before this message of a [`Source::Holder`].
+    Overtaken,
 }
 
 /// Receives the effects of records while they are applied. It cannot influence the state.

@@ -46,6 +46,12 @@ pub enum Source {
         /// The position in the table's outbox.
         place: u64,
     },
+    /// The node of offline sessions, with a QoS 0 message. Counts for the queues that have no later claim, because a
+    /// later connection gets its messages past the queue [MQTT-4.6.0-5]. Protocol version 14.
+    Holder {
+        /// The latest claim that the node has known.
+        epoch_max: u64,
+    },
 }
 
 impl Source {
@@ -55,7 +61,10 @@ impl Source {
             Source::Ordinary { client, .. }
             | Source::Persistent { client, .. }
             | Source::Outbox { client, .. } => Some(client),
-            Source::Unchecked | Source::Session { .. } | Source::Carried { .. } => None,
+            Source::Unchecked
+            | Source::Session { .. }
+            | Source::Carried { .. }
+            | Source::Holder { .. } => None,
         }
     }
 
@@ -92,6 +101,10 @@ impl Source {
                 put_u64(out, client);
                 put_u64(out, place);
             }
+            Source::Holder { epoch_max } => {
+                out.push(6);
+                put_u64(out, epoch_max);
+            }
         }
     }
 
@@ -118,6 +131,9 @@ impl Source {
             5 => Source::Outbox {
                 client: from.u64()?,
                 place: from.u64()?,
+            },
+            6 => Source::Holder {
+                epoch_max: from.u64()?,
             },
             _ => return Err(Malformed),
         })

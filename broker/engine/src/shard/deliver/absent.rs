@@ -17,7 +17,7 @@ use raftmq_mqtt::{
 };
 use raftmq_plugin_api::NoticeKind;
 use raftmq_store::{
-    queues::{Path, Source, Target},
+    queues::{Path, Target},
     table::{Epoch, NodeId, Selection},
 };
 use raftmq_telemetry::{clock::wall_clock_ms, counters::LossReason, log_limit::LogLimit};
@@ -210,7 +210,7 @@ impl Deliverer<'_> {
         for (client_id, _) in qos_0_targets(&returned, &publication) {
             self.lose_absent(client_id, &publication, LossReason::Offline);
         }
-        self.deliver_asleep(&asleep, &sweep.message);
+        self.deliver_asleep(&asleep, &sweep.message, epoch_max);
         match slice.upto {
             Some(upto) => sweep.after = upto,
             None => {
@@ -222,7 +222,7 @@ impl Deliverer<'_> {
     }
 
     /// One record serves all sessions that exist only in the table.
-    fn deliver_asleep(&mut self, asleep: &[&Addressee], message: &Stored) {
+    fn deliver_asleep(&mut self, asleep: &[&Addressee], message: &Stored, epoch_max: u64) {
         let (engine, publication) = (self.engine, message.publication());
         // Small queues grow faster than they can drop, and would fill the room of connected clients.
         let is_short = || engine.are_queues_full() || engine.store.queues().read().is_near_mark();
@@ -244,7 +244,10 @@ impl Deliverer<'_> {
             let path = Path::Queue;
             draft.add_target(Target { path, ..target });
         }
-        draft.stage_if_addressed(Source::Unchecked, message.kept_at_ms());
+        draft.stage_if_addressed(
+            super::enqueue::holder(epoch_max, engine),
+            message.kept_at_ms(),
+        );
     }
 
     fn lose_absent(&mut self, client_id: &str, publication: &Publication<'_>, reason: LossReason) {

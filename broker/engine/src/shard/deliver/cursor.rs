@@ -32,8 +32,6 @@ pub(crate) struct Cursor {
     pub unread: usize,
     /// The number of the last QoS 0 delivery when the connection began.
     pub(super) qos_0_upto: u64,
-    /// Whether the connection has got a QoS 0 message past the queue.
-    pub(super) has_live_qos_0: Cell<bool>,
     /// The position of the proposal that rule 2 waits for.
     stalled_until: u64,
     has_completed_any: Cell<bool>,
@@ -48,7 +46,6 @@ impl Cursor {
             has_more: false,
             unread: 0,
             qos_0_upto: 0,
-            has_live_qos_0: Cell::new(false),
             stalled_until: 0,
             has_completed_any: Cell::new(false),
         })
@@ -57,18 +54,6 @@ impl Cursor {
     /// Whether a new QoS 0 message would overtake one in the queue [MQTT-4.6.0-5].
     pub(super) fn has_qos_0(&self) -> bool {
         self.has_more && self.read_upto < self.qos_0_upto
-    }
-
-    /// Notes a new QoS 0 message for the connection. Returns whether it must wait for those in the queue.
-    pub(super) fn meets_live_qos_0(&self) -> bool {
-        self.has_live_qos_0.set(true);
-        self.has_qos_0()
-    }
-
-    /// Whether a QoS 0 delivery may follow newer messages. The client's previous node has proposed it, and has not known
-    /// of this connection [MQTT-4.6.0-5].
-    pub(super) fn is_late_qos_0(&self, number: u64) -> bool {
-        number > self.qos_0_upto && self.has_live_qos_0.get()
     }
 
     pub(super) fn is_stalled(&self, records: &RecordBuffer) -> bool {

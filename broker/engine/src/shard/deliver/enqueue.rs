@@ -18,6 +18,7 @@ use raftmq_mqtt::{
 };
 use raftmq_net::connect_request::{DELETION_COPY, RAISED_MESSAGE, is_reserved};
 use raftmq_store::queues::{Claim, Options, Path, SessionId, Source, Target};
+use std::sync::atomic::Ordering;
 
 /// The result of offering a message.
 pub(in crate::shard) enum Enqueued {
@@ -50,7 +51,8 @@ pub(in crate::shard) fn offer(
             if entry.connection.is_none() && are_queues_busy(engine) {
                 return Enqueued::Dropped(DropReason::QueueFull);
             }
-            propose(entry.id(), &message.stored(), delivery, records);
+            let source = source_for(entry, delivery.qos, engine);
+            propose(entry.id(), source, &message.stored(), delivery, records);
             return Enqueued::Proposed;
         }
         Some(_) if entry.session.outbound.queued_qos_0() == QueuedQos0::Raised => {
@@ -60,7 +62,7 @@ pub(in crate::shard) fn offer(
             propose_raised(entry, message, delivery, RAISED_MESSAGE, records);
             return Enqueued::Proposed;
         }
-        Some(cursor) if entry.connection.is_some() && cursor.meets_live_qos_0() => {
+        Some(cursor) if entry.connection.is_some() && cursor.has_qos_0() => {
             entry.session.outbound.enqueue(message.stored(), delivery)
         }
         _ if message.publication().payload.len() >= LARGE_PAYLOAD_BYTES
@@ -134,6 +136,24 @@ fn has_later_claim(engine: &Engine, claim: Claim) -> bool {
     (queues.queue(claim.session)).is_some_and(|queue| queue.epoch() > claim.epoch)
 }
 
+/// The source of QoS 0 messages for this node's offline sessions whose claims are not later than `epoch_max`.
+pub(super) fn holder(epoch_max: u64, engine: &Engine) -> Source {
+    match engine.names_holders.load(Ordering::Relaxed) {
+        true => Source::Holder { epoch_max },
+        false => Source::Unchecked,
+    }
+}
+
+#[cold]
+fn source_for(entry: &SessionEntry, qos: QoS, engine: &Engine) -> Source {
+    match &entry.cursor {
+        Some(cursor) if qos == QoS::AtMostOnce => {
+            holder(cursor.claim.epoch.max(entry.ownership.latest()), engine)
+        }
+        _ => Source::Unchecked,
+    }
+}
+
 /// Only retained messages come here with QoS 1 or 2: `deliver_upto` leaves the others to the publisher's record.
 ///
 /// With `mqtt.queue_qos0`, a QoS 0 message for an offline client enters the replicated queue. For a client that is
@@ -177,7 +197,13 @@ fn propose_raised(
         retain: delivery.retain,
         subscription_ids: mark.as_slice(),
     };
-    propose(entry.id(), &message.stored(), raised, records);
+    propose(
+        entry.id(),
+        Source::Unchecked,
+        &message.stored(),
+        raised,
+        records,
+    );
 }
 
 /// Proposes a message that only the session's own shard can decide on: a retained message for a new subscription, or a
@@ -185,6 +211,7 @@ fn propose_raised(
 #[cold]
 fn propose(
     session: SessionId,
+    source: Source,
     stored: &Stored,
     delivery: Delivery<'_>,
     records: &mut RecordBuffer,
@@ -208,7 +235,7 @@ fn propose(
         path: Path::Queue,
         options,
     });
-    draft.stage(Source::Unchecked, stored.kept_at_ms());
+    draft.stage(source, stored.kept_at_ms());
 }
 
 impl Deliverer<'_> {
@@ -221,7 +248,8 @@ impl Deliverer<'_> {
         };
         for waiting in entry.session.outbound.take_queued(|_| true) {
             let (message, delivery) = (waiting.message(), waiting.delivery());
-            propose(entry.id(), message, delivery, self.records);
+            let source = source_for(entry, delivery.qos, self.engine);
+            propose(entry.id(), source, message, delivery, self.records);
             self.output.wake();
         }
     }

@@ -143,7 +143,6 @@ impl Reading<'_> {
         self.session.inbound.restore_qos2(queue.unreleased());
         self.cursor.has_more = true;
         self.cursor.qos_0_upto = queue.last_qos_0().unwrap_or(0);
-        (self.cursor.has_live_qos_0).set(self.session.outbound.has_waiting());
         for delivery in queue.after(0).take(queue.begun()) {
             self.cursor.read_upto = delivery.number;
             let state = match delivery.stage {
@@ -231,9 +230,7 @@ impl Reading<'_> {
                 return;
             }
             self.cursor.read_upto = number;
-            if (qos == QoS::AtMostOnce && self.drop_if_late(delivery))
-                || self.send_borrowed(delivery)
-            {
+            if self.send_borrowed(delivery) {
                 continue;
             }
             let Some(waiting) = self.load(delivery) else {
@@ -257,21 +254,6 @@ impl Reading<'_> {
             );
         }
         self.cursor.has_more = false;
-    }
-
-    /// Drops a QoS 0 delivery that would break the order, and returns whether it has. Streams and share groups have an
-    /// order of their own.
-    #[cold]
-    fn drop_if_late(&mut self, delivery: &queues::Delivery) -> bool {
-        let is_late = self.cursor.is_late_qos_0(delivery.number)
-            && !delivery.is_fed()
-            && delivery.options().group.is_empty();
-        if is_late && let Some(waiting) = self.load(delivery) {
-            let pumped = Pumped::Dropped(DropReason::Offline, &waiting);
-            (self.cursor).record(self.key, pumped, self.records, self.hold);
-            self.dequeued.add(pumped);
-        }
-        is_late
     }
 
     /// Sends straight from the queue. Returns `false` if the message cannot be sent, or if a plugin or a new subscription

@@ -48,9 +48,6 @@ pub(super) fn hold_back(
     if !connection.blocked {
         memory.wait_for_room(key, connection);
     }
-    if let Some(cursor) = &entry.cursor {
-        cursor.has_live_qos_0.set(true);
-    }
     let offered = entry.session.outbound.enqueue(message.stored(), delivery);
     Some(match offered {
         Offer::Sent | Offer::Queued => Enqueued::Taken,

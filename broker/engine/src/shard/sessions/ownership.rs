@@ -104,6 +104,11 @@ impl Ownership {
         self.latest = self.latest.max(epoch);
     }
 
+    /// The epoch of the last claim of this node that the table has.
+    pub fn latest(&self) -> u64 {
+        self.latest
+    }
+
     /// Whether no claim is known that follows `epoch_max`.
     #[inline(always)]
     pub fn is_older(&self, epoch_max: u64) -> bool {

@@ -6,9 +6,12 @@ use raftmq_mqtt::{
     codec::QoS,
     publication::{Publication, Target},
 };
-use raftmq_store::table::{BroadcastSizes, Selection};
+use raftmq_store::{
+    queues::{Claim, Owner, Record},
+    table::{BroadcastSizes, Selection},
+};
 use raftmq_telemetry::counters::Metric;
-use std::ops::Range;
+use std::{ops::Range, sync::atomic::Ordering::Relaxed};
 
 const SLEEPERS: Range<u8> = 0..12;
 const SIZES: BroadcastSizes = BroadcastSizes {
@@ -174,6 +177,54 @@ fn a_node_that_knows_only_an_earlier_claim_does_not_queue_qos_0() {
     });
     assert_eq!(staged, [false, true]);
     await_queued(&rig, &present, 1);
+}
+
+#[test]
+fn qos_0_messages_that_a_later_claim_has_overtaken_are_counted_as_dropped() {
+    let (rig, present) = crowd(0, true);
+    let engine = rig.engine().clone();
+    present.task(|_| async move { until(|| engine.names_holders.load(Relaxed)).await });
+    turn_on(rig.engine().mailbox_of("sleeper-00"), |shard| {
+        let (client_id, mut deliverer) = ("sleeper-00", shard.deliverer());
+        let store = &deliverer.engine.store;
+        let session = store
+            .table()
+            .read()
+            .session(client_id)
+            .expect("a session")
+            .id;
+        let limits = store
+            .queues()
+            .read()
+            .queue(session)
+            .expect("a queue")
+            .limits();
+        // The claim of another node, which this one has not applied yet.
+        deliverer.records.push(&Record::Claimed(Owner {
+            claim: Claim {
+                session,
+                epoch: u64::MAX,
+            },
+            client_id,
+            node: deliverer.engine.node_id,
+            limits,
+        }));
+        let message = Publication {
+            topic: "t",
+            ..publication(QoS::AtMostOnce)
+        };
+        let present = ["present".into()].into_iter().collect();
+        deliverer.deliver_absent(&message, (&present, SLEEPERS.len()), u32::MAX.into());
+        deliverer.finish_sweeps("t", Selection::All);
+        let target = Some(Target {
+            client_id,
+            group: "",
+            options: 0,
+            packed_ids: &[],
+        });
+        deliverer.deliver_directed(&Publication { target, ..message });
+    });
+    await_dropped(&rig, &present, Metric::MessagesDroppedOffline, 2);
 }
 
 #[test]

@@ -12,8 +12,6 @@ use raftmq_mqtt::{
     codec::{self, Packet, Publish, QoS, ReasonCode, Version},
     publication::Publication,
 };
-use raftmq_store::queues::{Options, Path, Source, Target};
-use raftmq_telemetry::clock::wall_clock_ms;
 use std::{sync::Arc, time::Duration};
 
 #[test]
@@ -99,44 +97,6 @@ fn a_message_that_is_older_than_a_claim_in_flight_does_not_wait_for_its_connecti
         }
     });
     assert!(client.receive(PUBLISH).ends_with(b"new"));
-}
-
-#[test]
-fn a_qos_0_message_that_enters_the_queue_behind_a_live_one_is_dropped() {
-    let rig = Rig::with(|mqtt| mqtt.queue_qos0 = true);
-    let client = rig.persistent_client("a");
-    client.subscribe("t");
-    // As the client's previous node does.
-    let propose = |payload: &'static [u8], qos| {
-        client.turn(move |shard, key| {
-            let session = shard.sessions.get(key).expect("a session").id();
-            let message = Publication {
-                payload,
-                ..publication(QoS::AtLeastOnce)
-            };
-            let (path, options) = (
-                Path::Queue,
-                Options {
-                    qos,
-                    ..Options::default()
-                },
-            );
-            let mut draft = shard.records.draft(&message);
-            draft.add_target(Target {
-                session,
-                path,
-                options,
-            });
-            draft.stage(Source::Unchecked, wall_clock_ms());
-        });
-    };
-    propose(b"first", 0);
-    assert!(client.receive(PUBLISH).ends_with(b"first"));
-    client.send(&publish("t"));
-    assert!(client.receive(PUBLISH).ends_with(b"payload"));
-    propose(b"late", 0);
-    propose(b"last", 1);
-    assert!(client.receive(PUBLISH_QOS_1).ends_with(b"last"));
 }
 
 #[test]

@@ -52,3 +52,21 @@ fn a_snapshot_keeps_both_generations_and_has_format_2_only_with_publishers() {
         assert_eq!(publish(&mut replica, ordinary(client, 10)), [claim(10, 10)]);
     }
 }
+
+#[test]
+fn a_queue_with_a_later_claim_drops_the_message_of_a_holder() {
+    let mut replica = Replica::offline(ROOMY);
+    let holder = |claim: Claim| Source::Holder {
+        epoch_max: claim.epoch,
+    };
+    replica.publish(holder(FIRST), &[target(FIRST, 0)]);
+    replica.connect(SECOND, ROOMY);
+    let earlier = claim(9, FIRST.epoch);
+    replica.connect(earlier, ROOMY);
+    let stale = replica.publish(holder(FIRST), &[target(FIRST, 0), target(earlier, 0)]);
+    replica.publish(holder(SECOND), &[target(FIRST, 0)]);
+    assert_eq!((stale, replica.serials()), (vec![], vec![1, 3]));
+    assert_eq!(replica.seen.lost, [(2, Loss::Overtaken)]);
+    let other = replica.queues.queue(earlier.session).unwrap();
+    assert_eq!(other.after(0).len(), 1);
+}
