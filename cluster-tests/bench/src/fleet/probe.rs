@@ -1,5 +1,8 @@
 //! Measures how long connected clients wait, and how long the machine itself pauses meanwhile.
 
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -16,6 +19,8 @@ use crate::times::Times;
 const INTERVAL: Duration = Duration::from_millis(10);
 /// The sleep of the thread that watches the machine.
 const NAP: Duration = Duration::from_millis(2);
+/// The pause between two flushes of the thread that watches the disk.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The figures of a probe.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -30,6 +35,8 @@ pub struct Waits {
     pub breaks: u64,
     /// The longest delay of a thread that only sleeps. No broker can answer faster than that.
     pub machine_pause_ms: f64,
+    /// The longest flush of a small file in the temporary folder. A round trip waits for flushes, too.
+    pub flush_ms: f64,
 }
 
 /// A client with a persistent session on each broker. It publishes to itself with QoS 1, and waits for both the PUBACK
@@ -45,13 +52,14 @@ struct Tally {
     times: Mutex<Times>,
     breaks: AtomicU64,
     pause_us: AtomicU64,
+    flush_us: AtomicU64,
 }
 
 impl Probe {
     /// Returns after a first round trip on each broker, which does not count.
     ///
     /// # Errors
-    /// When a broker does not serve within two minutes.
+    /// When a broker does not serve within two minutes, or the temporary folder takes no file.
     pub async fn start(dialer: &Dialer) -> Result<Self, Failure> {
         let mut echoes = Vec::new();
         for &broker in &dialer.brokers {
@@ -72,6 +80,8 @@ impl Probe {
         }
         let of_thread = tally.clone();
         std::thread::spawn(move || watch_machine(&of_thread));
+        let (of_thread, file) = (tally.clone(), tempfile::tempfile()?);
+        std::thread::spawn(move || watch_disk(&of_thread, &file));
         Ok(Self { clients, tally })
     }
 
@@ -92,6 +102,7 @@ impl Probe {
             max_ms: ms(times.longest_us()),
             breaks: self.tally.breaks.load(Relaxed),
             machine_pause_ms: ms(self.tally.pause_us.load(Relaxed)),
+            flush_ms: ms(self.tally.flush_us.load(Relaxed)),
         })
     }
 }
@@ -111,6 +122,18 @@ fn watch_machine(tally: &Tally) {
         tally.pause_us.fetch_max(late.as_micros() as u64, Relaxed);
         before = now;
     }
+}
+
+fn watch_disk(tally: &Tally, file: &File) -> io::Result<()> {
+    while !tally.is_over.load(Relaxed) {
+        let begun = Instant::now();
+        file.write_all_at(&[1; 4096], 0)?;
+        file.sync_data()?;
+        let us = begun.elapsed().as_micros() as u64;
+        tally.flush_us.fetch_max(us, Relaxed);
+        std::thread::sleep(FLUSH_INTERVAL);
+    }
+    Ok(())
 }
 
 /// One client. Its identifier is also its topic.

@@ -198,6 +198,9 @@ pub(super) fn row(report: &Report, title: &str, broker: &str, name: &str) -> Opt
     ))
 }
 
+/// A slower flush is named beside a wait.
+const SLOW_FLUSH_MS: f64 = 20.0;
+
 fn cell(report: &Report, title: &str, broker: &str, name: &str) -> Option<String> {
     let median = |name: &str| report.median(Part::Fleet, title, broker, name);
     let value = median(name)?;
@@ -205,7 +208,11 @@ fn cell(report: &Report, title: &str, broker: &str, name: &str) -> Option<String
         let pause = rounded(median(&format!("{work}_pause_ms"))?);
         let is_broken = median(&format!("{work}_breaks"))? > 0.0;
         let remark = if is_broken { ", disconnected" } else { "" };
-        return Some(format!("{} ({pause}){remark}", rounded(value)));
+        let flush = median(&format!("{work}_flush_ms")).filter(|ms| *ms > SLOW_FLUSH_MS);
+        let flush = flush.map_or(String::new(), |ms| {
+            format!("; a flush took {}", rounded(ms))
+        });
+        return Some(format!("{} ({pause}{flush}){remark}", rounded(value)));
     }
     Some(match name.rsplit('_').next() {
         Some("count") => exact(value as u64),
@@ -224,8 +231,16 @@ mod tests {
         let mut report = example();
         assert_eq!(section(&report), "");
         let waits = |wait, breaks| {
-            let names = [DEVICES, "copy_wait_ms", "copy_pause_ms", "copy_breaks"];
-            names.into_iter().zip([500.0, wait, 3.0, breaks])
+            let names = [
+                DEVICES,
+                "copy_wait_ms",
+                "copy_pause_ms",
+                "copy_breaks",
+                "copy_flush_ms",
+            ];
+            names
+                .into_iter()
+                .zip([500.0, wait, 3.0, breaks, wait / 20.0])
         };
         report.set((Part::Fleet, "Large", "baseline old"), waits(2_000.0, 1.0));
         report.set((Part::Fleet, "Large", OWN), waits(900.0, 0.0));
@@ -237,7 +252,9 @@ mod tests {
         assert_eq!(tables(&report), ["Storm", "Large"]);
         let page = section(&report);
         assert!(
-            page.contains("copy, ms | 40 (3) | 2,000 (3), disconnected | 0.02 |\n"),
+            page.contains(
+                "copy, ms | 40 (3) | 2,000 (3; a flush took 100), disconnected | 0.02 |\n"
+            ),
             "{page}"
         );
         assert!(page.contains("at the end | 14,999 |\n"), "{page}");

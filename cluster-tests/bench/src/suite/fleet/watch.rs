@@ -77,6 +77,7 @@ pub(super) fn figures_of(work: &str, waits: &Waits) -> Figures {
     vec![
         (format!("{work}_wait_ms"), waits.max_ms),
         (format!("{work}_pause_ms"), waits.machine_pause_ms),
+        (format!("{work}_flush_ms"), waits.flush_ms),
         (format!("{work}_breaks"), waits.breaks as f64),
     ]
 }
