@@ -129,6 +129,8 @@ pub struct StreamHistory {
     pub growth: Vec<(u64, u64)>,
     pub trims: Vec<Trim>,
     pub missed_by_group: u64,
+    /// The size of the first segment. It can be large, if messages have reached the queues before the stream's limits.
+    pub first_segment_bytes: u64,
 }
 
 impl StreamHistory {

@@ -15,6 +15,7 @@ use raftmq_store::streams::StreamId;
 use rumqttc::v5::mqttbytes::QoS;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem::take,
     ops::Range,
 };
 
@@ -182,8 +183,10 @@ impl StreamChecker<'_, '_> {
     fn trims(&mut self) {
         let definition = &self.stream.definition;
         let (max_bytes, age_ms) = (definition.max_bytes, definition.max_age_seconds * 1000);
+        let mut first_bytes = self.stream.first_segment_bytes;
         for trim in &self.stream.trims {
-            let was_full = trim.bytes + (max_bytes / 16).max(ENTRY_BYTES_MAX) > max_bytes;
+            let segment_bytes = (max_bytes / 16).max(ENTRY_BYTES_MAX);
+            let was_full = trim.bytes + segment_bytes.max(take(&mut first_bytes)) > max_bytes;
             let newest = self.stream.messages.range(..trim.first).next_back();
             let was_old = age_ms > 0
                 && newest.is_none_or(|(_, it)| {

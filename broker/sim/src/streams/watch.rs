@@ -101,9 +101,11 @@ impl Cursor {
                 bytes: state.bytes(),
                 at_ms: now_ms(),
             };
-            Some((trim, state.next(), missed.sum::<u64>()))
+            let first_segment = state.segments().front().filter(|it| it.first == 1);
+            let first_bytes = first_segment.map_or(0, |it| it.bytes);
+            Some((trim, state.next(), missed.sum::<u64>(), first_bytes))
         };
-        let Some((trim, next, missed)) = process.ask(state).flatten() else {
+        let Some((trim, next, missed, first_bytes)) = process.ask(state).flatten() else {
             return;
         };
         if self.next < next && self.answer.is_none() && now_ms() >= self.read_at_ms {
@@ -121,6 +123,7 @@ impl Cursor {
             known.growth.push((now_ms(), next));
         }
         known.missed_by_group = known.missed_by_group.max(missed);
+        known.first_segment_bytes = known.first_segment_bytes.max(first_bytes);
     }
 }
 

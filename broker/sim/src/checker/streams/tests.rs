@@ -202,6 +202,20 @@ fn a_trim_within_the_limits_is_reported() {
 }
 
 #[test]
+fn a_large_first_segment_explains_only_the_first_trim() {
+    let found = |trims: &[u64]| {
+        found(|history| {
+            stream(history).first_segment_bytes = MAX_BYTES / 2;
+            for first in trims {
+                trim(history, *first, MAX_BYTES / 2 + 1);
+            }
+        })
+    };
+    assert_eq!(found(&[2]), "");
+    assert!(found(&[2, 3]).contains("no limit explains"));
+}
+
+#[test]
 fn each_fault_of_a_reader_is_reported() {
     for reader in [PLAYER, HISTORIAN] {
         assert_reports("skips [2] with a gap of 0", |history| {
