@@ -79,6 +79,8 @@ pub struct Client {
     publish_at_ms: u64,
     interval_ms: u64,
     stay_ms: u64,
+    /// Until then the client does all that it can for a quick service.
+    helps_until_ms: u64,
     has_session: bool,
     is_subscribed: bool,
     /// The topic filter of the latest SUBSCRIBE.
@@ -103,6 +105,7 @@ impl Client {
             publish_at_ms: 0,
             interval_ms: [150, 600, 1500][dice.random_range(0..3)],
             stay_ms: [1000, 5000, 30_000][dice.random_range(0..3)],
+            helps_until_ms: 0,
             dice,
             has_session: false,
             is_subscribed: false,
@@ -128,9 +131,11 @@ impl Client {
         }
     }
 
-    /// Keeps the client from leaving by choice for a moment. If it must connect again, it takes this node.
+    /// Keeps the client from leaving by choice for a moment. If it must connect again, it soon takes this node, with a
+    /// wide window.
     pub fn stay(&mut self, next_node: Option<usize>) {
-        self.next_node = next_node;
+        (self.next_node, self.helps_until_ms) = (next_node, now_ms() + STAY_MS);
+        self.connect_at_ms = self.connect_at_ms.min(self.helps_until_ms);
         if let Some(link) = &mut self.link {
             link.leave_at_ms = link.leave_at_ms.max(now_ms() + STAY_MS);
         }
@@ -191,10 +196,11 @@ impl Client {
         });
         tracing::debug!("{name} opens connection {number} to node {node}");
         let is_persistent = session == Session::Persistent;
+        let needs_window = self.is_calm || now_ms() < self.helps_until_ms;
         let properties = ConnectProperties {
             session_expiry_interval: is_persistent.then_some(3600),
             receive_maximum: Some(
-                [3, 20, 1000][self.dice.random_range(usize::from(self.is_calm)..3)],
+                [3, 20, 1000][self.dice.random_range(usize::from(needs_window)..3)],
             ),
             max_packet_size: (work == Work::ReadSmall && self.dice.random())
                 .then_some(SMALL_PACKET_BYTES_MAX),

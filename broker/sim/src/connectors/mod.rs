@@ -128,7 +128,7 @@ impl ConnectorOperator {
         });
     }
 
-    /// After the faults, the operator only ends a pause.
+    /// After the faults, the operator only ends a pause, and a hold for full dead letters.
     fn operate(&mut self, cluster: &mut Cluster, has_faults: bool) {
         let (dice, database) = (&mut cluster.dice, cluster.database.clone());
         let roll = if has_faults {
@@ -149,6 +149,10 @@ impl ConnectorOperator {
             let known = connectors.named(NAME).unwrap_or_default();
             let answer = match roll {
                 _ if known.connector.is_paused => connectors.resume(NAME).await,
+                _ if known.dead_letters_are_full && !has_faults => {
+                    database.0.lock().refuses_some = false;
+                    connectors.resend(NAME).await.map(drop)
+                }
                 0..5 => connectors.resend(NAME).await.map(drop),
                 5..7 => connectors.pause(NAME).await,
                 7..9 => {
