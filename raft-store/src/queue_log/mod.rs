@@ -91,6 +91,11 @@ impl QueueLog {
         *self.replica.observer.lock() = Some(observer);
     }
 
+    /// The index in the table's log at which this node's present life began. `None`: the node is not up.
+    pub fn life_began_at(&self) -> Option<u64> {
+        self.replica.proposals.life_began_at()
+    }
+
     /// Whether so many proposed bytes wait that the node should stop reading messages.
     pub fn is_congested(&self) -> bool {
         self.waiting_bytes() > self.waiting_bytes_max

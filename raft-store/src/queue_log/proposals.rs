@@ -252,6 +252,10 @@ impl Proposals {
         true
     }
 
+    pub(super) fn life_began_at(&self) -> Option<u64> {
+        self.life.lock().as_ref().map(|it| it.last_batch.life)
+    }
+
     pub(super) fn is_up(&self) -> bool {
         self.is_up.load(Ordering::Acquire)
     }

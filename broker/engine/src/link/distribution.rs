@@ -22,6 +22,8 @@ pub(super) struct Distribution {
     topics: TopicCache<ShardSet>,
     /// The frames for each shard. Empty between two calls.
     parts: Vec<Vec<u8>>,
+    /// The log index at which a life of this process began, once it has had one.
+    up_at: Option<u64>,
 }
 
 impl Distribution {
@@ -34,6 +36,7 @@ impl Distribution {
             parts: vec![Vec::new(); engine.mailboxes.len()],
             engine,
             progress,
+            up_at: None,
         }
     }
 
@@ -67,13 +70,25 @@ impl Distribution {
             return Ok(());
         }
         let gate = BatchGate::new(&self.progress, first.seq..=last.seq, count);
-        let mut budget = Budget::default();
+        let (routed_at, mut budget) = (self.routed_at(first), Budget::default());
         for (mailbox, frames) in self.engine.mailboxes.iter().zip(&mut self.parts) {
             if !frames.is_empty() {
-                mailbox.deliver(frames, first.routed_at, Some(&gate), &mut budget);
+                mailbox.deliver(frames, routed_at, Some(&gate), &mut budget);
             }
         }
         Ok(())
+    }
+
+    /// A sender that has not noticed this node's restart repeats batches that the earlier process may have delivered.
+    /// With 0 they are older than every session, so no offline one keeps their QoS 0 messages a second time.
+    fn routed_at(&mut self, batch: &v1::LinkBatch) -> u64 {
+        if self.up_at.is_none() {
+            self.up_at = self.engine.store.queues().life_began_at();
+        }
+        match self.up_at.is_some_and(|up_at| up_at <= batch.routed_at) {
+            true => batch.routed_at,
+            false => 0,
+        }
     }
 
     /// The frames of a batch without those of clients that have left its sender.

@@ -39,3 +39,14 @@ pub use registry::{
 };
 pub use requests::hear_out;
 pub use vitals::LinkStatus;
+
+/// Takes a batch as if a peer had sent it.
+#[cfg(test)]
+pub(crate) fn receive(
+    engine: std::sync::Arc<crate::engine::Engine>,
+    batch: raftmq_proto::v1::LinkBatch,
+) {
+    let mut distribution =
+        distribution::Distribution::new(engine, progress::Progress::new().into());
+    distribution.distribute(&[batch]).expect("intact frames");
+}

@@ -18,6 +18,7 @@ use raftmq_mqtt::{
 };
 use raftmq_net::connect_request::{DELETION_COPY, RAISED_MESSAGE, is_reserved};
 use raftmq_store::queues::{Claim, Options, Path, SessionId, Source, Target};
+use raftmq_telemetry::counters::LossReason;
 use std::sync::atomic::Ordering;
 
 /// The result of offering a message.
@@ -239,6 +240,20 @@ fn propose(
 }
 
 impl Deliverer<'_> {
+    /// Drops the QoS 0 messages that wait for a claim of this node, when that of another node has come first. That node
+    /// gets the next messages, and the client would have those before these [MQTT-4.6.0-5].
+    pub(in crate::shard) fn drop_waiting_qos_0(&mut self, key: SessionKey) {
+        let Some(entry) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let (client_id, outbound) = (entry.client_id.clone(), &mut entry.session.outbound);
+        for waiting in outbound.take_queued(|it| it.qos() == QoS::AtMostOnce) {
+            let (publication, reason) = (waiting.message().publication(), LossReason::Offline);
+            self.counters.add_dropped(reason, 1);
+            (self.reporter()).notify_lost(Some(&client_id), &publication, reason.name());
+        }
+    }
+
     /// Moves the QoS 0 messages of a persistent session without a connection from this shard to its replicated queue.
     /// Later messages go there, and would overtake them [MQTT-4.6.0-5].
     pub(in crate::shard) fn replicate_waiting(&mut self, key: SessionKey) {

@@ -65,11 +65,13 @@ impl Shard {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        let lost = entry.ownership.lose(epoch);
+        let (lost, is_claiming) = (entry.ownership.lose(epoch), entry.ownership.is_claiming());
+        if lost != LostEpoch::Earlier && is_claiming && entry.connection.is_none() {
+            self.deliverer().drop_waiting_qos_0(key);
+        }
         // Ignore a stale event. If the lost claim is still in flight here, `own` handles the loss when its outcome
         // arrives.
-        if lost == LostEpoch::Earlier || (lost == LostEpoch::Later && entry.ownership.is_claiming())
-        {
+        if lost == LostEpoch::Earlier || (lost == LostEpoch::Later && is_claiming) {
             return;
         }
         self.reporter().report_taken_over(key, epoch, by);

@@ -10,6 +10,7 @@ mod crowds;
 mod guards;
 mod messages;
 mod operator;
+mod queued_qos_0;
 mod rig;
 mod share_groups;
 mod subscriptions;
