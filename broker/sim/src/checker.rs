@@ -199,10 +199,10 @@ impl<'a> Checker<'a> {
             return false;
         };
         let sent = self.sent(from, number);
-        // Exception: the first copy of a repeated QoS 1 message may have arrived.
-        let has_copy = sent.is_repeated && self.roles[from].qos == QoS::AtLeastOnce;
-        // Exception: a message with RETAIN can be delivered, and then fail to be retained.
-        sent.is_refused && !has_copy && self.roles[from].work != Work::Retain
+        // Exception: the first copy of a repeat may have arrived with QoS 1, and may have been retained.
+        let Role { qos, work, .. } = self.roles[from];
+        let has_copy = sent.is_repeated && (qos == QoS::AtLeastOnce || work == Work::Retain);
+        sent.is_refused && !has_copy
     }
 
     /// Whether a disk, a queue or the stream can have been full.

@@ -251,7 +251,7 @@ impl Proposals {
     }
 
     #[inline]
-    fn take_staged(&mut self) -> Option<Group> {
+    pub fn take_staged(&mut self) -> Option<Group> {
         if self.staged.continuations.is_empty() {
             return None;
         }

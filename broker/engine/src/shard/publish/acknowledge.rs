@@ -41,8 +41,8 @@ pub(super) struct Acknowledger<'s> {
     counters: &'s ShardCounters,
 }
 
-/// A publisher whose message was not stored, and who cannot be told so. The caller must disconnect it.
-struct MustResend(SessionKey);
+/// A publisher who can get neither an acknowledgement nor a refusal. The caller must disconnect it.
+struct MustResend(SessionKey, Condition);
 
 impl Acknowledger<'_> {
     /// Answers a request that has no conditions to wait for.
@@ -106,25 +106,25 @@ impl Acknowledger<'_> {
         let due = self.pending_acks.resolve(ack, outcome)?;
         match due.reply_to {
             ReservedReply::Admin(answer) => {
-                let _ = answer.send(match due.failed {
-                    true => PublishOutcome::Failed,
-                    false => PublishOutcome::Kept,
+                let _ = answer.send(match due.outcome {
+                    Condition::Met => PublishOutcome::Kept,
+                    Condition::Refused | Condition::Unknown => PublishOutcome::Failed,
                 });
                 None
             }
             ReservedReply::Client { key, ticket } => {
-                self.complete(key, ticket, (!due.failed).then_some(due.reason))
+                self.complete(key, ticket, due.outcome, due.reason)
             }
         }
     }
 
-    /// `reason` is `None` if the message was not stored.
     #[inline(always)]
     fn complete(
         &mut self,
         key: SessionKey,
         ticket: AckTicket,
-        reason: Option<ReasonCode>,
+        outcome: Condition,
+        mut reason: ReasonCode,
     ) -> Option<MustResend> {
         let entry = self.sessions.get_mut(key)?;
         let inbound = &mut entry.session.inbound;
@@ -132,16 +132,19 @@ impl Acknowledger<'_> {
         if !inbound.awaits(ticket) {
             return None;
         }
-        if reason.is_none() {
+        if outcome != Condition::Met {
             self.counters.add(Metric::ClientPublishError, 1);
             // Before MQTT 5 an acknowledgement cannot report a failure. The client is disconnected instead, so that it
             // reconnects and resends: 3.1.1 [MQTT-4.8.0-2]. Internal bridges are treated alike, because they would
             // discard a refused message.
-            if connection.listener.is_internal || connection.version != Version::V5 {
-                return Some(MustResend(key));
+            let takes_refusals =
+                connection.version == Version::V5 && !connection.listener.is_internal;
+            if outcome == Condition::Unknown || !takes_refusals {
+                return Some(MustResend(key, outcome));
             }
+            reason = NOT_STORED;
         }
-        inbound.complete(ticket, reason.unwrap_or(NOT_STORED), &mut connection.wire());
+        inbound.complete(ticket, reason, &mut connection.wire());
         self.output.mark_dirty(self.sessions, key);
         None
     }
@@ -169,10 +172,24 @@ impl Publishing<'_> {
 
     /// Resolves one condition, and answers the publisher if it was the last.
     pub(in crate::shard) fn resolve_condition(&mut self, ack: AckId, outcome: Condition) {
-        if let Some(MustResend(key)) = self.acknowledger().resolve(ack, outcome) {
-            let why = "a message could not be stored for all its subscribers and streams";
-            self.disconnector().close(key, NOT_STORED, why);
+        if let Some(publisher) = self.acknowledger().resolve(ack, outcome) {
+            self.make_resend(publisher);
         }
+    }
+
+    #[cold]
+    fn make_resend(&mut self, MustResend(key, outcome): MustResend) {
+        let (reason, why) = match outcome {
+            Condition::Unknown => (
+                ReasonCode::ServerBusy,
+                "the cluster did not confirm a message",
+            ),
+            _ => (
+                NOT_STORED,
+                "a message could not be stored for all its subscribers and streams",
+            ),
+        };
+        self.disconnector().close(key, reason, why);
     }
 
     /// Adds the condition that the record that was just staged is applied.
@@ -184,7 +201,7 @@ impl Publishing<'_> {
     /// Refuses a publish that cannot be stored, keeping the order of acknowledgements.
     pub(super) fn refuse_pending_ack(&mut self, reply_to: ReplyTo) {
         let ack = self.acknowledger().defer(reply_to).into_condition();
-        self.resolve_condition(ack, Condition::Failed);
+        self.resolve_condition(ack, Condition::Refused);
     }
 
     /// Resolves the conditions that the links have confirmed.

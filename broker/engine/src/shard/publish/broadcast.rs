@@ -108,7 +108,7 @@ impl Publishing<'_> {
                     Some(Condition::Met) => {
                         queues.is_distributed(*open.number.get_or_insert(queues.last_broadcast()))
                     }
-                    Some(Condition::Failed) => true,
+                    Some(Condition::Refused | Condition::Unknown) => true,
                     None => false,
                 });
         let settled: Vec<_> = settled.collect();

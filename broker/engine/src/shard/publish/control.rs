@@ -96,7 +96,7 @@ impl Publishing<'_> {
                     ControlOutcome::NotAuthorized if version == Version::V5 => {
                         publishing.all_conditions_added(open, ReasonCode::NotAuthorized);
                     }
-                    _ => publishing.resolve_condition(open.into_condition(), Condition::Failed),
+                    _ => publishing.resolve_condition(open.into_condition(), Condition::Refused),
                 }
             })));
         })

@@ -115,7 +115,7 @@ impl Publishing<'_> {
             self.is_refused_by_stream(publication, &route, client)
         };
         if is_refused || self.engine.is_disk_full() {
-            return self.delayed(ack, publication.publisher, Condition::Failed);
+            return self.delayed(ack, publication.publisher, Condition::Refused);
         }
         if let Some((publisher, ack)) = publisher.zip(ack) {
             let draft = self.deliverer.records.draft(publication);
@@ -147,7 +147,7 @@ impl Publishing<'_> {
         }
         match decision {
             Some(Ok(Outcome::Delayed)) => self.delayed(ack, publisher, Condition::Met),
-            _ => self.delayed(ack, publisher, Condition::Failed),
+            failure => self.delayed(ack, publisher, Condition::of_failure(&failure)),
         }
     }
 
@@ -155,7 +155,7 @@ impl Publishing<'_> {
     fn delayed(&mut self, ack: Option<AckId>, publisher: &str, outcome: Condition) {
         match (ack, outcome) {
             (Some(ack), outcome) => self.table_decided(ack, outcome),
-            (None, Condition::Failed) => {
+            (None, Condition::Refused | Condition::Unknown) => {
                 self.deliverer
                     .count_loss(publisher, None, LossReason::NotStored, 1)
             }

@@ -80,7 +80,7 @@ impl Parked {
                 all[at].gate = Gate::Open;
                 None
             }
-            Condition::Failed => all.remove(at).map(|failed| Gap {
+            Condition::Refused | Condition::Unknown => all.remove(at).map(|failed| Gap {
                 key,
                 at,
                 bytes: failed.record.as_bytes().len(),
@@ -145,7 +145,7 @@ impl Publishing<'_> {
             .chain(self.parked.abandon())
         {
             if let Wait::Ack(ack) = wait {
-                self.resolve_condition(ack, Condition::Failed);
+                self.resolve_condition(ack, Condition::Unknown);
             }
         }
     }
@@ -221,7 +221,7 @@ mod tests {
     fn later_records_do_not_overtake_the_repeat_of_a_failed_one() {
         let (mut parked, key) = three_records();
         let gap = parked
-            .decide(key, AckId(2), Condition::Failed)
+            .decide(key, AckId(2), Condition::Unknown)
             .expect("parked");
         assert_eq!(parked.take_behind(gap).len(), 1);
         assert_eq!(stored(&mut parked, key, 1), [1]);

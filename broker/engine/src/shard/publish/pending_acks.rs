@@ -3,10 +3,14 @@
 //! A pending acknowledgement counts its open conditions, and is due when the last one is resolved. Links confirm
 //! cumulatively, so each has a FIFO queue of (position, pending acknowledgement). `acknowledge` lists the conditions.
 
-use crate::shard::{policy::retain_limits::NotRetained, sessions::SessionKey};
+use crate::shard::{policy::retain_limits::NotRetained, proposals::Decision, sessions::SessionKey};
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     session::AckTicket,
+};
+use raftmq_store::{
+    ProposeError,
+    table::{Outcome, Refusal},
 };
 use slab::Slab;
 use std::collections::VecDeque;
@@ -54,11 +58,28 @@ pub(super) enum ReservedReply {
     Admin(oneshot::Sender<PublishOutcome>),
 }
 
-/// The outcome of one condition of a pending acknowledgement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The outcome of one condition of a pending acknowledgement. The greatest of them decides the answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::shard) enum Condition {
     Met,
-    Failed,
+    /// A limit is reached.
+    Refused,
+    /// A fault has left open who has the message. No reason code says that, so the publisher gets no answer.
+    Unknown,
+}
+
+impl Condition {
+    /// For a message that the table has not confirmed.
+    pub(super) fn of_failure(decision: &Decision) -> Condition {
+        use ProposeError::{NotReady, Overloaded, Stopped, TableFull, TimedOut, TooLarge, Unknown};
+        match decision {
+            Some(Err(NotReady(_) | TimedOut | Unknown | Stopped)) | None => Condition::Unknown,
+            Some(Ok(Outcome::Refused(
+                Refusal::StaleEpoch | Refusal::NoSession | Refusal::NodeNotUp,
+            ))) => Condition::Unknown,
+            Some(Err(Overloaded | TableFull | TooLarge { .. }) | Ok(_)) => Condition::Refused,
+        }
+    }
 }
 
 /// Identifies a pending acknowledgement until its last condition is resolved.
@@ -84,9 +105,9 @@ impl OpenAck {
 pub(super) struct PendingAck {
     pub reply_to: ReservedReply,
     open_conditions: u32,
-    /// The reason code to send, unless a condition has failed.
+    /// The reason code to send if all conditions are met.
     pub reason: ReasonCode,
-    pub failed: bool,
+    pub outcome: Condition,
 }
 
 /// All pending acknowledgements of this shard.
@@ -112,10 +133,7 @@ impl PendingAcks {
     /// The result of the other conditions, once only one is open.
     pub(super) fn outcome_but_one(&self, ack: AckId) -> Option<Condition> {
         let pending_ack = self.acks.get(ack.0).filter(|it| it.open_conditions == 1)?;
-        Some(match pending_ack.failed {
-            true => Condition::Failed,
-            false => Condition::Met,
-        })
+        Some(pending_ack.outcome)
     }
 
     /// Adds a condition, which needs one later call of `resolve_condition`.
@@ -140,7 +158,7 @@ impl PendingAcks {
             reply_to,
             open_conditions: 1,
             reason: ReasonCode::Success,
-            failed: false,
+            outcome: Condition::Met,
         };
         OpenAck(AckId(self.acks.insert(pending_ack)))
     }
@@ -160,7 +178,7 @@ impl PendingAcks {
     pub(super) fn resolve(&mut self, ack: AckId, outcome: Condition) -> Option<PendingAck> {
         let pending_ack = self.acks.get_mut(ack.0)?;
         pending_ack.open_conditions -= 1;
-        pending_ack.failed |= outcome == Condition::Failed;
+        pending_ack.outcome = pending_ack.outcome.max(outcome);
         if pending_ack.open_conditions > 0 {
             return None;
         }
@@ -194,8 +212,9 @@ mod tests {
         let mut acks = PendingAcks::default();
         let ack = open(&mut acks);
         acks.add_condition(ack);
-        assert!(acks.resolve(ack, Condition::Failed).is_none());
-        assert!(acks.resolve(ack, Condition::Met).expect("the last").failed);
+        assert!(acks.resolve(ack, Condition::Refused).is_none());
+        let due = acks.resolve(ack, Condition::Met).expect("the last");
+        assert_eq!(due.outcome, Condition::Refused);
         assert!(acks.acks.is_empty());
     }
 

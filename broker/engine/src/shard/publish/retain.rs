@@ -110,7 +110,7 @@ impl Publishing<'_> {
         }
         match (ack, decision) {
             (Some(ack), Some(Ok(Outcome::Retained))) => self.table_decided(ack, Condition::Met),
-            (Some(ack), _) => self.table_decided(ack, Condition::Failed),
+            (Some(ack), failure) => self.table_decided(ack, Condition::of_failure(&failure)),
             // Keeping the publisher's name until now would cost each retained message an allocation.
             (None, Some(Err(_))) => self
                 .deliverer

@@ -158,33 +158,6 @@ fn a_message_that_is_too_large_to_retain_is_not_acknowledged_as_retained() {
     });
 }
 
-#[test]
-fn a_message_that_was_not_stored_is_refused_and_before_mqtt_5_not_acknowledged() {
-    let rig = Rig::start();
-    let subscriber = rig.persistent_client("subscriber");
-    subscriber.subscribe("t");
-    let new = rig.client("a");
-    let old = rig.connect(
-        "b",
-        Connect {
-            version: Version::V4,
-            ..ORDINARY
-        },
-    );
-    for (client, bytes) in [
-        (&new, publish_qos_1("t")),
-        (&old, packet(PUBLISH_QOS_1, &[&string("t"), PACKET_ID])),
-    ] {
-        client.turn(move |shard, key| {
-            feed(shard, key, &bytes);
-            shard.publishing().records_lost();
-        });
-    }
-    assert_eq!(new.receive(PUBACK)[PACKET_ID.len()], 0x97, "Quota exceeded");
-    old.send(&packet(DISCONNECT, &[]));
-    assert!(old.receive_rest().is_empty());
-}
-
 /// No socket takes the last payload at once.
 #[test]
 fn only_the_part_of_a_large_payload_that_the_socket_refuses_is_copied() {

@@ -7,6 +7,7 @@ mod accounts;
 mod caches;
 mod connections;
 mod crowds;
+mod failures;
 mod guards;
 mod messages;
 mod operator;
