@@ -16,7 +16,7 @@ use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::{queues::Record, table::EndReason};
 use raftmq_telemetry::{clock::wall_clock_ms, counters::Stat};
 use std::{
-    sync::Weak,
+    sync::{Weak, atomic::Ordering},
     task::Context,
     time::{Duration, Instant},
 };
@@ -155,6 +155,23 @@ fn a_client_of_a_node_that_was_declared_down_is_not_told_of_a_takeover() {
         },
     }));
     assert_eq!(client.receive(DISCONNECT)[0], 0x89, "Server busy");
+}
+
+/// The end of the life has ended the claim, so the client could be served on two nodes.
+#[test]
+fn a_connect_that_outlasts_the_life_of_its_node_is_not_accepted() {
+    let rig = Rig::start();
+    let (engine, client) = (rig.engine(), rig.open("a"));
+    let all = u32::try_from(engine.proposals_max).expect("a small number");
+    let permits = engine
+        .proposals
+        .try_acquire_many(all)
+        .expect("no command is under way");
+    client.send(&ORDINARY.packet("a"));
+    client.task(|shard| async move { until(|| shard.lock().sessions.find("a").is_some()).await });
+    engine.lives.fetch_add(1, Ordering::AcqRel);
+    drop(permits);
+    assert!(client.receive_rest().is_empty());
 }
 
 #[test]
