@@ -38,6 +38,17 @@ pub struct MemberStatus {
     pub last_contact: Option<Duration>,
 }
 
+/// A node has two Raft members while its data directory is being replaced. It has no usable vote until then.
+pub(crate) fn one_for_each_node(mut members: Vec<MemberStatus>) -> Vec<MemberStatus> {
+    members.sort_unstable_by_key(|member| (member.node_id, !member.is_voter));
+    members.dedup_by(|later, kept| {
+        let is_same = later.node_id == kept.node_id;
+        kept.is_voter &= !is_same;
+        is_same
+    });
+    members
+}
+
 /// A node's view of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterStatus {
@@ -73,4 +84,34 @@ pub enum Readiness {
     Ready,
     /// The node may not serve; holds the reason.
     NotReady(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member((node_id, is_voter): (u64, bool)) -> MemberStatus {
+        MemberStatus {
+            node_id,
+            name: String::new(),
+            address: String::new(),
+            is_voter,
+            is_up: true,
+            applied_index: 0,
+            replicated_index: None,
+            last_contact: None,
+        }
+    }
+
+    /// An operator who saw a voter would replace the next disk, and lose the majority.
+    #[test]
+    fn a_node_is_no_voter_while_its_lost_directory_is_a_member() {
+        for successor_votes in [false, true] {
+            let members = [(3, true), (2, true), (1, true), (2, successor_votes)];
+            assert_eq!(
+                one_for_each_node(members.map(member).into()),
+                [(1, true), (2, false), (3, true)].map(member)
+            );
+        }
+    }
 }

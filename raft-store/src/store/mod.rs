@@ -44,7 +44,7 @@ use crate::raft::leadership_transfer::LeadershipTransfer;
 use crate::raft::read_index::{ReadIndex, Scope};
 use crate::raft::types::{Member, RaftMetrics};
 use crate::rollback::origin::Origin;
-use crate::status::{ClusterStatus, MemberStatus, Role};
+use crate::status::{ClusterStatus, MemberStatus, Role, one_for_each_node};
 use crate::storage::failure::Failure;
 use crate::storage::identity::Identity;
 use crate::storage::log::LogStore;
@@ -268,17 +268,9 @@ impl Store {
             .confirmed_leader(&metrics)
             .and_then(|id| membership.get_node(&id))
             .map(|member| member.node_id);
-        let mut members: Vec<_> = membership
+        let members = membership
             .nodes()
-            .map(|(id, member)| self.member_status(*id, member, &metrics))
-            .collect();
-        // A node has two Raft members while its data directory is being replaced. It has no usable vote until then.
-        members.sort_unstable_by_key(|member| (member.node_id, !member.is_voter));
-        members.dedup_by(|later, kept| {
-            let is_same = later.node_id == kept.node_id;
-            kept.is_voter &= !is_same;
-            is_same
-        });
+            .map(|(id, member)| self.member_status(*id, member, &metrics));
         ClusterStatus {
             cluster_id: inner.local.cluster_id().map(str::to_owned),
             leader,
@@ -289,7 +281,7 @@ impl Store {
             applied_index: inner.followers.progress.own(),
             snapshot_index: metrics.snapshot.map(|id| id.index),
             log_bytes: inner.log.bytes(),
-            members,
+            members: one_for_each_node(members.collect()),
         }
     }
 
