@@ -203,12 +203,47 @@ fn hang_disk(run: &mut Run, leader: usize, follower: usize) -> Result<(), Stuck>
     run.cluster.network.set_obstacles(vec![slow]);
     run.fleet.stir();
     run.pass(STIR_MS)?;
-    run.cluster.node(leader).condition.flush_ms = 60_000;
+    run.cluster.node(leader).condition.flush_ms = 600_000;
     run.pass(1200)?;
     run.await_acknowledgement("service while a disk hangs", RECOVERY_MS, None)?;
+    if run.cluster.setup.nodes == 3 {
+        elect_shorter_log(run, leader)?;
+    }
     // The flush would outlast the recovery.
     run.cluster.end(leader, Ending::PowerCut, FOR_GOOD_MS);
     Ok(())
+}
+
+/// The table's next leader lacks entries of the queues. Only the node whose disk hangs has no later log.
+fn elect_shorter_log(run: &mut Run, hanging: usize) -> Result<(), Stuck> {
+    run.cluster.network.set_obstacles(Vec::new());
+    // Without clients the logs of the table stay equal.
+    run.fleet.is_calm = true;
+    run.pass(1000)?;
+    let Some(longer) = run.cluster.leader().filter(|id| *id != hanging) else {
+        run.fleet.is_calm = false;
+        return Ok(());
+    };
+    let mut ids = run.cluster.ids();
+    let shorter = ids
+        .find(|id| ![hanging, longer].contains(id))
+        .expect("three nodes");
+    run.cluster
+        .network
+        .set_obstacles(vec![Obstacle::Cut(longer, shorter)]);
+    if let Some(process) = run.cluster.process(longer) {
+        process.begin(|engine| async move { engine.store.queues().checkpoint().await.ok() });
+    }
+    run.pass(2 * STIR_MS)?;
+    run.cluster.end(longer, Ending::PowerCut, 100);
+    run.fleet.is_calm = false;
+    // It can vote, but cannot ask for a vote.
+    run.cluster
+        .network
+        .set_obstacles(vec![Obstacle::Firewall(longer, shorter)]);
+    run.pass(2500)?;
+    run.cluster.network.set_obstacles(Vec::new());
+    run.await_acknowledgement("an election while a disk hangs", RECOVERY_MS, None)
 }
 
 /// The follower needs the leader's snapshots.
