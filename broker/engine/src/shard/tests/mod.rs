@@ -14,6 +14,7 @@ mod operator;
 mod queued_qos_0;
 mod rig;
 mod share_groups;
+mod streams;
 mod subscriptions;
 mod three_shards;
 mod time;
