@@ -120,20 +120,6 @@ async fn hundreds_of_slow_subscribers_do_not_hurt_a_fast_one() {
 }
 
 #[tokio::test]
-async fn one_large_message_reaches_more_subscribers_than_the_memory_has_copies() {
-    let Some(mut cluster) = node().await else {
-        return;
-    };
-    let mut all = subscribers(&cluster, 300, 1).await;
-    let receiving = all.iter_mut().map(|client| async {
-        assert!(next(client, PUBLISH).await.body.len() > LARGEST_PAYLOAD_BYTES);
-    });
-    let receiving = join_all(receiving);
-    tokio::join!(receiving, stream(&cluster, 1, LARGEST_PAYLOAD_BYTES));
-    goes_on(&mut cluster, "").await;
-}
-
-#[tokio::test]
 async fn incomplete_packets_are_bounded_before_and_after_connack() {
     let Some(mut cluster) = node().await else {
         return;
@@ -268,4 +254,23 @@ async fn a_connect_with_very_many_user_properties_is_refused() {
     client.send(&packet::framed(0x10, &body)).await;
     assert_eq!(next(&mut client, 0x20).await.connack_code(), 0x89);
     goes_on(&mut cluster, "before CONNACK").await;
+}
+
+/// A subscriber that takes no byte for a second is disconnected, and one thread reads for all of them.
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn one_large_message_reaches_more_subscribers_than_the_memory_has_copies() {
+        let Some(mut cluster) = node().await else {
+            return;
+        };
+        let mut all = subscribers(&cluster, 300, 1).await;
+        let receiving = all.iter_mut().map(|client| async {
+            assert!(next(client, PUBLISH).await.body.len() > LARGEST_PAYLOAD_BYTES);
+        });
+        let receiving = join_all(receiving);
+        tokio::join!(receiving, stream(&cluster, 1, LARGEST_PAYLOAD_BYTES));
+        goes_on(&mut cluster, "").await;
+    }
 }
