@@ -8,8 +8,7 @@
 #   run.sh archives    the contents of the .deb, the .rpm, the .tar.gz and the SBOM
 #   run.sh systemd     the packages in Debian containers: install, start, reload, upgrade, remove
 #
-# Environment: PYTHON (python3), RAFTMQ_BIN (the program; it is built when not set), PREVIOUS_BIN (likewise, the
-# program from which `kubernetes` upgrades).
+# Environment: PYTHON (python3), RAFTMQ_BIN (the program; it is built when not set).
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -17,18 +16,8 @@ readonly here
 # shellcheck source=cluster-tests/prepare.sh
 . "$here/../prepare.sh"
 
-readonly previous_commit=34d1315
-
-# The sources and the program from which the tests upgrade.
-prepare_previous_version() {
-    export PREVIOUS_SOURCE=$source_tree/target/previous-$previous_commit
-    mkdir -p "$PREVIOUS_SOURCE"
-    git -C "$source_tree" archive "$previous_commit" | tar -x -C "$PREVIOUS_SOURCE"
-    if [ -z "${PREVIOUS_BIN:-}" ]; then
-        (cd "$PREVIOUS_SOURCE" && cargo build --locked --quiet --package raftmq --target-dir target)
-    fi
-    export PREVIOUS_BIN=${PREVIOUS_BIN:-$PREVIOUS_SOURCE/target/debug/raftmq}
-}
+# The release from which `kubernetes` upgrades.
+export PREVIOUS_COMMIT=34d1315
 
 case "${1:-}" in
     chart) need helm python3-venv ;;
@@ -37,13 +26,13 @@ case "${1:-}" in
     kubernetes) need ca-certificates cgroup-v1 conda docker git openssl python3-venv readelf root ;;
     archives) need dpkg-deb mandoc python3-venv readelf rpmbuild ;;
     systemd) need docker dpkg-deb python3-venv readelf rpmbuild ;;
-    *) sed -n '2,12s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+    *) sed -n '2,11s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac
 environment=$(python_environment "$here")
 if [ "$1" != chart ]; then RAFTMQ_BIN=$(program); fi
-export RAFTMQ_BIN PYTHONDONTWRITEBYTECODE=1
+if [ "$1" = kubernetes ]; then PREVIOUS_BIN=$("$here/../released-program.sh" "$PREVIOUS_COMMIT"); fi
+export RAFTMQ_BIN PREVIOUS_BIN PYTHONDONTWRITEBYTECODE=1
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-if [ "$1" = kubernetes ]; then prepare_previous_version; fi
 "$environment/bin/python" -m pytest -p no:cacheprovider --basetemp "$scratch" -q --no-header --tb=short \
     "$here/test_$1.py" "${@:2}"

@@ -4,7 +4,6 @@ import base64
 import json
 import os
 import time
-from pathlib import Path
 
 import pytest
 
@@ -234,10 +233,10 @@ def test_a_volume_of_root_is_explained_with_the_uid(release):
     release.await_value(True, lambda: "chown -R 1883 " in release.log(1))
 
 
-def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(release):
-    source = Path(os.environ["PREVIOUS_SOURCE"])
-    load_image("previous", os.environ["PREVIOUS_BIN"], source / "deploy/Dockerfile")
-    run("sh", "-c", 'tar -C "$0" -c raftmq | "$1" run tar -C /tmp -x', source / "deploy/helm", KUBERNETES)
+def test_a_release_of_the_previous_chart_and_image_is_upgraded_and_gets_tls(release, tmp_path):
+    run("sh", "-c", 'git -C "$0" archive "$1" deploy | tar -C "$2" -x', ROOT, os.environ["PREVIOUS_COMMIT"], tmp_path)
+    load_image("previous", os.environ["PREVIOUS_BIN"], tmp_path / "deploy/Dockerfile")
+    run("sh", "-c", 'tar -C "$0" -c raftmq | "$1" run tar -C /tmp -x', tmp_path / "deploy/helm", KUBERNETES)
     release.install("--set=image.tag=previous", chart="/tmp/raftmq")
     address = release.mqtt_address()
     on_node("mosquitto_sub", "-h", address, "-q", 1, "-c", "-i", "absent", "-t", "queued", "-E")

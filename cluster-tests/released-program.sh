@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Prints the path of a released program, target/released/COMMIT/raftmq. Builds it from the history of git if it is missing.
+#
+#   released-program.sh COMMIT
+set -euo pipefail
+
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+if [ $# != 1 ] || [[ ! $1 =~ ^[0-9a-f]{7,40}$ ]]; then
+    sed -n '2,4s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
+    exit 2
+fi
+readonly root commit=$1
+readonly folder=$root/target/released/$commit
+readonly program=$folder/raftmq sources=$folder/build
+
+# The build has a target directory of its own, and the profile that compiles fastest.
+build() {
+    trap 'rm -rf "$sources"' EXIT
+    printf 'building commit %s\n' "$commit"
+    mkdir -p "$sources"
+    git -C "$root" archive "$commit" | tar -C "$sources" -x
+    (cd "$sources" && cargo build --locked --quiet --package raftmq --bin raftmq --profile unoptimized --target-dir target)
+    mv "$sources/target/unoptimized/raftmq" "$program"
+}
+
+if [ ! -x "$program" ]; then
+    if ! git -C "$root" cat-file -e "$commit^{commit}" 2>/dev/null; then
+        printf 'The history of git has no commit %s. A shallow clone needs: git fetch --unshallow\n' "$commit" >&2
+        exit 1
+    fi
+    mkdir -p "$folder"
+    # A second caller waits for the first one's program.
+    exec 9<"$folder"
+    flock 9
+    if [ ! -x "$program" ]; then build >&2; fi
+fi
+printf '%s\n' "$program"
