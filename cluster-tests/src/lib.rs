@@ -76,7 +76,7 @@ pub use program::{Ran, program, run_program};
 pub use proxy::{Link, LinkState};
 pub use raw::{Frame, RawClient, Stream, packet};
 pub use receiver::Receiver;
-pub use released::{Released, ReleasedSession};
+pub use released::{Archive, Released, ReleasedBroadcasts, ReleasedSession};
 pub use scram::{ScramExchange, scram_line};
 pub use seed::Seed;
 pub use sender::Sender;

@@ -1,17 +1,20 @@
 //! Archives of data directories written by released versions, with a list of their contents.
 //!
-//! An archive holds the directory of each node (`1/`, `2/`, …) and `expected.json`. `bin/released_data.rs` writes them;
-//! every later version must open them without loss.
+//! An archive holds the directory of each node (`1/`, `2/`, …), `expected.json`, and sometimes a backup of the same
+//! state. `bin/released_data.rs` writes them; every later version must open them without loss.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 
 use crate::cluster::Cluster;
 
 const EXPECTED: &str = "expected.json";
+const BACKUP: &str = "cluster.backup";
 
 /// A persistent session.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -24,7 +27,7 @@ pub struct ReleasedSession {
     pub node: u64,
 }
 
-/// The contents of the data directories in an archive.
+/// The contents of an archive with sessions, retained messages and a ban.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Released {
     /// Number of nodes.
@@ -44,35 +47,92 @@ impl Released {
     /// When the archive cannot be unpacked, or has other nodes than the cluster.
     #[must_use]
     pub fn unpack(archive: &Path, cluster: &Cluster) -> Self {
-        let folder = folder_of(cluster);
-        tar(Command::new("tar")
-            .arg("-xzf")
-            .arg(archive)
-            .arg("-C")
-            .arg(&folder));
-        let text = std::fs::read(folder.join(EXPECTED)).expect("a list of what the archive holds");
-        let released: Self = serde_json::from_slice(&text).expect("the list is JSON");
-        assert_eq!(released.nodes, cluster.ids().len() as u64, "nodes");
-        for node in cluster.nodes() {
-            let unpacked = folder.join(node.id().to_string());
-            std::fs::rename(unpacked, node.data_dir()).expect("the directory is moved");
-        }
-        released
+        let archive = Archive::open(archive);
+        archive.move_into(cluster);
+        archive.expected()
+    }
+}
+
+/// The contents of an archive with broadcasts that have not reached all queues.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReleasedBroadcasts {
+    /// The size of the [`Crowd`](crate::Crowd) that subscribes.
+    pub clients: u32,
+    /// The number of broadcasts. Their payloads are the numbers below it, in this order.
+    pub messages: u64,
+}
+
+/// The files of an archive, in a temporary folder.
+pub struct Archive {
+    folder: TempDir,
+}
+
+impl Archive {
+    /// An archive without files.
+    ///
+    /// # Panics
+    /// When there is no temporary folder.
+    #[must_use]
+    pub fn empty() -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        Self { folder }
     }
 
-    /// Writes an archive of the data directories of a cluster whose nodes have ended.
+    /// Unpacks the archive `file`.
+    ///
+    /// # Panics
+    /// When it cannot be unpacked.
+    #[must_use]
+    pub fn open(file: &Path) -> Self {
+        let archive = Self::empty();
+        tar(Command::new("tar")
+            .arg("-xzf")
+            .arg(file)
+            .arg("-C")
+            .arg(archive.folder.path()));
+        archive
+    }
+
+    /// The list of the contents.
+    ///
+    /// # Panics
+    /// When the list is missing, or has another shape.
+    #[must_use]
+    pub fn expected<T: DeserializeOwned>(&self) -> T {
+        let text = std::fs::read(self.path(EXPECTED)).expect("a list of the contents");
+        serde_json::from_slice(&text).expect("a list of this shape")
+    }
+
+    /// The path of the backup. The archives of the first releases have no such file.
+    #[must_use]
+    pub fn backup(&self) -> PathBuf {
+        self.path(BACKUP)
+    }
+
+    /// Gives the data directories to a cluster that has not started yet.
+    ///
+    /// # Panics
+    /// When the archive has other nodes than the cluster.
+    pub fn move_into(&self, cluster: &Cluster) {
+        for node in cluster.nodes() {
+            let unpacked = self.path(&node.id().to_string());
+            std::fs::rename(unpacked, node.data_dir()).expect("a directory for each node");
+        }
+        let next = (cluster.nodes().len() + 1).to_string();
+        assert!(!self.path(&next).exists(), "the archive has more nodes");
+    }
+
+    /// Takes the data directories of a cluster whose nodes have ended, and writes the archive `file`.
     ///
     /// # Panics
     /// When it cannot be written.
-    pub fn pack(&self, archive: &Path, cluster: &Cluster) {
-        let folder = folder_of(cluster);
-        let text = serde_json::to_vec(self).expect("the list becomes JSON");
-        std::fs::write(folder.join(EXPECTED), text).expect("the list is written");
+    pub fn write(self, file: &Path, cluster: &Cluster, expected: &impl Serialize) {
+        let text = serde_json::to_vec(expected).expect("the list becomes JSON");
+        std::fs::write(self.path(EXPECTED), text).expect("the list is written");
         for node in cluster.nodes() {
-            let packed = folder.join(node.id().to_string());
+            let packed = self.path(&node.id().to_string());
             std::fs::rename(node.data_dir(), packed).expect("the directory is moved");
         }
-        let ids = cluster.ids();
         tar(Command::new("tar")
             .args([
                 "--owner=0",
@@ -80,17 +140,17 @@ impl Released {
                 "--use-compress-program=gzip -9n",
                 "-cf",
             ])
-            .arg(archive)
+            .arg(file)
             .arg("-C")
-            .arg(&folder)
+            .arg(self.folder.path())
             .arg(EXPECTED)
-            .args(ids.iter().map(u64::to_string)));
+            .args(self.backup().exists().then_some(BACKUP))
+            .args(cluster.ids().iter().map(u64::to_string)));
     }
-}
 
-fn folder_of(cluster: &Cluster) -> PathBuf {
-    let folder = cluster.nodes()[0].data_dir().parent();
-    folder.expect("a folder around the data").into()
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
 }
 
 fn tar(command: &mut Command) {

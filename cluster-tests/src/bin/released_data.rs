@@ -1,5 +1,5 @@
-//! Writes the archives of data directories for `tests/released/<version>`: of one node and of three, each ended by SIGTERM
-//! and by SIGKILL.
+//! Writes the archives of data directories for a folder of `tests/released`: of one node and of three, each ended by
+//! SIGTERM and by SIGKILL, and of one node with waiting broadcasts.
 //!
 //! `RAFTMQ_BIN=<the released program> released_data <folder>`
 
@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use raftmq_cluster_tests::{
-    Client, Cluster, RawClient, Released, ReleasedSession, SOON, START, Setup, packet,
+    Archive, Client, Cluster, Crowd, RawClient, Released, ReleasedBroadcasts, ReleasedSession,
+    SOON, START, Setup, number_of, numbered, packet, run_program,
 };
 use serde_json::json;
 
@@ -18,6 +19,13 @@ const RETAINED: usize = 12;
 const BANNED: &str = "kept-out";
 /// Names with ASCII letters, a space and non-ASCII characters.
 const NAMES: [&str; 4] = ["door", "küche", "a b", "房间"];
+/// Enough subscribers to make a message a broadcast, which then has nine slices.
+const CROWD: Crowd = Crowd {
+    clients: 8_200,
+    filters: 2,
+};
+/// Broadcasts that are published together. Their slices take long enough for a kill to come first.
+const BROADCASTS: u64 = 8;
 
 #[tokio::main]
 async fn main() {
@@ -30,16 +38,69 @@ async fn main() {
             println!("{}", archive.display());
         }
     }
+    let archive = folder.join("1-broadcasts.tar.gz");
+    write_broadcasts(&archive).await;
+    println!("{}", archive.display());
 }
 
-async fn write(archive: &Path, nodes: u64, kill: bool) {
-    // Sessions that expire would be gone when the archive is opened.
+/// Sessions that expire would be gone when the archive is opened.
+async fn without_expiry(nodes: u64) -> Cluster {
     let never = format!("{}s", u32::MAX);
-    let mut cluster = Setup::nodes(nodes)
+    let setup = Setup::nodes(nodes)
         .set("RAFTMQ_MQTT_MAX_SESSION_EXPIRY", &never)
-        .start()
-        .await;
+        .set("RAFTMQ_MQTT_SESSION_EXPIRY_DEFAULT", &never);
+    let cluster = setup.start().await;
     cluster.links_up().await;
+    cluster
+}
+
+async fn run(arguments: &[&str]) {
+    let ran = run_program(arguments, &[]).await;
+    assert_eq!(ran.code, Some(0), "{arguments:?}: {ran:?}");
+}
+
+/// Some broadcasts wait in the snapshot, which `recover` writes, and others in the log behind it.
+async fn write_broadcasts(file: &Path) {
+    let mut cluster = without_expiry(1).await;
+    CROWD.gather(&cluster).await;
+    kill_during_broadcasts(&mut cluster, 0).await;
+    let dir = cluster.node(1).data_dir().display().to_string();
+    run(&["recover", "--yes", "--data-dir", &dir]).await;
+    cluster.start_all();
+    cluster.all_ready().await;
+    kill_during_broadcasts(&mut cluster, BROADCASTS).await;
+    let expected = ReleasedBroadcasts {
+        clients: CROWD.clients,
+        messages: 2 * BROADCASTS,
+    };
+    Archive::empty().write(file, &cluster, &expected);
+}
+
+/// A client's next PUBLISH waits for its broadcast, so each has its own publisher. An ordinary subscriber gets the QoS 2
+/// message of a persistent publisher when it is stored, and the publisher gets PUBREC after the last slice.
+async fn kill_during_broadcasts(cluster: &mut Cluster, first: u64) {
+    let mut ordinary = cluster.connect(1, "ordinary").open().await;
+    ordinary.subscribed("all", 2).await;
+    let mut publishers = Vec::new();
+    for number in first..first + BROADCASTS {
+        let id = format!("publisher-{number}");
+        let (publisher, _) = RawClient::connect(cluster.node(1).mqtt(), 4, &id, false).await;
+        publishers.push(publisher);
+    }
+    for (number, publisher) in (first..).zip(&mut publishers) {
+        let publish = packet::publish(4, "all", 2, 1, &numbered(number));
+        publisher.send(&publish).await;
+        assert_eq!(number_of(&ordinary.next_message(START).await), number);
+    }
+    cluster.kill_all();
+    for publisher in publishers.iter_mut().rev().take(2) {
+        let answers = publisher.frames_until_closed(SOON).await;
+        assert!(answers.is_empty(), "the kill came too late: run again");
+    }
+}
+
+async fn write(file: &Path, nodes: u64, kill: bool) {
+    let mut cluster = without_expiry(nodes).await;
     let publisher = cluster.connect(nodes, "publisher").open().await;
     let mut sessions = BTreeMap::new();
     for number in 0..SESSIONS {
@@ -57,6 +118,10 @@ async fn write(archive: &Path, nodes: u64, kill: bool) {
     let ban = json!({"as": "clientid", "who": BANNED, "reason": "test"});
     let answer = cluster.node(1).http().post("/api/v1/banned", &ban).await;
     assert_eq!(answer.status, 200, "{answer:?}");
+    let archive = Archive::empty();
+    let url = format!("http://{}", cluster.node(1).http_address());
+    let backup = archive.backup().display().to_string();
+    run(&["ctl", "--url", &url, "export", &backup]).await;
     for id in cluster.ids() {
         match kill {
             true => cluster.node_mut(id).kill9(),
@@ -66,7 +131,7 @@ async fn write(archive: &Path, nodes: u64, kill: bool) {
     for id in cluster.ids().into_iter().filter(|_| !kill) {
         cluster.node_mut(id).wait_exit(START).await;
     }
-    released.pack(archive, &cluster);
+    archive.write(file, &cluster, &released);
 }
 
 /// Every third client receives some messages without acknowledging them. The rest is published while it is offline.
