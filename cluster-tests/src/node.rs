@@ -141,7 +141,7 @@ impl Node {
     }
 
     /// Sets another build of `raftmq` for the next start.
-    pub(crate) fn set_program(&mut self, program: &Path) {
+    pub fn set_program(&mut self, program: &Path) {
         self.program = Some(program.into());
     }
 

@@ -66,6 +66,8 @@ async fn write_broadcasts(file: &Path) {
     kill_during_broadcasts(&mut cluster, 0).await;
     let dir = cluster.node(1).data_dir().display().to_string();
     run(&["recover", "--yes", "--data-dir", &dir]).await;
+    let replaced = Path::new(&dir).join("before-recovery-1");
+    std::fs::remove_dir_all(replaced).expect("the old files are deleted");
     cluster.start_all();
     cluster.all_ready().await;
     kill_during_broadcasts(&mut cluster, BROADCASTS).await;

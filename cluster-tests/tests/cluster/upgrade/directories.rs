@@ -1,14 +1,14 @@
 //! Data directories of released versions: every session with its subscriptions and messages, the retained messages
-//! and the ban are there, at each start.
+//! and the ban are there, at each start, and after the import of their backups.
 
 use std::collections::BTreeMap;
 
 use raftmq_cluster_tests::{
-    Client, Cluster, Message, Released, ReleasedSession, SOON, START, Setup, eventually,
+    Archive, Client, Cluster, Message, Released, ReleasedSession, SOON, START, Setup, eventually,
     run_program,
 };
 
-use super::reference::versions;
+use super::reference::{archives, versions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_a_stopped_node_opens_without_loss() {
@@ -28,6 +28,37 @@ async fn the_data_of_three_stopped_nodes_opens_without_loss() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_three_killed_nodes_opens_without_loss() {
     open_whole(3, "sigkill").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_data_of_stopped_and_killed_nodes_opens_without_loss() {
+    open_whole(3, "mixed").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_backups_are_imported_without_loss() {
+    let files = ["1-sigkill", "3-sigkill", "3-mixed"].map(archives).concat();
+    let mut unpacked: Vec<_> = files.iter().map(|file| Archive::open(file)).collect();
+    unpacked.retain(|archive| archive.backup().exists());
+    assert!(unpacked.len() >= 2, "127ce49f has two backups");
+    for archive in unpacked {
+        let released: Released = archive.expected();
+        let cluster = with_backup(&archive).await;
+        has_table(&cluster, &released).await;
+        for (id, session) in &released.sessions {
+            take_all(&cluster, 1, id, session, &session.messages).await;
+        }
+    }
+}
+
+/// Starts a new node, and imports the archive's backup.
+pub async fn with_backup(archive: &Archive) -> Cluster {
+    let cluster = Cluster::start(1).await;
+    let url = format!("http://{}", cluster.node(1).http_address());
+    let backup = archive.backup().display().to_string();
+    let ran = run_program(&["ctl", "--url", &url, "import", &backup], &[]).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    cluster
 }
 
 /// Node 1 is left, and has only its own journal. The refusals name the steps.
@@ -67,8 +98,7 @@ async fn one_of_three_directories_of_the_first_version_is_recovered() {
 /// Starts the nodes three times: on the released version's data, after SIGTERM, and after SIGKILL. Half of the clients
 /// reconnect after the first start, half after the last.
 async fn open_whole(nodes: u64, signal: &str) {
-    for version in versions() {
-        let archive = version.join(format!("{nodes}-{signal}.tar.gz"));
+    for archive in archives(&format!("{nodes}-{signal}")) {
         println!("{}", archive.display());
         let mut cluster = Setup::nodes(nodes).build();
         let released = Released::unpack(&archive, &cluster);
@@ -112,6 +142,10 @@ async fn open_whole(nodes: u64, signal: &str) {
 async fn start(cluster: &mut Cluster, released: &Released) {
     cluster.start_all();
     cluster.all_ready().await;
+    has_table(cluster, released).await;
+}
+
+async fn has_table(cluster: &Cluster, released: &Released) {
     let mut missing = Vec::new();
     for id in cluster.ids() {
         let subscriptions = subscriptions(cluster, id).await;

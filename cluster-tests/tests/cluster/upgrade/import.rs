@@ -24,7 +24,7 @@ const MOVED: [&str; 6] = [
 ];
 
 fn unpacked(nodes: u64, name: &str) -> Cluster {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.1.0");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.1.0-f7d302f");
     let cluster = Setup::nodes(nodes).build();
     let _contents = Released::unpack(&folder.join(format!("{nodes}-{name}.tar.gz")), &cluster);
     cluster

@@ -1,6 +1,6 @@
 //! The interface of a released version, as a list of entries that must all still exist.
 //!
-//! Each file in `tests/released/<version>` is an indented tree, which keeps long lists small. A line and its ancestors
+//! Each list in a folder of `tests/released` is an indented tree, which keeps long lists small. A line and its ancestors
 //! form a path. With `RAFTMQ_WRITE_REFERENCE=<folder>` the tests write the files for the program under test into that
 //! folder instead of comparing.
 
@@ -18,14 +18,27 @@ pub fn versions() -> Vec<PathBuf> {
     versions
 }
 
+/// The archives of this name, of each released version that has one.
+pub fn archives(name: &str) -> Vec<PathBuf> {
+    let file = |version: PathBuf| version.join(format!("{name}.tar.gz"));
+    let mut archives: Vec<_> = versions().into_iter().map(file).collect();
+    archives.retain(|archive| archive.exists());
+    assert!(!archives.is_empty(), "no released version has {name}");
+    archives
+}
+
+/// The folder into which the tests write their lists, if they do.
+pub fn folder_to_write() -> Option<PathBuf> {
+    std::env::var_os("RAFTMQ_WRITE_REFERENCE").map(PathBuf::from)
+}
+
 /// Checks that all paths of the file `name` of each released version are among the present ones.
 ///
 /// # Panics
 /// When some are missing; the message has a line for each.
 pub fn all_still_there(name: &str, present: &BTreeSet<Vec<String>>) {
-    if let Some(folder) = std::env::var_os("RAFTMQ_WRITE_REFERENCE") {
-        let file = Path::new(&folder).join(name);
-        std::fs::write(file, folded(present)).expect("the file is written");
+    if let Some(folder) = folder_to_write() {
+        std::fs::write(folder.join(name), folded(present)).expect("the file is written");
         return;
     }
     for version in versions() {

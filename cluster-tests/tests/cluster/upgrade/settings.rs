@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_cluster_tests::{Authority, run_program};
 
-use super::reference::{all_still_there, versions};
+use super::reference::{all_still_there, folder_to_write, versions};
 
 /// A way to give settings: its name, the arguments and the environment of the program.
 type Way<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);
@@ -49,7 +49,8 @@ async fn every_setting_is_there_with_its_default() {
     }
     for (key, old, _reason) in CHANGED_DEFAULTS {
         let (group, name) = key.split_once('.').expect("a group");
-        if present.contains(&vec![group.to_owned(), name.to_owned()]) {
+        if folder_to_write().is_none() && present.contains(&vec![group.to_owned(), name.to_owned()])
+        {
             present.insert([group, name, old].map(str::to_owned).to_vec());
         }
     }
@@ -64,6 +65,7 @@ async fn every_setting_is_accepted_in_the_file_the_environment_and_as_a_flag() {
     for folder in ["data", "plugins"] {
         std::fs::create_dir(authority.path(folder)).expect("a folder");
     }
+    std::fs::write(authority.path("peers"), "1@localhost:5363\n").expect("a list of peers");
     for version in versions() {
         let text = std::fs::read_to_string(version.join("settings.toml")).expect("the settings");
         let folder = authority.path("");

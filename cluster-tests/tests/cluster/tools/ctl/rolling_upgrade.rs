@@ -1,6 +1,6 @@
 //! Nodes of protocol version 4 are replaced one by one, under load.
 //!
-//! The old nodes have `cluster.max_protocol_version = 4`. They run this program, or the one in `RAFTMQ_OLDER_BIN`.
+//! The old nodes run this program with `cluster.max_protocol_version = 4`. `upgrade::long` has the released programs.
 
 use super::{ctl, json, shown};
 use raftmq_cluster_tests::{
@@ -13,18 +13,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const PINNED: &str = "RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION=4";
 
 fn start_old(node: &mut Node) {
-    match std::env::var("RAFTMQ_OLDER_BIN") {
-        // The shell drops the path of the current program.
-        Ok(older) => node.set_launcher(&[
-            "env",
-            PINNED,
-            "sh",
-            "-c",
-            r#"shift; exec "$0" "$@""#,
-            &older,
-        ]),
-        Err(_) => node.set_launcher(&["env", PINNED]),
-    }
+    node.set_launcher(&["env", PINNED]);
     node.start();
 }
 
