@@ -3,8 +3,8 @@
 //! A node says in each request which versions it speaks ([`Speaker`]). Two nodes use the highest version that both speak. If
 //! there is none, they refuse each other.
 //!
-//! Each change to a `.proto` file or to the bytes of a connection without HTTP/2 needs a new version here, even between two releases.
-//! `tests/fingerprint.rs` checks the files.
+//! A release has at most one new version. The first change after a release, to a `.proto` file or to the bytes of a connection
+//! without HTTP/2, adds that version here. Further changes share it until the next release. `tests/fingerprint.rs` checks the files.
 
 use std::fmt;
 

@@ -1,7 +1,8 @@
 //! Checks that every protocol change has a version. `fingerprint.txt` has a checksum of each declaration in the
 //! `.proto` files of the latest version; comments do not count.
 //!
-//! After a change this test fails. Add a version to `src/versions.rs`, and update the file:
+//! After a change this test fails. If the latest version in `src/versions.rs` is released, add the next one. Then update
+//! the file:
 //!
 //!     UPDATE_GOLDEN=1 cargo test -p raftmq-proto
 
@@ -13,6 +14,8 @@ use std::path::{Path, PathBuf};
 use raftmq_proto::versions::{VERSIONS, Version};
 
 const FINGERPRINT: &str = "fingerprint.txt";
+/// The version of the program. It is raised right after each release, so it is never a released one.
+const UNRELEASED: &str = env!("CARGO_PKG_VERSION");
 
 fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
@@ -57,11 +60,9 @@ fn fingerprint(version: &Version) -> String {
     lines
 }
 
-/// Whether `number` is above the version of the fingerprint `known`. Only then may the fingerprint be renewed.
-fn has_new_number(known: &str, number: u32) -> bool {
-    let first = known.lines().next().unwrap_or_default();
-    let known = first.strip_prefix("version ").map(str::parse::<u32>);
-    known.is_some_and(|known| known.is_ok_and(|known| known < number))
+/// Whether a released program speaks this version. Its fingerprint never changes again.
+fn is_released(version: &Version) -> bool {
+    version.since != UNRELEASED
 }
 
 /// Declarations that appear in only one of the two fingerprints.
@@ -84,15 +85,15 @@ fn a_change_of_the_protocol_has_a_version() {
     }
     let number = latest().number;
     assert!(
-        has_new_number(&known, number),
-        "the protocol has changed since version {number}: add version {} to src/versions.rs\n{:#?}",
+        !is_released(latest()),
+        "version {number} is released: add version {} to src/versions.rs, since {UNRELEASED}\n{:#?}",
         number + 1,
         differences(&known, &present)
     );
     let renews = std::env::var("UPDATE_GOLDEN").is_ok_and(|value| value == "1");
     assert!(
         renews,
-        "version {number} is new: run UPDATE_GOLDEN=1 cargo test -p raftmq-proto\n{:#?}",
+        "version {number} has changed: describe that in src/versions.rs, and run UPDATE_GOLDEN=1 cargo test -p raftmq-proto\n{:#?}",
         differences(&known, &present)
     );
     fs::write(path(FINGERPRINT), present).expect("the file is written");
@@ -109,9 +110,12 @@ fn the_fingerprint_covers_fields_and_ignores_comments() {
 }
 
 #[test]
-fn a_fingerprint_cannot_be_renewed_under_its_old_number() {
-    let known = "version 5\nmessage Hello 0a1b2c3d\n";
-    assert!(has_new_number(known, 6));
-    assert!(!has_new_number(known, 5) && !has_new_number(known, 4));
-    assert!(!has_new_number("", 6));
+fn only_the_version_of_the_unreleased_program_can_change() {
+    let up_to_127ce49f = &VERSIONS[..14];
+    assert!(up_to_127ce49f.iter().all(is_released));
+    let next = Version {
+        since: UNRELEASED,
+        ..*latest()
+    };
+    assert!(!is_released(&next));
 }

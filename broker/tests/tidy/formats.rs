@@ -1,11 +1,15 @@
-//! Checks that the record of versions and formats in `formats.toml` matches the code.
+//! Checks that the record of versions and formats in `formats.toml` matches the code, and keeps the rules of
+//! `docs/design/formats.md`.
 
 use std::path::Path;
 
 use raftmq_proto::versions::VERSIONS;
 use regex::Regex;
 
-use crate::tree::read;
+use crate::tree::{read, root};
+
+/// The last release that has several new numbers, and no name of its own.
+const LAST_WITHOUT_RULE: &str = "127ce49f";
 
 /// The key of each format, the source file that defines its version, and the pattern that precedes the number.
 const FORMATS: [(&str, &str, &str); 11] = [
@@ -79,6 +83,78 @@ fn number(file: &str, before: &str) -> i64 {
     let found = pattern.captures(&source);
     let found = found.unwrap_or_else(|| panic!("{file} has no number after {before:?}"));
     found[1].parse().expect("a number")
+}
+
+/// Describes each way in which `next` may not follow the release `before`. A missing format counts as number 0.
+fn wrong_steps(before: &toml::Value, next: &toml::Value) -> Vec<String> {
+    let program = next["program"].as_str().expect("a version of the program");
+    let mut wrong = Vec::new();
+    if before["program"] == next["program"] {
+        wrong.push(format!("two releases call themselves {program}"));
+    }
+    for (key, ..) in FORMATS {
+        let [from, to] = [before, next].map(|version| {
+            let number = version["formats"].get(key);
+            number.map_or(0, |number| number.as_integer().expect("a number"))
+        });
+        if to != from && to != from + 1 {
+            wrong.push(format!("{program} takes {key} from {from} to {to}"));
+        }
+    }
+    wrong
+}
+
+#[test]
+fn a_release_has_its_own_name_and_at_most_one_new_number_for_each_format() {
+    let recorded = recorded();
+    let commit = toml::Value::from(LAST_WITHOUT_RULE);
+    let start = recorded
+        .iter()
+        .position(|version| version.get("commit") == Some(&commit));
+    let pairs = recorded[start.expect("the release is recorded")..].windows(2);
+    let wrong: Vec<_> = pairs
+        .flat_map(|pair| wrong_steps(&pair[0], &pair[1]))
+        .collect();
+    assert!(
+        wrong.is_empty(),
+        "all changes between two releases share one number: {wrong:#?}"
+    );
+}
+
+#[test]
+fn a_second_new_number_a_lower_one_and_a_repeated_name_are_wrong() {
+    let version = |program: &str, formats: &str| {
+        let text = format!("program = {program:?}\nformats = {{ {formats} }}");
+        toml::Value::Table(text.parse().expect("TOML"))
+    };
+    let before = version("1.0.0", "protocol = 14, queues = 7");
+    let after = |program, formats| wrong_steps(&before, &version(program, formats));
+    assert!(after("1.1.0", "protocol = 14, queues = 7").is_empty());
+    assert!(after("1.1.0", "protocol = 15, queues = 8, backup = 1").is_empty());
+    assert_eq!(
+        after("1.0.0", "protocol = 16, queues = 6, backup = 2"),
+        [
+            "two releases call themselves 1.0.0",
+            "1.0.0 takes protocol from 14 to 16",
+            "1.0.0 takes queues from 7 to 6",
+            "1.0.0 takes backup from 0 to 2",
+        ]
+    );
+}
+
+#[test]
+fn each_version_but_the_last_is_a_release_with_recorded_data() {
+    let mut releases = recorded();
+    let unreleased = releases.pop().expect("a version");
+    assert_eq!(unreleased.get("commit"), None, "add the next version");
+    for release in releases {
+        let [program, commit] = ["program", "commit"].map(|key| {
+            let text = release.get(key).and_then(toml::Value::as_str);
+            text.unwrap_or_else(|| panic!("{release:?} has no {key}"))
+        });
+        let folder = format!("cluster-tests/tests/released/{program}-{commit}");
+        assert!(root().join(&folder).is_dir(), "{folder} is missing");
+    }
 }
 
 #[test]
