@@ -41,7 +41,7 @@ impl ReadBarrier {
     }
 
     /// Resumes the connections of a finished round, and returns the connections for the next round.
-    fn finish_round(
+    pub fn finish_round(
         &mut self,
         waited: Vec<(SessionKey, ConnectionId)>,
         sessions: &mut Sessions,
@@ -50,6 +50,8 @@ impl ReadBarrier {
             if let Some(connection) = sessions.connection_of(key, id) {
                 connection.is_at_read_barrier = false;
                 connection.has_passed_read_barrier = true;
+                // The packets wait until the connection's task runs, and a CONNECT of the client may run before it.
+                connection.has_yielded = true;
                 connection.unpause();
             }
         }
