@@ -7,7 +7,7 @@ use axum::handler::Handler;
 use axum::http::Method;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, on};
+use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Extension, Router};
 
 use crate::api::Api;
@@ -58,7 +58,7 @@ macro_rules! methods {
             T: 'static,
         {
             let endpoint = Endpoint { base: BASE, path, method: Method::$method, operation };
-            self.add(MethodFilter::$method, endpoint, handler)
+            self.add(endpoint, on(MethodFilter::$method, handler))
         }
     )*};
 }
@@ -89,14 +89,11 @@ impl Endpoints {
             method: Method::GET,
             operation,
         };
-        self.add(MethodFilter::GET, endpoint, handler)
+        self.add(endpoint, on(MethodFilter::GET, handler))
     }
 
-    fn add<H, T>(mut self, method: MethodFilter, mut endpoint: Endpoint, handler: H) -> Self
-    where
-        H: Handler<T, Api>,
-        T: 'static,
-    {
+    /// Not generic over the handler, because the compiler would make a copy for each endpoint.
+    fn add(mut self, mut endpoint: Endpoint, route: MethodRouter<Api>) -> Self {
         endpoint.operation = endpoint.operation.at(endpoint.path);
         if endpoint.method != Method::GET {
             endpoint.operation = endpoint.operation.needs_full_token();
@@ -105,7 +102,7 @@ impl Endpoints {
         let is_list = names.iter().any(|name| matches!(*name, "_limit" | "limit"));
         let declared = Declared::from(names);
         let ignored = from_fn_with_state(declared.clone(), name_ignored);
-        let mut route = on(method, handler).route_layer(ignored);
+        let mut route = route.route_layer(ignored);
         if is_list {
             route = route.route_layer(from_fn_with_state(self.api.clone(), metered::admit_list));
         }
