@@ -6,6 +6,7 @@
 //! | `cluster`, `node` | the machines with their operator; the real node on one of them |
 //! | `machine`, `disk`, `network` | the other side of the seams |
 //! | `faults`, `outages` | overlapping faults at random; one lasting fault that a majority must survive |
+//! | `failover` | the time in which a lost leader is replaced |
 //! | `accounts` | changes of users and rules |
 //! | `streams` | changes of streams; their content and files on each node |
 //! | `connectors` | a connector, its operator, and a model of its database |
@@ -20,6 +21,7 @@ mod client;
 mod cluster;
 mod connectors;
 mod disk;
+mod failover;
 mod faults;
 mod fleet;
 mod history;

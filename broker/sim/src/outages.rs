@@ -4,6 +4,7 @@ use crate::{
     client::STIR_MS,
     cluster::{Ending, Job},
     disk::{Condition, FileKind},
+    failover::{self, Loss},
     faults::flip_bits,
     fleet::Role,
     network::Obstacle,
@@ -74,8 +75,18 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
     let outage = outage_of(seed);
     tracing::info!(leader, follower, "outage: {outage:?}");
     match outage {
-        Outage::LeaderDies => cluster.end(leader, Ending::PowerCut, FOR_GOOD_MS),
-        Outage::LeaderHangs => cluster.node(leader).paused_until_ms = FOR_GOOD_MS,
+        Outage::LeaderDies if (seed / OUTAGES.len() as u64).is_multiple_of(2) => {
+            cluster.end(leader, Ending::Kill, FOR_GOOD_MS);
+            failover::expect(run, follower, Loss::Ended)?;
+        }
+        Outage::LeaderDies => {
+            cluster.end(leader, Ending::PowerCut, FOR_GOOD_MS);
+            failover::expect(run, follower, Loss::Silent)?;
+        }
+        Outage::LeaderHangs => {
+            cluster.node(leader).paused_until_ms = FOR_GOOD_MS;
+            failover::expect(run, follower, Loss::Silent)?;
+        }
         Outage::LeaderIsIsolated => {
             let cuts =
                 others().flat_map(|id| [Obstacle::Cut(id, leader), Obstacle::Cut(leader, id)]);
@@ -83,6 +94,7 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
             cluster
                 .history
                 .isolate(leader, crate::machine::now_ms()..FOR_GOOD_MS);
+            failover::expect(run, follower, Loss::Silent)?;
         }
         Outage::LeaderIsDeaf => {
             cluster

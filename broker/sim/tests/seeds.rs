@@ -25,12 +25,19 @@ fn a_seed_repeats_its_run() {
 }
 
 #[test]
-fn the_guarantees_hold() {
-    // The ordinary run has each of the 18 outages six times.
-    let seeds = if std::env::var_os("RAFTMQ_LONG").is_some() {
-        "0..1000"
-    } else {
-        "0..108"
-    };
-    simulated(&[seeds]);
+fn the_guarantees_hold_in_each_outage() {
+    simulated(&["0..18"]);
+}
+
+/// `scripts/test --quick` leaves this test out.
+#[test]
+fn the_guarantees_hold_in_two_more_rounds_of_the_outages() {
+    simulated(&["18..54"]);
+}
+
+mod long {
+    #[test]
+    fn the_guarantees_hold_in_a_thousand_seeds() {
+        super::simulated(&["54..1000"]);
+    }
 }

@@ -1,0 +1,45 @@
+//! The upper bounds on the time of a failover. Simulated time does not depend on the load of the machine.
+
+use crate::{
+    machine::now_ms,
+    run::{Run, Stuck},
+};
+use std::time::Duration;
+
+/// The pause before the probe repeats a refused command.
+const RETRY: Duration = Duration::from_millis(10);
+
+/// How the other nodes experience the loss of the leader.
+#[derive(Clone, Copy, Debug)]
+pub enum Loss {
+    /// Its port refuses connections.
+    Ended,
+    Silent,
+}
+
+impl Loss {
+    /// "A node dies" in docs/guarantees.md declares the node down after 0.9 s and 1.6 s. The rest is for the commits.
+    fn limit_ms(self) -> u64 {
+        match self {
+            Self::Ended => 1_500,
+            Self::Silent => 2_000,
+        }
+    }
+}
+
+/// The leader was lost just now. Requires that `survivor` soon commits to the table and to the queues, as a CONNECT of a
+/// persistent session does.
+pub fn expect(run: &mut Run, survivor: usize, loss: Loss) -> Result<(), Stuck> {
+    let lost_at_ms = now_ms();
+    let process = run.cluster.process(survivor).expect("a healthy node");
+    let committed = process.begin(|engine| async move {
+        let store = &engine.store;
+        while store.checkpoint().await.is_err() || store.queues().checkpoint().await.is_err() {
+            tokio::time::sleep(RETRY).await;
+        }
+    });
+    let what = format!("the failover from a leader that is {loss:?}");
+    run.until(&what, loss.limit_ms(), |_| committed.get().is_some())?;
+    tracing::info!("{what} took {} ms", now_ms() - lost_at_ms);
+    Ok(())
+}
