@@ -22,6 +22,7 @@ mod cluster;
 mod hooks;
 mod http;
 mod kafka;
+pub mod kind;
 mod latency;
 mod lender;
 mod long_run;
@@ -64,7 +65,7 @@ pub use http::{Answer, Http};
 pub use kafka::{KafkaFront, KafkaRecord, MockKafka};
 pub use latency::{Way, percentiles};
 pub use lender::lend_clusters;
-pub use long_run::rounds;
+pub use long_run::{bound, is_long, rounds};
 pub use members::{Roles, roles};
 pub use mosquitto::Mosquitto;
 pub use nats::Nats;
@@ -95,6 +96,5 @@ pub const SOON: std::time::Duration = std::time::Duration::from_secs(10);
 /// The deadline for a start, a restart or healing.
 pub const START: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// How long writes may stall after the leader was killed. A test with such a bound belongs in a module `timed`, whose
-/// tests run alone.
+/// How long writes may stall after the leader was killed. Tests pass it to [`bound`].
 pub const FAILOVER: std::time::Duration = std::time::Duration::from_secs(3);

@@ -109,7 +109,7 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// MQTT Control Packet type, 1 to 15.
+    /// The MQTT Control Packet type: one of [`kind`](crate::kind).
     #[must_use]
     pub fn kind(&self) -> u8 {
         self.first >> 4

@@ -4,7 +4,7 @@
 #   scripts/lint/run.sh javascript    eslint, and the types of files that begin with // @ts-check
 #   scripts/lint/run.sh python        ruff, and the types of all files but tests
 #   scripts/lint/run.sh shell         shellcheck
-#   scripts/lint/run.sh timed         Rust tests with an upper bound on time are in a module `timed`
+#   scripts/lint/run.sh timed         Rust tests with an upper bound on time are in a module `long`, or pass it to `bound` in a module `timed`
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -41,7 +41,7 @@ shell() {
     local files
     mapfile -t files < <(
         sources sh
-        grep -lE '^#!.*\<(ba)?sh$' scripts/* .ci/* 2>/dev/null
+        grep -lE '^#!.*\<(ba)?sh$' scripts/* scripts/testing/* .ci/* 2>/dev/null
     )
     shellcheck --severity=warning "${files[@]}"
 }
@@ -50,13 +50,14 @@ shell() {
 # guard against hangs are no bounds.
 timed() {
     local files
-    mapfile -t files < <(sources rs | grep -E '/tests(/|\.rs)' | grep -v /timed/)
-    awk 'FNR == 1 {is_timed = 0}
+    mapfile -t files < <(sources rs | grep -E '/tests(/|\.rs)' | grep -v /long/)
+    awk 'function fault(text) {print FILENAME ":" FNR ": " text; found = 1}
+         FNR == 1 {is_timed = FILENAME ~ /\/timed[\/.]/; is_long = 0}
          /^mod timed \{/ {is_timed = 1}
-         !is_timed && /FAILOVER|elapsed\(\) <|< Duration::/ && !/while |DEADLINE/ {
-             print FILENAME ":" FNR ": an upper bound on time belongs in `mod timed`"
-             found = 1
-         }
+         /^ *mod long \{/ {is_long = 1}
+         is_long || /while |DEADLINE|^ *use / {next}
+         /[^_a-z]bound\(/ {if (!is_timed) fault("a test that calls `bound` belongs in `mod timed`"); next}
+         /FAILOVER[,)]|elapsed\(\) <|< Duration::/ {fault("pass this upper bound on time to `bound`, or move the test to `mod long`")}
          END {exit found}' "${files[@]}"
 }
 

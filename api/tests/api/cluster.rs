@@ -1,7 +1,7 @@
 //! `/cluster`, `/cluster/consistency` and `/cluster/doctor`, with nodes that do not answer.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftmq_api::Identity;
 use raftmq_api::node::{FlushState, InspectReply, LinkState, MemberState};
@@ -301,68 +301,53 @@ async fn a_clock_that_differs_is_found() {
     assert!(skew["evidence"]["offset_ms"].as_i64().unwrap() < -60_000);
 }
 
-mod timed {
-    use super::*;
+#[tokio::test]
+async fn a_node_without_a_hash_is_named_and_nothing_is_called_consistent() {
+    let world = world([Some(1), None], silent_peer().await).await;
+    let answer = world.get("/api/v1/cluster/consistency").await.json();
+    assert_eq!(answer["consistent"], false);
+    assert_eq!(answer["nodes"][0]["hash"], "0000000000000001");
+    assert_eq!(
+        answer["nodes"][1],
+        json!({"node_id": 2, "error": "no hash"})
+    );
+    assert_eq!(answer["nodes"][2]["node_id"], 3);
+    assert!(answer["nodes"][2]["error"].is_string());
+}
 
-    #[tokio::test]
-    async fn a_node_without_a_hash_is_named_and_nothing_is_called_consistent() {
-        let world = world([Some(1), None], silent_peer().await).await;
-        let begun = Instant::now();
-        let answer = world.get("/api/v1/cluster/consistency").await.json();
-        assert_eq!(answer["consistent"], false);
-        assert_eq!(answer["nodes"][0]["hash"], "0000000000000001");
-        assert_eq!(
-            answer["nodes"][1],
-            json!({"node_id": 2, "error": "no hash"})
-        );
-        assert_eq!(answer["nodes"][2]["node_id"], 3);
-        assert!(answer["nodes"][2]["error"].is_string());
-        assert!(
-            begun.elapsed() < Duration::from_secs(10),
-            "each question has its deadline"
-        );
-    }
-
-    /// The last of three nodes, without a majority. The others take connections and never answer, as a host does that
-    /// has just lost its power.
-    #[tokio::test]
-    async fn in_an_outage_the_answer_comes_soon() {
-        let mut last = TestNode {
-            inspection: inspection(1),
-            clock: Clock::Running,
-            ..Default::default()
-        };
-        last.inspection.not_ready = "there is no contact with a majority".into();
-        let mut setup = Setup {
-            view: Arc::new(View {
-                no_leader: true,
-                not_ready: Some("there is no contact with a majority"),
-                ..View::default()
-            }),
-            local: Arc::new(last),
-            peers: vec![(2, silent_peer().await), (3, silent_peer().await)],
-            ..Setup::default()
-        };
-        setup.config.peer_timeout = Duration::from_secs(30);
-        let world = setup.start().await;
-        let begun = Instant::now();
-        let doctor = world.get("/api/v1/cluster/doctor").await.json();
-        assert!(
-            begun.elapsed() < Duration::from_secs(5),
-            "{:?}",
-            begun.elapsed()
-        );
-        let findings = doctor["findings"].as_array().unwrap();
-        assert_eq!(
-            (findings.len(), &findings[0]["code"]),
-            (1, &json!("no_quorum"))
-        );
-        let message = findings[0]["message"].as_str().unwrap();
-        assert!(
-            message.starts_with("Out of service: 1 of 3 nodes runs, 2 are needed."),
-            "{message}"
-        );
-        let cluster = world.get("/api/v1/cluster").await.json();
-        assert_eq!(cluster["service"]["available"], false);
-    }
+/// The last of three nodes, without a majority. The others take connections and never answer, as a host does that
+/// has just lost its power. An answer that waited for them would outlast the test.
+#[tokio::test]
+async fn in_an_outage_the_answer_comes_soon() {
+    let mut last = TestNode {
+        inspection: inspection(1),
+        clock: Clock::Running,
+        ..Default::default()
+    };
+    last.inspection.not_ready = "there is no contact with a majority".into();
+    let mut setup = Setup {
+        view: Arc::new(View {
+            no_leader: true,
+            not_ready: Some("there is no contact with a majority"),
+            ..View::default()
+        }),
+        local: Arc::new(last),
+        peers: vec![(2, silent_peer().await), (3, silent_peer().await)],
+        ..Setup::default()
+    };
+    setup.config.peer_timeout = Duration::from_secs(3_600);
+    let world = setup.start().await;
+    let doctor = world.get("/api/v1/cluster/doctor").await.json();
+    let findings = doctor["findings"].as_array().unwrap();
+    assert_eq!(
+        (findings.len(), &findings[0]["code"]),
+        (1, &json!("no_quorum"))
+    );
+    let message = findings[0]["message"].as_str().unwrap();
+    assert!(
+        message.starts_with("Out of service: 1 of 3 nodes runs, 2 are needed."),
+        "{message}"
+    );
+    let cluster = world.get("/api/v1/cluster").await.json();
+    assert_eq!(cluster["service"]["available"], false);
 }

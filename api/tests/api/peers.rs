@@ -264,7 +264,7 @@ async fn a_list_larger_than_one_message_arrives_whole() {
     assert_eq!(reply.header("x-unreachable-nodes"), None);
 }
 
-mod timed {
+mod long {
     use super::*;
 
     #[tokio::test]

@@ -1,4 +1,7 @@
 //! What the message path costs, and the benchmark that users run.
 
-mod benchmark;
 mod instructions;
+
+mod long {
+    mod benchmark;
+}

@@ -3,6 +3,6 @@
 mod full;
 mod nearly_full;
 
-mod timed {
+mod long {
     mod slow;
 }

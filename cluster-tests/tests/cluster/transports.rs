@@ -15,8 +15,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use raftmq_cluster_tests::{
-    Authority, Certificate, Cluster, Frame, Node, RawClient, SOON, Setup, over_quic, over_tls,
-    over_websocket, packet, stream_of,
+    Authority, Certificate, Cluster, Frame, Node, RawClient, SOON, Setup, kind, over_quic,
+    over_tls, over_websocket, packet, stream_of,
 };
 use tokio::net::{TcpStream, UnixStream};
 
@@ -144,7 +144,7 @@ async fn subscribe(client: &mut RawClient, filter: &str) {
 async fn message(client: &mut RawClient) -> Frame {
     loop {
         let frame = client.next_frame(SOON).await.expect("a message");
-        if frame.kind() == 3 {
+        if frame.kind() == kind::PUBLISH {
             let topic = usize::from(u16::from_be_bytes([frame.body[0], frame.body[1]]));
             if frame.first & 0b110 != 0 {
                 let id = u16::from_be_bytes([frame.body[2 + topic], frame.body[3 + topic]]);
@@ -229,7 +229,7 @@ async fn large_messages_pass_every_transport_to_a_slow_reader() {
                 .send(&packet::publish(4, &topic, 1, id, &payload))
                 .await;
             let puback = writer.next_frame(SOON).await.expect("a PUBACK");
-            assert_eq!(puback.kind(), 4, "{number}");
+            assert_eq!(puback.kind(), kind::PUBACK, "{number}");
         }
         for received in 0..MESSAGES {
             println!("transport {number}: {received} received");

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_cluster_tests::{RawClient, START, eventually, packet};
+use raftmq_cluster_tests::{RawClient, START, eventually, kind, packet};
 
 use crate::{
     conversation::Conversation,
@@ -129,7 +129,7 @@ impl Conversation<'_> {
             };
             line.send(&Request::Publish(publish).bytes(4)).await;
             let answer = line.next_frame(START).await.expect("PUBACK");
-            assert_eq!(answer.kind(), 4);
+            assert_eq!(answer.kind(), kind::PUBACK);
         }
         line.send(&packet::DISCONNECT).await;
     }

@@ -31,7 +31,7 @@ fn an_offline_device_takes_little_resident_memory_and_the_budget_counts_it() {
         Some((resident_bytes()?, fleet.table.bytes()))
     };
     let Some((before, after)) = grow(0).zip(grow(FIRST_DEVICES)) else {
-        return println!("skipped: the system does not report the memory of a process");
+        return println!("LEFT OUT: the system does not report the memory of a process");
     };
     let resident = (after.0 - before.0) / FIRST_DEVICES;
     let counted = (after.1 - before.1) / FIRST_DEVICES + QUEUE_BYTES;

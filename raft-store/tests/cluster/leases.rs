@@ -109,7 +109,7 @@ async fn a_node_whose_disk_is_full_is_not_opened_and_says_why() -> TestResult {
     Ok(())
 }
 
-mod timed {
+mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -20,7 +20,7 @@ mod snapshots;
 mod stream_copy;
 mod versions;
 
-mod timed {
+mod long {
     mod failover;
     mod slow_links;
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Cluster, HookServer, RawClient, START, eventually, packet};
+use raftmq_cluster_tests::{Cluster, HookServer, RawClient, START, eventually, kind, packet};
 use serde_json::json;
 
 use super::runner::connected;
@@ -16,7 +16,10 @@ async fn publish(client: &mut RawClient, count: u64, payload: &[u8]) {
     for _ in 0..count / u64::from(IN_FLIGHT) {
         client.send(&packets).await;
         for _ in 0..IN_FLIGHT {
-            assert_eq!(client.next_frame(START).await.expect("PUBACK").kind(), 4);
+            assert_eq!(
+                client.next_frame(START).await.expect("PUBACK").kind(),
+                kind::PUBACK
+            );
         }
     }
 }

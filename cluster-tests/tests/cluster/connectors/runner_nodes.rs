@@ -102,6 +102,8 @@ async fn a_node_without_connectors_has_no_threads_for_them() {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     const TAKEOVER_MAX: Duration = Duration::from_secs(3);
@@ -112,7 +114,7 @@ mod timed {
         cluster.node_mut(owner).kill9();
         let time = takeover(&server).await;
         println!("takeover after a kill: {time:?}");
-        assert!(time < TAKEOVER_MAX, "{time:?}");
+        assert!(time < bound(TAKEOVER_MAX), "{time:?}");
     }
 
     #[tokio::test]
@@ -127,7 +129,7 @@ mod timed {
         let publisher = cluster.connect(owner, "later").open().await;
         publish_numbers(&publisher, "t/1", 201..=300).await;
         gets_once(&server, 300).await;
-        assert!(time < TAKEOVER_MAX, "{time:?}");
+        assert!(time < bound(TAKEOVER_MAX), "{time:?}");
     }
 
     #[tokio::test]
@@ -135,11 +137,15 @@ mod timed {
         let (mut cluster, server, owner) = with_backlog().await;
         cluster.node(owner).sigterm();
         let time = takeover(&server).await;
-        assert!(time < TAKEOVER_MAX, "{time:?}");
-        cluster.node_mut(owner).wait_exit(TAKEOVER_MAX).await;
+        assert!(time < bound(TAKEOVER_MAX), "{time:?}");
+        cluster.node_mut(owner).wait_exit(bound(TAKEOVER_MAX)).await;
     }
+}
 
-    /// In the module, because a lost lease would repeat messages.
+mod long {
+    use super::*;
+
+    /// A lease that a busy machine loses would repeat messages.
     #[tokio::test]
     async fn a_drain_and_a_stop_hand_over_without_a_repeat() {
         let mut cluster = Cluster::start(3).await;

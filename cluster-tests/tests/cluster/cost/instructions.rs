@@ -11,9 +11,7 @@
 //! After an improvement or a justified regression, regenerate the files on a machine that does nothing else:
 //! `RAFTMQ_WRITE_COST=1 cargo nextest run -P long --workspace --locked -E 'test(cost::instructions)'`
 
-mod accounts;
 mod recorded;
-mod streams;
 mod traffic;
 
 use std::path::{Path, PathBuf};
@@ -141,43 +139,6 @@ async fn clients_of_one_node() {
     check(CountedNodes::single, &scenarios).await;
 }
 
-/// QoS 2 between persistent sessions, so that each step is written to disk.
-#[tokio::test]
-async fn publishers_to_persistent_sessions() {
-    let scenario = Scenario {
-        name: "lasting-qos-2",
-        publishers: 4,
-        subscribers: 4,
-        qos: 2,
-        is_persistent: true,
-        rounds: 150,
-        // The thread of Raft delivers these messages, and its work depends on the size of the commits.
-        worse_max_percent: [10.0, 20.0],
-        ..PAIRS
-    };
-    check(CountedNodes::single, &[scenario]).await;
-}
-
-#[tokio::test]
-async fn publishers_to_subscribers_on_another_node() {
-    let across = Scenario {
-        name: "across-nodes-qos-0",
-        rounds: 30,
-        // The threads of the links do not run in lock step, and the work of their timers is an estimate.
-        worse_max_percent: [10.0, 20.0],
-        ..PAIRS
-    };
-    let scenarios = [
-        across,
-        Scenario {
-            name: "across-nodes-qos-1",
-            qos: 1,
-            ..across
-        },
-    ];
-    check(CountedNodes::two_of_three, &scenarios).await;
-}
-
 /// Counts the scenarios one after the other. They share the nodes, because a start under valgrind takes seconds.
 async fn check(start: impl AsyncFnOnce(&Path) -> CountedNodes, scenarios: &[Scenario]) {
     let build = Build::chosen();
@@ -213,4 +174,48 @@ async fn check(start: impl AsyncFnOnce(&Path) -> CountedNodes, scenarios: &[Scen
         "{}\nRAFTMQ_WRITE_COST=1 writes the files anew.",
         worse.join("\n")
     );
+}
+
+mod long {
+    mod accounts;
+    mod streams;
+
+    use super::*;
+
+    /// QoS 2 between persistent sessions, so that each step is written to disk.
+    #[tokio::test]
+    async fn publishers_to_persistent_sessions() {
+        let scenario = Scenario {
+            name: "lasting-qos-2",
+            publishers: 4,
+            subscribers: 4,
+            qos: 2,
+            is_persistent: true,
+            rounds: 150,
+            // The thread of Raft delivers these messages, and its work depends on the size of the commits.
+            worse_max_percent: [10.0, 20.0],
+            ..PAIRS
+        };
+        check(CountedNodes::single, &[scenario]).await;
+    }
+
+    #[tokio::test]
+    async fn publishers_to_subscribers_on_another_node() {
+        let across = Scenario {
+            name: "across-nodes-qos-0",
+            rounds: 30,
+            // The threads of the links do not run in lock step, and the work of their timers is an estimate.
+            worse_max_percent: [10.0, 20.0],
+            ..PAIRS
+        };
+        let scenarios = [
+            across,
+            Scenario {
+                name: "across-nodes-qos-1",
+                qos: 1,
+                ..across
+            },
+        ];
+        check(CountedNodes::two_of_three, &scenarios).await;
+    }
 }

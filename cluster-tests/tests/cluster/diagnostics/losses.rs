@@ -2,7 +2,7 @@
 //! and findings warn before it.
 
 use futures::future::join_all;
-use raftmq_cluster_tests::{Cluster, RawClient, START, Setup, Tail, eventually, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, START, Setup, Tail, eventually, kind, packet};
 use serde_json::Value;
 
 /// The only line in the logs of all nodes that holds all these texts.
@@ -68,7 +68,10 @@ async fn subscriber(cluster: &Cluster, client_id: &str, filter: &str) -> RawClie
     let client = RawClient::open(cluster.node(1).mqtt()).await;
     let mut client = client.connected(5, client_id).await;
     client.send(&packet::subscribe(5, 1, filter, 1)).await;
-    assert_eq!(client.next_frame(START).await.expect("a SUBACK").kind(), 9);
+    assert_eq!(
+        client.next_frame(START).await.expect("a SUBACK").kind(),
+        kind::SUBACK
+    );
     client
 }
 
@@ -80,10 +83,10 @@ async fn let_expire(cluster: &Cluster, node: u64, client_id: &str) {
     body.extend(packet::string(client_id));
     let mut client = RawClient::open(cluster.node(node).mqtt()).await;
     client.send(&packet::framed(0x10, &body)).await;
-    for kind in [2, 3] {
+    for expected in [kind::CONNACK, kind::PUBLISH] {
         assert_eq!(
             client.next_frame(START).await.expect("a packet").kind(),
-            kind
+            expected
         );
     }
 }

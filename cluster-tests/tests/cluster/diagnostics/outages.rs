@@ -253,6 +253,8 @@ async fn a_single_node_with_a_damaged_log_does_not_advise_rejoining_a_cluster() 
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -278,7 +280,7 @@ mod timed {
         let begun = Instant::now();
         let found = only_finding(&cluster, 1, "no_quorum").await;
         assert!(
-            begun.elapsed() < Duration::from_secs(4),
+            begun.elapsed() < bound(Duration::from_secs(4)),
             "{:?}",
             begun.elapsed()
         );

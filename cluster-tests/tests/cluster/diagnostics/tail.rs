@@ -266,6 +266,8 @@ async fn read_until(stream: &mut TcpStream, is_enough: impl Fn(&str) -> bool) {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -288,7 +290,7 @@ mod timed {
             let sent = Instant::now();
             client.subscribe(&filters).await.unwrap();
             assert!(
-                sent.elapsed() < Duration::from_secs(5),
+                sent.elapsed() < bound(Duration::from_secs(5)),
                 "slowed to {:?}",
                 sent.elapsed()
             );

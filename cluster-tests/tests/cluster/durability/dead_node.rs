@@ -143,6 +143,8 @@ async fn a_session_that_has_moved_twice_is_whole_without_its_last_node() {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     /// The first CONNECT is accepted. Returns the time from `since` to its CONNACK.
@@ -172,7 +174,7 @@ mod timed {
             let _client = with_messages_in_flight(&cluster, dies, id).await;
             cluster.node_mut(dies).kill9();
             let took = time_to_resume(&cluster, roles.followers[1], id, Instant::now()).await;
-            assert!(took < CONNACK_MAX, "{id}: {took:?}");
+            assert!(took < bound(CONNACK_MAX), "{id}: {took:?}");
         }
     }
 
@@ -189,7 +191,7 @@ mod timed {
             let _client = with_messages_in_flight(&cluster, silent, id).await;
             cluster.node(silent).sigstop().await;
             let took = time_to_resume(&cluster, roles.followers[1], id, Instant::now()).await;
-            assert!(took < CONNACK_MAX, "{id}: {took:?}");
+            assert!(took < bound(CONNACK_MAX), "{id}: {took:?}");
         }
     }
 }

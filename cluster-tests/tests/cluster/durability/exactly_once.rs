@@ -1,7 +1,7 @@
 //! A node dies during a QoS 2 exchange, and its client resumes on another node.
 
 use raftmq_cluster_tests::{
-    Cluster, NumberedStream, RawClient, Receiver, SOON, START, number_of, numbered, packet,
+    Cluster, NumberedStream, RawClient, Receiver, SOON, START, kind, number_of, numbered, packet,
 };
 
 const DUP: u8 = 0b1000;
@@ -21,7 +21,7 @@ async fn subscribed(cluster: &Cluster, node: u64, id: &str, filter: &str) -> Raw
     let mut client = connect(cluster, node, id).await;
     client.send(&packet::subscribe(4, 1, filter, 2)).await;
     let suback = client.next_frame(SOON).await.expect("a SUBACK");
-    assert_eq!(suback.kind(), 9);
+    assert_eq!(suback.kind(), kind::SUBACK);
     client
 }
 

@@ -1,7 +1,7 @@
 //! The limit of all queues together, and a queue with more messages than there are packet identifiers.
 
 use raftmq_cluster_tests::{
-    Client, RawClient, Receiver, SOON, Setup, eventually, numbered, packet,
+    Client, RawClient, Receiver, SOON, Setup, eventually, kind, numbered, packet,
 };
 
 use super::subscribe_and_leave;
@@ -95,7 +95,7 @@ async fn full_queues_stay_full_after_a_kill_and_acknowledge_the_repeat_of_an_acc
             .send(&packet::publish(5, "kept", 2, packet_id, b"x"))
             .await;
         let pubrec = client.next_frame(SOON).await.expect("a PUBREC");
-        assert_eq!(pubrec.kind(), 5, "{pubrec:?}");
+        assert_eq!(pubrec.kind(), kind::PUBREC, "{pubrec:?}");
         pubrec.body.get(2).copied().unwrap_or(0)
     };
     assert_eq!(reason(1).await, 0);
@@ -126,7 +126,7 @@ async fn one_unacknowledged_message_does_not_block_a_queue_of_more_than_65_535()
         for _ in 0..BURST {
             assert_eq!(
                 publisher.next_frame(SOON).await.expect("a PUBACK").kind(),
-                4
+                kind::PUBACK
             );
         }
     }
@@ -153,6 +153,6 @@ async fn one_unacknowledged_message_does_not_block_a_queue_of_more_than_65_535()
     client.send(&packet::PINGREQ).await;
     assert_eq!(
         client.next_frame(SOON).await.expect("a PINGRESP").kind(),
-        13
+        kind::PINGRESP
     );
 }

@@ -1,7 +1,7 @@
 //! One node, killed at chosen moments.
 
 use raftmq_cluster_tests::{
-    Cluster, Frame, NumberedStream, RawClient, SOON, Version, eventually, packet,
+    Cluster, Frame, NumberedStream, RawClient, SOON, Version, eventually, kind, packet,
 };
 
 use super::publish_all;
@@ -105,7 +105,7 @@ async fn in_flight_deliveries_resume_after_a_crash() {
     let mut cluster = Cluster::start(1).await;
     let mut client = raw(&cluster, "under-way").await;
     client.send(&packet::subscribe(4, 1, "t", 2)).await;
-    assert_eq!(frame(&mut client).await.kind(), 9);
+    assert_eq!(frame(&mut client).await.kind(), kind::SUBACK);
     let publisher = cluster.connect(1, "publisher").open().await;
     for payload in ["one", "two"] {
         publisher.publish("t", 2, payload).await.expect("kept");

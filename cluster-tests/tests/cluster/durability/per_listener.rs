@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use raftmq_cluster_tests::{Cluster, Connect, RawClient, SOON, Setup, packet};
+use raftmq_cluster_tests::{Cluster, Connect, RawClient, SOON, Setup, kind, packet};
 
 use super::{publish_all, resumes_with, subscribe_and_leave};
 
@@ -60,7 +60,7 @@ async fn puback_waits_for_a_second_node_unless_the_subscriber_is_in_memory() {
         .await;
     assert_eq!(
         publisher.next_frame(SOON).await.expect("a PUBACK").kind(),
-        4
+        kind::PUBACK
     );
     publisher
         .send(&packet::publish(4, "durable", 1, 2, b"0"))
@@ -69,7 +69,7 @@ async fn puback_waits_for_a_second_node_unless_the_subscriber_is_in_memory() {
     cluster.node(roles.followers[0]).sigcont();
     assert_eq!(
         publisher.next_frame(SOON).await.expect("a PUBACK").kind(),
-        4
+        kind::PUBACK
     );
     cluster.node(roles.followers[1]).sigcont();
     for id in ["memory", "durable"] {
@@ -100,7 +100,10 @@ async fn a_message_in_flight_keeps_its_identifier_across_listeners_and_a_kill() 
     let mut cluster = start(Setup::nodes(1)).await;
     let (mut client, _) = RawClient::connect(in_memory(&cluster, 1), 4, "grows", false).await;
     client.send(&packet::subscribe(4, 1, "grows", 2)).await;
-    assert_eq!(client.next_frame(SOON).await.expect("SUBACK").kind(), 9);
+    assert_eq!(
+        client.next_frame(SOON).await.expect("SUBACK").kind(),
+        kind::SUBACK
+    );
     let publisher = cluster.connect(1, "publisher").open().await;
     publish_all(&publisher, "grows", 2, 0..1).await;
     let sent = client.next_frame(SOON).await.expect("a PUBLISH");

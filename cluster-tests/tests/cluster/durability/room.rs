@@ -1,7 +1,7 @@
 //! Queues use the room that there is, and jobs find the member of their share group that can do them.
 
 use raftmq_cluster_tests::{
-    Cluster, RawClient, SOON, START, Setup, eventually, number_of, packet, within,
+    Cluster, RawClient, SOON, START, Setup, eventually, kind, number_of, packet, within,
 };
 
 use super::{publish_all, replicas_agree, resumes_with, subscribe_and_leave};
@@ -71,7 +71,7 @@ async fn an_expired_message_frees_its_bytes() {
         .await;
     assert_eq!(
         publisher.next_frame(SOON).await.expect("a PUBACK").kind(),
-        4
+        kind::PUBACK
     );
     publisher.send(&packet::DISCONNECT).await;
     eventually("empty queues", SOON, async || is_empty(&cluster).await).await;

@@ -131,7 +131,7 @@ async fn publishes_until(end: watch::Receiver<bool>, publisher: Client, topic: &
 }
 
 mod timed {
-    use raftmq_cluster_tests::FAILOVER;
+    use raftmq_cluster_tests::{FAILOVER, bound};
 
     use super::*;
 
@@ -154,12 +154,14 @@ mod timed {
             }));
         }
         cluster.node_mut(3).kill9();
-        eventually("node 3 is given up", FAILOVER * 2, async || {
-            match cluster.clients_like(1, "mortal").await?.len() {
+        eventually(
+            "node 3 is given up",
+            bound(FAILOVER * 2),
+            async || match cluster.clients_like(1, "mortal").await?.len() {
                 0 => Ok(()),
                 left => Err(format!("{left} left")),
-            }
-        })
+            },
+        )
         .await;
         end.send_replace(true);
         for publisher in publishing {

@@ -53,7 +53,7 @@ async fn subscriptions_and_retained_messages_outlive_the_death_of_all_nodes() {
 }
 
 mod timed {
-    use raftmq_cluster_tests::FAILOVER;
+    use raftmq_cluster_tests::{FAILOVER, bound};
 
     use super::*;
 
@@ -91,17 +91,25 @@ mod timed {
             on_leader.publish("before", 1, "x").await.unwrap();
             cluster.node_mut(roles.leader).kill9();
             let killed = Instant::now();
-            within("SUBACK after the kill", FAILOVER, fresh.subscribed("a", 1)).await;
+            within(
+                "SUBACK after the kill",
+                bound(FAILOVER),
+                fresh.subscribed("a", 1),
+            )
+            .await;
             println!("next SUBACK after {:?}", killed.elapsed());
             let connect = cluster.connect(other, "newcomer").open();
-            within("CONNACK after the kill", FAILOVER, connect).await;
+            within("CONNACK after the kill", bound(FAILOVER), connect).await;
         };
         let ((acknowledged, longest), ()) = tokio::join!(publish_until(&publisher, stop), killing);
         println!(
             "{} acknowledged, longest pause {longest:?}",
             acknowledged.len()
         );
-        assert!(longest < FAILOVER, "QoS 1 stood still for {longest:?}");
+        assert!(
+            longest < bound(FAILOVER),
+            "QoS 1 stood still for {longest:?}"
+        );
         let last = *acknowledged.last().expect("some were acknowledged");
         let stream = NumberedStream::receive(&mut subscriber, last, SOON).await;
         stream.assert_contains(&acknowledged);

@@ -52,7 +52,7 @@ async fn a_partitioned_node_acknowledges_no_publish_that_misses_a_new_subscriber
 }
 
 mod timed {
-    use raftmq_cluster_tests::FAILOVER;
+    use raftmq_cluster_tests::{FAILOVER, bound};
 
     use super::*;
 
@@ -67,7 +67,7 @@ mod timed {
         let publisher = cluster.connect(minority, "publisher").open().await;
 
         cluster.set_links_of(minority, state);
-        let reason = cluster.not_ready(minority, NOTICES).await;
+        let reason = cluster.not_ready(minority, bound(NOTICES)).await;
         assert!(
             reason.contains("code") && reason.contains("message"),
             "{reason}"
@@ -102,13 +102,13 @@ mod timed {
         let topic = format!("majority/{round}");
         within(
             "SUBACK of the majority",
-            FAILOVER,
+            bound(FAILOVER),
             subscriber.subscribed(&topic, 1),
         )
         .await;
         within(
             "PUBACK of the majority",
-            FAILOVER,
+            bound(FAILOVER),
             publisher.publish(&topic, 1, "x"),
         )
         .await
@@ -160,7 +160,7 @@ mod timed {
         let mut cluster = cluster().await;
         cluster.node_mut(1).kill9();
         cluster.node_mut(2).kill9();
-        cluster.not_ready(3, NOTICES).await;
+        cluster.not_ready(3, bound(NOTICES)).await;
         connect_is_refused(&cluster, 3).await;
         let live = cluster.node(3).http().get("/live").await;
         assert_eq!(live.status, 200, "alive, though it does not serve");
@@ -177,7 +177,7 @@ mod timed {
             .start()
             .await;
         cluster.set_links_of(2, LinkState::BlackHole);
-        cluster.not_ready(2, NOTICES).await;
+        cluster.not_ready(2, bound(NOTICES)).await;
         let mut client = RawClient::open(cluster.node(2).mqtt()).await;
         let sent = Instant::now();
         client.send(&packet::connect(4, "raw", true, 30)).await;
@@ -188,7 +188,7 @@ mod timed {
             "it was not held: {held:?}"
         );
         assert!(
-            held < Duration::from_secs(4),
+            held < bound(Duration::from_secs(4)),
             "no longer than it may: {held:?}"
         );
         cluster.heal();

@@ -39,7 +39,7 @@ async fn a_publish_waiting_in_a_suspended_node_misses_no_subscriber() {
 const PAUSE: Duration = Duration::from_millis(300);
 
 mod timed {
-    use raftmq_cluster_tests::FAILOVER;
+    use raftmq_cluster_tests::{FAILOVER, bound};
 
     use super::*;
 
@@ -65,7 +65,7 @@ mod timed {
         let since = Instant::now();
         within(
             "SUBACK of the others",
-            FAILOVER,
+            bound(FAILOVER),
             fresh.subscribed("while/stopped", 1),
         )
         .await;
@@ -78,7 +78,7 @@ mod timed {
         let publisher = cluster.connect(others[0], "publisher").open().await;
         within(
             "PUBACK",
-            FAILOVER,
+            bound(FAILOVER),
             publisher.publish("while/stopped", 1, "x"),
         )
         .await
@@ -109,6 +109,10 @@ mod timed {
     async fn the_cluster_serves_without_a_suspended_leader_and_readmits_it() {
         stopped(true).await;
     }
+}
+
+mod long {
+    use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_short_suspension_disconnects_no_client() {

@@ -327,7 +327,7 @@ async fn a_single_node_cannot_drain() {
 }
 
 mod timed {
-    use raftmq_cluster_tests::FAILOVER;
+    use raftmq_cluster_tests::{FAILOVER, bound};
 
     use super::*;
 
@@ -365,7 +365,7 @@ mod timed {
             () = working => {}
         }
         let slowest = *slowest.lock().expect("no panic");
-        assert!(slowest < FAILOVER, "SUBACK took {slowest:?}");
+        assert!(slowest < bound(FAILOVER), "SUBACK took {slowest:?}");
         assert_eq!(staying.closed(), None, "clients stay at that pace");
         staying.subscribed("still/served", 1).await;
     }

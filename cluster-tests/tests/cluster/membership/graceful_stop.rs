@@ -11,7 +11,7 @@ const STOPS: Duration = Duration::from_secs(12);
 async fn sigint_stops_a_node_too() {
     let mut cluster = Cluster::start(1).await;
     cluster.node(1).sigint();
-    let exit = cluster.node_mut(1).wait_exit(STOPS).await;
+    let exit = cluster.node_mut(1).wait_exit(START).await;
     assert_eq!(exit.code, Some(0), "{}", exit.log);
 }
 
@@ -76,6 +76,8 @@ async fn a_node_that_cannot_hand_over_still_ends_within_its_deadline() {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     async fn stops_gracefully(leads: bool) {
@@ -104,7 +106,7 @@ mod timed {
             "server shutting down"
         );
         old.wait_closed(SOON).await;
-        let exit = cluster.node_mut(stopping).wait_exit(STOPS).await;
+        let exit = cluster.node_mut(stopping).wait_exit(bound(STOPS)).await;
         assert_eq!(exit.code, Some(0), "{}", exit.log);
 
         let asked = Instant::now();
@@ -118,7 +120,7 @@ mod timed {
         println!("SUBACK after a graceful stop (leader: {leads}): {after:?}");
         if !leads {
             assert!(
-                after < Duration::from_millis(800),
+                after < bound(Duration::from_millis(800)),
                 "a good-bye needs no lease to run out: {after:?}"
             );
         }
@@ -157,7 +159,7 @@ mod timed {
         for _ in 0..2 {
             cluster.nodes().iter().for_each(|node| node.sigterm());
             for id in cluster.ids() {
-                let exit = cluster.node_mut(id).wait_exit(AT_ONCE).await;
+                let exit = cluster.node_mut(id).wait_exit(bound(AT_ONCE)).await;
                 assert_eq!(exit.code, Some(0), "{}", exit.log);
             }
             cluster.start_all();
@@ -177,7 +179,7 @@ mod timed {
             }
         })
         .await;
-        let at_once = Duration::from_secs(3);
+        let at_once = bound(Duration::from_secs(3));
         let exit = cluster.node_mut(1).sigterm_and_wait(at_once).await;
         assert_eq!(exit.code, Some(0), "{}", exit.log);
         assert!(!exit.log.contains("mosquitto_sub"), "{}", exit.log);

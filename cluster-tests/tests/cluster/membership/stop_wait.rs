@@ -63,7 +63,7 @@ async fn a_second_signal_or_the_limit_ends_the_wait() {
     }
 }
 
-mod timed {
+mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

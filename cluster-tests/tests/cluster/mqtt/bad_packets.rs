@@ -247,6 +247,8 @@ async fn garbage_on_the_rpc_port_does_no_harm() {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -260,7 +262,7 @@ mod timed {
         assert_eq!(client.frames_until_closed(SOON).await, []);
         let after = opened.elapsed();
         assert!(
-            (Duration::from_millis(900)..Duration::from_secs(4)).contains(&after),
+            (Duration::from_millis(900)..bound(Duration::from_secs(4))).contains(&after),
             "{after:?}"
         );
         unharmed(&cluster).await;

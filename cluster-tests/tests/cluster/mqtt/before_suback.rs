@@ -3,12 +3,9 @@
 
 use std::time::Duration;
 
+use raftmq_cluster_tests::kind::{PINGRESP, PUBLISH, SUBACK, UNSUBACK};
 use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, Setup, packet};
 
-const SUBACK: u8 = 9;
-const PUBLISH: u8 = 3;
-const UNSUBACK: u8 = 11;
-const PINGRESP: u8 = 13;
 /// Long enough for a wrong duplicate to arrive.
 const MOMENT: Duration = Duration::from_millis(300);
 

@@ -42,7 +42,10 @@ async fn one_client_in_the_cluster_holds_an_exclusive_subscription_until_it_give
     assert_eq!(asks_for(&second, "$exclusive/door/+").await, 1);
     publisher.publish("door/2", 1, "open").await.unwrap();
     assert_eq!(second.next_message(SOON).await.topic, "door/2");
-    assert!(first.arrived().is_empty());
+    // The publisher's messages keep their order, so "door/2" would come before this one.
+    first.subscribed("marker", 1).await;
+    publisher.publish("marker", 1, "x").await.unwrap();
+    assert_eq!(first.next_message(SOON).await.topic, "marker");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raftmq_cluster_tests::{
-    Cluster, Filter, RawClient, SOON, Setup, Version, eventually, packet, rounds,
+    Cluster, Filter, RawClient, SOON, Setup, Version, eventually, kind, packet, rounds,
 };
 use serde_json::json;
 
@@ -142,7 +142,7 @@ async fn a_clean_start_ends_the_sending_of_retained_messages() {
     publisher.publish("fence", 1, "x").await.expect("PUBACK");
     // The message may come before SUBACK.
     let mut frame = anew.next_frame(SOON).await.expect("a packet");
-    while frame.kind() != 9 {
+    while frame.kind() != kind::SUBACK {
         assert!(frame.body.starts_with(b"\0\x05fence"), "{frame:?}");
         frame = anew.next_frame(SOON).await.expect("SUBACK");
     }

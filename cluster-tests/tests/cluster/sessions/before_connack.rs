@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use raftmq_cluster_tests::{
-    Cluster, LinkState, NumberedStream, RawClient, SOON, START, Setup, eventually, numbered, packet,
+    Cluster, LinkState, NumberedStream, RawClient, SOON, START, Setup, eventually, kind, numbered,
+    packet,
 };
 
 const QUEUED: u64 = 300;
@@ -54,7 +55,7 @@ async fn numbers(client: &mut RawClient, count: u64) -> Vec<u64> {
     let mut numbers = Vec::new();
     while (numbers.len() as u64) < count {
         let frame = client.next_frame(SOON).await.expect("a PUBLISH");
-        assert_eq!(frame.kind(), 3, "{frame:?}");
+        assert_eq!(frame.kind(), kind::PUBLISH, "{frame:?}");
         let digits = frame.body.iter().rev().take_while(|b| b.is_ascii_digit());
         let text: Vec<u8> = digits
             .copied()

@@ -5,16 +5,13 @@ mod timed {
 
     use futures::{StreamExt, stream};
     use raftmq_cluster_tests::{
-        Client, Cluster, Crowd, RawClient, SOON, START, Setup, eventually, packet, within,
+        Client, Cluster, Crowd, RawClient, SOON, START, Setup, bound, eventually, is_long, packet,
+        within,
     };
     use tokio::sync::oneshot;
 
     /// The longest round trip. The goal of 100 ms is for a release build; done at once, each job here takes far longer.
     const WAIT_MAX: Duration = Duration::from_millis(300);
-
-    fn is_long() -> bool {
-        std::env::var_os("RAFTMQ_LONG").is_some()
-    }
 
     /// Runs `work`, while the persistent client `probe` sends QoS 1 messages to itself.
     async fn holds_nobody_up(mut probe: Client, what: &str, work: impl Future<Output = ()>) {
@@ -38,7 +35,7 @@ mod timed {
         drop(end);
         let longest = probing.await.expect("every message returns");
         println!("{what}: the longest round trip took {longest:?}");
-        assert!(longest < WAIT_MAX, "{what}: {longest:?}");
+        assert!(longest < bound(WAIT_MAX), "{what}: {longest:?}");
     }
 
     async fn probe_on(cluster: &Cluster, node: u64) -> Client {
@@ -138,103 +135,106 @@ mod timed {
         .await;
     }
 
-    /// Large retained messages fill the table, and pass through the queue of a reader. So both groups take snapshots.
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn snapshots_and_the_copy_for_a_new_node_hold_nobody_up() {
-        if !is_long() {
-            return println!("filling both logs takes most of a minute: set RAFTMQ_LONG");
-        }
-        let mut cluster = Cluster::start(3).await;
-        let clients = 20_000;
-        Crowd {
-            clients,
-            filters: 2,
-        }
-        .gather(&cluster)
-        .await;
-        let roles = cluster.roles().await;
-        let (leader, replaced) = (roles.leader, roles.followers[0]);
-        let mut reader = cluster.connect(leader, "reader").persistent().open().await;
-        reader.subscribed("large/+", 1).await;
-        let payload = bytes::Bytes::from(vec![b'x'; 256 << 10]);
-        let snapshots_of = |node: &raftmq_cluster_tests::Node| {
-            let files = node
-                .data_dir()
-                .join("snapshots")
-                .read_dir()
-                .expect("a folder");
-            files
-                .flatten()
-                .filter(|file| file.path().extension().is_none())
-                .count()
-        };
-        holds_nobody_up(probe_on(&cluster, leader).await, "the snapshots", async {
-            // The last node takes a snapshot after 88 MiB.
-            for number in 0..360 {
-                let topic = format!("large/{number}");
-                assert_eq!(
-                    reader.publish_retained(&topic, 1, payload.clone()).await,
-                    Ok(0)
-                );
-                reader.next_message(SOON).await;
-            }
-            eventually("all have both snapshots", START, async || {
-                let counts = Vec::from_iter(cluster.nodes().iter().map(snapshots_of));
-                (counts == [2; 3])
-                    .then_some(())
-                    .ok_or(format!("{counts:?}"))
-            })
-            .await;
-        })
-        .await;
-        cluster.node_mut(replaced).kill9();
-        cluster.node_mut(replaced).wipe();
-        cluster.node_mut(replaced).start();
-        cluster.not_ready(replaced, START).await;
-        holds_nobody_up(probe_on(&cluster, leader).await, "the copy", async {
-            crate::membership::changes::join(&cluster, leader, replaced).await;
-            cluster.ready(&[replaced]).await;
-        })
-        .await;
-        let log = cluster.node(replaced).log_text();
-        assert!(log.contains("loading the snapshot of the table"), "{log}");
-    }
+    mod long {
+        use super::*;
 
-    /// The queue shrinks, so each node writes a snapshot, and removes the segments of the log that held the messages.
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_client_that_takes_a_large_backlog_holds_nobody_up() {
-        const MESSAGE_BYTES: usize = 32 << 10;
-        let count = (if is_long() { 1 << 30 } else { 256 << 20 }) / MESSAGE_BYTES;
-        let setup = Setup::nodes(3).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1536MiB");
-        let cluster = setup.start().await;
-        let worker = cluster.connect(2, "worker").persistent().open().await;
-        worker.subscribed("jobs", 1).await;
-        worker.disconnect().await;
-        let publisher = cluster.connect(1, "publisher").inflight(100).open().await;
-        let payload = bytes::Bytes::from(vec![b'x'; MESSAGE_BYTES]);
-        let sent = stream::iter(0..count).map(|_| publisher.publish("jobs", 1, payload.clone()));
-        let all = sent
-            .buffered(64)
-            .for_each(async |code| assert_eq!(code, Ok(0)));
-        within("the backlog is stored", START * 4, all).await;
-        holds_nobody_up(probe_on(&cluster, 1).await, "the backlog", async {
-            let mut worker = cluster.connect(2, "worker").persistent().open().await;
-            for _ in 0..count {
-                worker.next_message(START).await;
+        /// Large retained messages fill the table, and pass through the queue of a reader. So both groups take snapshots.
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn snapshots_and_the_copy_for_a_new_node_hold_nobody_up() {
+            let mut cluster = Cluster::start(3).await;
+            let clients = 20_000;
+            Crowd {
+                clients,
+                filters: 2,
             }
-            queued_bytes_fall_below(&cluster, 1, MESSAGE_BYTES as u64).await;
-            eventually("the logs are purged", START, async || {
-                let largest = cluster.nodes().iter().map(|node| {
-                    let files = std::fs::read_dir(node.data_dir().join("raft")).expect("a log");
-                    let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
-                    sizes.sum::<u64>()
-                });
-                let largest = largest.max().unwrap_or(0);
-                let is_purged = largest < (count * MESSAGE_BYTES / 2) as u64;
-                is_purged.then_some(()).ok_or(format!("{largest} bytes"))
+            .gather(&cluster)
+            .await;
+            let roles = cluster.roles().await;
+            let (leader, replaced) = (roles.leader, roles.followers[0]);
+            let mut reader = cluster.connect(leader, "reader").persistent().open().await;
+            reader.subscribed("large/+", 1).await;
+            let payload = bytes::Bytes::from(vec![b'x'; 256 << 10]);
+            let snapshots_of = |node: &raftmq_cluster_tests::Node| {
+                let files = node
+                    .data_dir()
+                    .join("snapshots")
+                    .read_dir()
+                    .expect("a folder");
+                files
+                    .flatten()
+                    .filter(|file| file.path().extension().is_none())
+                    .count()
+            };
+            holds_nobody_up(probe_on(&cluster, leader).await, "the snapshots", async {
+                // The last node takes a snapshot after 88 MiB.
+                for number in 0..360 {
+                    let topic = format!("large/{number}");
+                    assert_eq!(
+                        reader.publish_retained(&topic, 1, payload.clone()).await,
+                        Ok(0)
+                    );
+                    reader.next_message(SOON).await;
+                }
+                eventually("all have both snapshots", START, async || {
+                    let counts = Vec::from_iter(cluster.nodes().iter().map(snapshots_of));
+                    (counts == [2; 3])
+                        .then_some(())
+                        .ok_or(format!("{counts:?}"))
+                })
+                .await;
             })
             .await;
-        })
-        .await;
+            cluster.node_mut(replaced).kill9();
+            cluster.node_mut(replaced).wipe();
+            cluster.node_mut(replaced).start();
+            cluster.not_ready(replaced, START).await;
+            holds_nobody_up(probe_on(&cluster, leader).await, "the copy", async {
+                crate::membership::changes::join(&cluster, leader, replaced).await;
+                cluster.ready(&[replaced]).await;
+            })
+            .await;
+            let log = cluster.node(replaced).log_text();
+            assert!(log.contains("loading the snapshot of the table"), "{log}");
+        }
+
+        /// The queue shrinks, so each node writes a snapshot, and removes the segments of the log that held the messages.
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn a_client_that_takes_a_large_backlog_holds_nobody_up() {
+            const MESSAGE_BYTES: usize = 32 << 10;
+            let count = (1 << 30) / MESSAGE_BYTES;
+            let setup = Setup::nodes(3).set("RAFTMQ_MQTT_MAX_QUEUED_BYTES", "1536MiB");
+            let cluster = setup.start().await;
+            let worker = cluster.connect(2, "worker").persistent().open().await;
+            worker.subscribed("jobs", 1).await;
+            worker.disconnect().await;
+            let publisher = cluster.connect(1, "publisher").inflight(100).open().await;
+            let payload = bytes::Bytes::from(vec![b'x'; MESSAGE_BYTES]);
+            let sent =
+                stream::iter(0..count).map(|_| publisher.publish("jobs", 1, payload.clone()));
+            let all = sent
+                .buffered(64)
+                .for_each(async |code| assert_eq!(code, Ok(0)));
+            within("the backlog is stored", START * 4, all).await;
+            holds_nobody_up(probe_on(&cluster, 1).await, "the backlog", async {
+                let mut worker = cluster.connect(2, "worker").persistent().open().await;
+                for _ in 0..count {
+                    worker.next_message(START).await;
+                }
+                queued_bytes_fall_below(&cluster, 1, MESSAGE_BYTES as u64).await;
+                eventually("the logs are purged", START, async || {
+                    let largest = cluster.nodes().iter().map(|node| {
+                        let files = std::fs::read_dir(node.data_dir().join("raft")).expect("a log");
+                        let sizes =
+                            files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+                        sizes.sum::<u64>()
+                    });
+                    let largest = largest.max().unwrap_or(0);
+                    let is_purged = largest < (count * MESSAGE_BYTES / 2) as u64;
+                    is_purged.then_some(()).ok_or(format!("{largest} bytes"))
+                })
+                .await;
+            })
+            .await;
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, Will, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, Will, kind, packet};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_that_never_acknowledges_gets_no_more_than_its_window() {
@@ -21,12 +21,15 @@ async fn a_subscriber_that_never_acknowledges_gets_no_more_than_its_window() {
             .unwrap();
     }
     for _ in 0..10 {
-        assert_eq!(mute.next_frame(SOON).await.expect("PUBLISH").kind(), 3);
+        assert_eq!(
+            mute.next_frame(SOON).await.expect("PUBLISH").kind(),
+            kind::PUBLISH
+        );
     }
     mute.send(&packet::PINGREQ).await;
     assert_eq!(
         mute.next_frame(SOON).await.expect("PINGRESP").kind(),
-        13,
+        kind::PINGRESP,
         "no eleventh PUBLISH"
     );
 }
@@ -58,6 +61,8 @@ async fn a_half_open_connection_ends_with_its_keep_alive_and_its_will_comes() {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,7 +88,7 @@ mod timed {
                 publisher.publish("probe", 1, "x").await.unwrap();
                 eager.next_message(SOON).await;
                 assert!(
-                    sent.elapsed() < Duration::from_secs(2),
+                    sent.elapsed() < bound(Duration::from_secs(2)),
                     "slowed to {:?}",
                     sent.elapsed()
                 );
@@ -120,9 +125,13 @@ mod timed {
             Some(0x8D),
             "{frames:?}"
         );
-        let expected = Duration::from_millis(1_400)..Duration::from_secs(4);
+        let expected = Duration::from_millis(1_400)..bound(Duration::from_secs(4));
         assert!(expected.contains(&after), "[MQTT-3.1.2-22] {after:?}");
     }
+}
+
+mod long {
+    use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn pings_keep_a_client_alive() {
@@ -140,10 +149,16 @@ mod timed {
         let until = Instant::now() + Duration::from_secs(4);
         while Instant::now() < until {
             client.send(&packet::PINGREQ).await;
-            assert_eq!(client.next_frame(SOON).await.expect("PINGRESP").kind(), 13);
+            assert_eq!(
+                client.next_frame(SOON).await.expect("PINGRESP").kind(),
+                kind::PINGRESP
+            );
             assert_eq!(client.frame_within(Duration::from_millis(700)).await, None);
         }
         client.send(&packet::PINGREQ).await;
-        assert_eq!(client.next_frame(SOON).await.expect("PINGRESP").kind(), 13);
+        assert_eq!(
+            client.next_frame(SOON).await.expect("PINGRESP").kind(),
+            kind::PINGRESP
+        );
     }
 }

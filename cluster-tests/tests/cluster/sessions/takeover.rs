@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftmq_cluster_tests::{
     Client, Cluster, NumberedStream, RawClient, Receiver, SOON, START, Seed, Sender, Setup,
-    Version, Will, numbered, packet, within,
+    Version, Will, kind, numbered, packet, within,
 };
 
 async fn publish_numbers(publisher: &Client, topic: &str, qos: u8, numbers: std::ops::Range<u64>) {
@@ -108,7 +108,10 @@ async fn a_client_that_hops_between_nodes_gets_each_message_once_and_in_order() 
     let connect = |node| RawClient::connect(cluster.node(node).mqtt(), 4, "hops", false);
     let (mut client, _) = connect(1).await;
     client.send(&packet::subscribe(4, 1, "once", 2)).await;
-    assert_eq!(client.next_frame(SOON).await.expect("SUBACK").kind(), 9);
+    assert_eq!(
+        client.next_frame(SOON).await.expect("SUBACK").kind(),
+        kind::SUBACK
+    );
     let hopping = async {
         let mut receiver = Receiver::default();
         for node in [1, 3, 3, 2, 1].into_iter().cycle() {

@@ -3,11 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes};
+use raftmq_cluster_tests::kind::{PINGRESP, PUBLISH, SUBACK};
 use raftmq_cluster_tests::{Frame, Node, RawClient, SOON, packet};
-
-const PUBLISH: u8 = 3;
-const SUBACK: u8 = 9;
-const PINGRESP: u8 = 13;
 
 /// The properties of CONNECT that make a session persistent.
 pub(super) const PERSISTENT: [u8; 5] = [0x11, 0, 0, 0x0E, 0x10];

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use raftmq_cluster_tests::{
-    Client, Cluster, Connect, RawClient, SOON, START, eventually, number_of, packet,
+    Client, Cluster, Connect, RawClient, SOON, START, eventually, kind, number_of, packet,
 };
 
 use super::{STREAMS, add_stream, publish_numbers};
@@ -35,7 +35,7 @@ async fn stuck_member(cluster: &Cluster, node: u64, session: Session) -> RawClie
     let (address, id) = (cluster.node(node).mqtt(), format!("stuck-{node}"));
     let (mut client, _) = RawClient::connect(address, 5, &id, session == Session::Ordinary).await;
     client.send(&packet::subscribe(5, 1, GROUP, 1)).await;
-    while client.next_frame(START).await.expect("a packet").kind() != 3 {}
+    while client.next_frame(START).await.expect("a packet").kind() != kind::PUBLISH {}
     client
 }
 

@@ -5,7 +5,7 @@ mod faults;
 mod faulty_proxy;
 mod logins;
 
-mod timed {
+mod long {
     mod kills;
 }
 

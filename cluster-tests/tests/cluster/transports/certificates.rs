@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_cluster_tests::{
-    Authority, Certificate, Cluster, Frame, Node, RawClient, SOON, Setup, eventually, over_quic,
-    over_tls, over_websocket, packet, stream_of,
+    Authority, Certificate, Cluster, Frame, Node, RawClient, SOON, Setup, eventually, kind,
+    over_quic, over_tls, over_websocket, packet, stream_of,
 };
 use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::AsyncReadExt;
@@ -223,7 +223,7 @@ async fn a_changed_certificate_takes_effect_and_open_connections_stay() {
     .await;
     client.send(&packet::PINGREQ).await;
     let pong = client.next_frame(SOON).await.expect("still there");
-    assert_eq!(pong.kind(), 13);
+    assert_eq!(pong.kind(), kind::PINGRESP);
 }
 
 /// Connects over secure WebSocket or QUIC, trusting only certificates of `authority`.
@@ -274,7 +274,7 @@ async fn a_changed_certificate_takes_effect_on_secure_websocket_and_quic() {
     for client in &mut staying {
         client.send(&packet::PINGREQ).await;
         let pong = client.next_frame(SOON).await.expect("still there");
-        assert_eq!(pong.kind(), 13);
+        assert_eq!(pong.kind(), kind::PINGRESP);
     }
 }
 

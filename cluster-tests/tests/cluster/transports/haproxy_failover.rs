@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use raftmq_cluster_tests::{
-    Cluster, Http, Loopback, RawClient, SOON, START, Setup, Unplugged, eventually, needed_program,
-    packet, program_file,
+    Cluster, Http, Loopback, RawClient, SOON, START, Setup, Unplugged, eventually, kind,
+    needed_program, packet, program_file,
 };
 
 const MQTT: u16 = 26_500;
@@ -127,7 +127,7 @@ fn setup() -> Option<Setup> {
 async fn is_there(client: &mut RawClient) {
     client.send(&packet::PINGREQ).await;
     let pong = client.next_frame(SOON).await.expect("a PINGRESP");
-    assert_eq!(pong.kind(), 13);
+    assert_eq!(pong.kind(), kind::PINGRESP);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -195,6 +195,8 @@ async fn a_node_that_says_that_it_is_not_ready_keeps_its_clients() {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -211,7 +213,7 @@ mod timed {
             gone.sigcont();
             return;
         };
-        let closed = clients[2].frames_until_closed(NOTICED_WITHIN).await;
+        let closed = clients[2].frames_until_closed(bound(NOTICED_WITHIN)).await;
         assert!(closed.is_empty(), "{closed:?}");
         eventually("the client is on another node", SOON, async || {
             let address = haproxy.at.port(MQTT);

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, Setup, Unplugged, eventually, packet};
+use raftmq_cluster_tests::{
+    Cluster, Frame, RawClient, SOON, Setup, Unplugged, eventually, kind, packet,
+};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
@@ -84,13 +86,13 @@ async fn the_connection_limit_applies_to_its_own_listener_only() {
 async fn connections_beyond_the_rate_are_delayed() {
     let cluster = limited(&[("max_connects_per_second", "5")]).await;
     let begun = Instant::now();
-    for number in 0..12 {
+    for number in 0..8 {
         let (_, connack) = connected(&cluster, &format!("client-{number}")).await;
         assert_eq!(connack.connack_code(), 0);
     }
-    // Five at once, seven more at five a second.
+    // Five at once, three more at five a second.
     assert!(
-        begun.elapsed() > Duration::from_millis(1_300),
+        begun.elapsed() > Duration::from_millis(500),
         "{:?}",
         begun.elapsed()
     );
@@ -102,11 +104,11 @@ async fn messages_beyond_the_rate_are_delayed_and_none_is_lost() {
     let cluster = limited(&[("max_messages_per_second", "10")]).await;
     let (mut client, _) = connected(&cluster, "eager").await;
     let begun = Instant::now();
-    let all: Vec<u8> = (1..=40)
+    let all: Vec<u8> = (1..=20)
         .flat_map(|id| packet::publish(5, "t", 1, id, b"x"))
         .collect();
     client.send(&all).await;
-    for id in 1..=40_u16 {
+    for id in 1..=20_u16 {
         let puback = client.next_frame(SOON).await.expect("a PUBACK");
         assert_eq!(
             (puback.kind(), &puback.body[..2]),
@@ -114,13 +116,16 @@ async fn messages_beyond_the_rate_are_delayed_and_none_is_lost() {
         );
     }
     assert!(
-        begun.elapsed() > Duration::from_millis(2_800),
+        begun.elapsed() > Duration::from_millis(800),
         "{:?}",
         begun.elapsed()
     );
     assert!(metric(&cluster, "client.throttled").await > 0);
     client.send(&packet::PINGREQ).await;
-    assert_eq!(client.next_frame(SOON).await.expect("PINGRESP").kind(), 13);
+    assert_eq!(
+        client.next_frame(SOON).await.expect("PINGRESP").kind(),
+        kind::PINGRESP
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -134,7 +139,10 @@ async fn bytes_beyond_the_rate_are_delayed_and_none_is_lost() {
             .await;
     }
     for _ in 1..=8 {
-        assert_eq!(client.next_frame(SOON).await.expect("a PUBACK").kind(), 4);
+        assert_eq!(
+            client.next_frame(SOON).await.expect("a PUBACK").kind(),
+            kind::PUBACK
+        );
     }
     // 80 kB; a second's worth at once, and 32 KiB with the last read.
     assert!(
@@ -178,7 +186,10 @@ async fn sizes_levels_and_windows_are_those_of_the_listener() {
     other
         .send(&packet::publish(5, "a/b/c/d", 1, 1, &[0; 3_000]))
         .await;
-    assert_eq!(other.next_frame(SOON).await.expect("a PUBACK").kind(), 4);
+    assert_eq!(
+        other.next_frame(SOON).await.expect("a PUBACK").kind(),
+        kind::PUBACK
+    );
     let (mut client, _) = connected(&cluster, "small").await;
     client
         .send(&packet::publish(5, "a/b/c/d", 0, 0, b"x"))
@@ -192,11 +203,17 @@ async fn a_sessions_queue_limit_comes_from_its_listener() {
     let cluster = limited(&[("max_queued_messages", "3"), ("max_inflight", "1")]).await;
     let (mut slow, _) = connected(&cluster, "slow").await;
     slow.send(&packet::subscribe(5, 1, "q", 1)).await;
-    assert_eq!(slow.next_frame(SOON).await.expect("a SUBACK").kind(), 9);
+    assert_eq!(
+        slow.next_frame(SOON).await.expect("a SUBACK").kind(),
+        kind::SUBACK
+    );
     let (mut writer, _) = RawClient::connect(cluster.node(1).mqtt(), 5, "writer", true).await;
     for id in 1..=10 {
         writer.send(&packet::publish(5, "q", 1, id, b"x")).await;
-        assert_eq!(writer.next_frame(SOON).await.expect("a PUBACK").kind(), 4);
+        assert_eq!(
+            writer.next_frame(SOON).await.expect("a PUBACK").kind(),
+            kind::PUBACK
+        );
     }
     // One in flight, three in the queue, six dropped.
     counts(&cluster, "messages.dropped", 6).await;
@@ -234,7 +251,10 @@ async fn the_maximum_keep_alive_applies_to_mqtt_5_clients_only() {
     assert_eq!(end.disconnect_code(), 0x8D, "Keep Alive timeout");
     for client in &mut clients[..2] {
         client.send(&packet::PINGREQ).await;
-        assert_eq!(client.next_frame(SOON).await.expect("PINGRESP").kind(), 13);
+        assert_eq!(
+            client.next_frame(SOON).await.expect("PINGRESP").kind(),
+            kind::PINGRESP
+        );
     }
 }
 

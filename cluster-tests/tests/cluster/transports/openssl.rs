@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use raftmq_cluster_tests::{
-    Authority, Certificate, Cluster, Node, RawClient, SOON, START, Setup, eventually,
+    Authority, Certificate, Cluster, Node, RawClient, SOON, START, Setup, eventually, kind,
     needed_program, over_quic, over_tls, packet, within,
 };
 use rustls::client::ResolvesClientCert;
@@ -229,7 +229,7 @@ async fn a_large_appended_list_of_version_1_disconnects_its_clients_and_a_broken
         client.send(&packet::PINGREQ).await;
         assert_eq!(
             client.next_frame(SOON).await.expect("still there").kind(),
-            13
+            kind::PINGRESP
         );
     }
 
@@ -402,7 +402,10 @@ async fn with_large_message(own: &Certificate, more: &[(&str, &str)]) -> Cluster
     let mut publish = packet::publish(4, "large", 1, 1, &[b'x'; 3_000]);
     publish[0] |= 1;
     publisher.send(&publish).await;
-    assert_eq!(publisher.next_frame(SOON).await.expect("PUBACK").kind(), 4);
+    assert_eq!(
+        publisher.next_frame(SOON).await.expect("PUBACK").kind(),
+        kind::PUBACK
+    );
     cluster
 }
 

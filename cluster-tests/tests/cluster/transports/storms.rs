@@ -98,82 +98,90 @@ mod timed {
         assert!(!shows_storm().await);
     }
 
-    /// Writes a password file with mosquitto's hashes, and the settings of its plugin.
-    fn write_passwords(authority: &Authority) {
-        let (salt, mut hash) = ([7; 12], [0; 64]);
-        pbkdf2::pbkdf2_hmac::<sha2::Sha512>(b"secret", &salt, 1_000, &mut hash);
-        let (salt, hash) = (STANDARD.encode(salt), STANDARD.encode(hash));
-        let lines =
-            (0..=REAL_DEVICES).map(|number| format!("device-{number}:$7$1000${salt}${hash}\n"));
-        let path = authority.path("passwords");
-        std::fs::write(&path, lines.collect::<Vec<_>>().concat()).expect("the file");
-        std::fs::create_dir(authority.path("plugins")).expect("a folder");
-        let settings = authority.path("plugins/rmqtt-auth-file.toml");
-        std::fs::write(settings, format!("password_file = {path:?}")).expect("the file");
-    }
+    mod long {
+        use super::*;
 
-    async fn logged_in(mut client: RawClient, number: usize) -> RawClient {
-        let name = format!("device-{number}");
-        let fields = ["MQTT", &name, &name, "secret"].map(packet::string);
-        let body = [&fields[0][..], &[4, 0xC2, 0, 0], &fields[1..].concat()].concat();
-        client.send(&packet::framed(0x10, &body)).await;
-        let connack = client.next_frame(START).await.expect("a CONNACK");
-        assert_eq!(connack.connack_code(), 0, "{name}");
-        client
-    }
-
-    /// The longest time from a PUBLISH to its PUBACK, until the sender of `end` is dropped.
-    async fn longest_round_trip(mut client: RawClient, mut end: oneshot::Receiver<()>) -> Duration {
-        let mut longest = Duration::ZERO;
-        while timeout(Duration::from_millis(5), &mut end).await.is_err() {
-            let sent = Instant::now();
-            client.send(&packet::publish(4, "probe", 1, 1, b"x")).await;
-            client.next_frame(START).await.expect("a PUBACK");
-            longest = longest.max(sent.elapsed());
+        /// Writes a password file with mosquitto's hashes, and the settings of its plugin.
+        fn write_passwords(authority: &Authority) {
+            let (salt, mut hash) = ([7; 12], [0; 64]);
+            pbkdf2::pbkdf2_hmac::<sha2::Sha512>(b"secret", &salt, 1_000, &mut hash);
+            let (salt, hash) = (STANDARD.encode(salt), STANDARD.encode(hash));
+            let lines =
+                (0..=REAL_DEVICES).map(|number| format!("device-{number}:$7$1000${salt}${hash}\n"));
+            let path = authority.path("passwords");
+            std::fs::write(&path, lines.collect::<Vec<_>>().concat()).expect("the file");
+            std::fs::create_dir(authority.path("plugins")).expect("a folder");
+            let settings = authority.path("plugins/rmqtt-auth-file.toml");
+            std::fs::write(settings, format!("password_file = {path:?}")).expect("the file");
         }
-        longest
-    }
 
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn impatient_devices_with_passwords_get_in_and_delay_no_connected_client() {
-        let authority = Authority::new("ca");
-        write_passwords(&authority);
-        let setup = Setup::nodes(1)
-            .set(
-                "RAFTMQ_PLUGINS_DIR",
-                &authority.path("plugins").display().to_string(),
-            )
-            .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", "rmqtt-auth-file")
-            .set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false");
-        let cluster = started(setup, &authority).await;
-        let (node, config) = (cluster.node(1), Arc::new(authority.client(None)));
-        let probe = logged_in(tls(node, &authority).await, REAL_DEVICES).await;
-        let (storm, end) = oneshot::channel();
-        let probing = tokio::spawn(longest_round_trip(probe, end));
-        let attempt = async |number: usize| {
-            let client = match number % 50 {
-                0 => wss(node, &authority).await,
-                1 => quic(node, &authority).await,
-                _ => RawClient::over(over_tls(at(node, TLS_PORT), &config).await.expect("TLS")),
-            };
-            logged_in(client, number).await
-        };
-        let device = async |number: usize| loop {
-            if let Ok(client) = timeout(Duration::from_secs(5), Box::pin(attempt(number))).await {
-                return client;
+        async fn logged_in(mut client: RawClient, number: usize) -> RawClient {
+            let name = format!("device-{number}");
+            let fields = ["MQTT", &name, &name, "secret"].map(packet::string);
+            let body = [&fields[0][..], &[4, 0xC2, 0, 0], &fields[1..].concat()].concat();
+            client.send(&packet::framed(0x10, &body)).await;
+            let connack = client.next_frame(START).await.expect("a CONNACK");
+            assert_eq!(connack.connack_code(), 0, "{name}");
+            client
+        }
+
+        /// The longest time from a PUBLISH to its PUBACK, until the sender of `end` is dropped.
+        async fn longest_round_trip(
+            mut client: RawClient,
+            mut end: oneshot::Receiver<()>,
+        ) -> Duration {
+            let mut longest = Duration::ZERO;
+            while timeout(Duration::from_millis(5), &mut end).await.is_err() {
+                let sent = Instant::now();
+                client.send(&packet::publish(4, "probe", 1, 1, b"x")).await;
+                client.next_frame(START).await.expect("a PUBACK");
+                longest = longest.max(sent.elapsed());
             }
-        };
-        let devices: FuturesUnordered<_> = (0..REAL_DEVICES).map(&device).collect();
-        let admitted = timeout(START, devices.collect::<Vec<_>>()).await;
-        drop(storm);
-        let (longest, begun) = (
-            probing.await.expect("no panic"),
-            handshakes(node, "begun_total").await,
-        );
-        println!("longest round trip: {longest:?}; handshakes: {begun}");
-        assert!(admitted.is_ok(), "the storm does not end");
-        assert!(begun < 2 * REAL_DEVICES, "{begun} handshakes");
-        // With handshakes on the shards it takes seconds. The bound leaves room for the pauses of a shared machine.
-        assert!(longest < Duration::from_millis(250), "{longest:?}");
+            longest
+        }
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn impatient_devices_with_passwords_get_in_and_delay_no_connected_client() {
+            let authority = Authority::new("ca");
+            write_passwords(&authority);
+            let setup = Setup::nodes(1)
+                .set(
+                    "RAFTMQ_PLUGINS_DIR",
+                    &authority.path("plugins").display().to_string(),
+                )
+                .set("RAFTMQ_PLUGINS_DEFAULT_STARTUPS", "rmqtt-auth-file")
+                .set("RAFTMQ_MQTT_ALLOW_ANONYMOUS", "false");
+            let cluster = started(setup, &authority).await;
+            let (node, config) = (cluster.node(1), Arc::new(authority.client(None)));
+            let probe = logged_in(tls(node, &authority).await, REAL_DEVICES).await;
+            let (storm, end) = oneshot::channel();
+            let probing = tokio::spawn(longest_round_trip(probe, end));
+            let attempt = async |number: usize| {
+                let client = match number % 50 {
+                    0 => wss(node, &authority).await,
+                    1 => quic(node, &authority).await,
+                    _ => RawClient::over(over_tls(at(node, TLS_PORT), &config).await.expect("TLS")),
+                };
+                logged_in(client, number).await
+            };
+            let device = async |number: usize| loop {
+                if let Ok(client) = timeout(Duration::from_secs(5), Box::pin(attempt(number))).await
+                {
+                    return client;
+                }
+            };
+            let devices: FuturesUnordered<_> = (0..REAL_DEVICES).map(&device).collect();
+            let admitted = timeout(START, devices.collect::<Vec<_>>()).await;
+            drop(storm);
+            let (longest, begun) = (
+                probing.await.expect("no panic"),
+                handshakes(node, "begun_total").await,
+            );
+            println!("longest round trip: {longest:?}; handshakes: {begun}");
+            assert!(admitted.is_ok(), "the storm does not end");
+            assert!(begun < 2 * REAL_DEVICES, "{begun} handshakes");
+            // With handshakes on the shards it takes seconds. The bound leaves room for the pauses of a shared machine.
+            assert!(longest < Duration::from_millis(250), "{longest:?}");
+        }
     }
 }

@@ -3,17 +3,12 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use raftmq_cluster_tests::kind::{PINGRESP, PUBACK, PUBLISH, SUBACK, UNSUBACK};
 use raftmq_cluster_tests::{Frame, RawClient, START, packet};
 use serde_json::{Value, json};
 
 pub const TOPIC: &str = "$CONTROL/dynamic-security/v1";
 pub const RESPONSE_TOPIC: &str = "$CONTROL/dynamic-security/v1/response";
-
-const PUBLISH: u8 = 3;
-const PUBACK: u8 = 4;
-const SUBACK: u8 = 9;
-const UNSUBACK: u8 = 11;
-const PINGRESP: u8 = 13;
 
 pub struct Peer {
     pub raw: RawClient,

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_cluster_tests::{Cluster, Node, RawClient, START, eventually, packet};
+use raftmq_cluster_tests::{Cluster, Node, RawClient, START, eventually, kind, packet};
 
 use super::{cluster_and_server, definition, done, publish};
 use crate::connectors::{add_connector, connector_when};
@@ -105,7 +105,10 @@ async fn fill(cluster: &Cluster, count: u64) {
         });
         client.send(&packets.collect::<Vec<u8>>()).await;
         for _ in numbers {
-            assert_eq!(client.next_frame(START).await.expect("a PUBACK").kind(), 4);
+            assert_eq!(
+                client.next_frame(START).await.expect("a PUBACK").kind(),
+                kind::PUBACK
+            );
         }
     }
 }

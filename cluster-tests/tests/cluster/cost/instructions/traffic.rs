@@ -4,19 +4,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use raftmq_cluster_tests::kind::{PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL};
 use raftmq_cluster_tests::{CountedNodes, Frame, RawClient, packet};
 
 /// A deadline that is long enough for valgrind on a busy machine.
 pub const SLOW: Duration = Duration::from_secs(60);
 /// The most bytes in one write. TCP would split more at places that depend on timing.
 const PIECE_BYTES: usize = 32 << 10;
-
-const PUBLISH: u8 = 3;
-const PUBACK: u8 = 4;
-const PUBREC: u8 = 5;
-const PUBREL: u8 = 6;
-const PUBCOMP: u8 = 7;
-const PINGRESP: u8 = 13;
 
 /// Publishers and subscribers. There is a topic for each client of the smaller group.
 #[derive(Clone, Copy)]

@@ -66,6 +66,8 @@ fn tells_who_is_missing(answer: &Answer) -> bool {
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     /// The problem with an endpoint's response, if any.
@@ -92,7 +94,7 @@ mod timed {
             Ok(answer) => tells_who_is_missing(answer),
             Err(_) => false,
         };
-        let is_in_time = took < PEER_TIMEOUT + MARGIN;
+        let is_in_time = took < bound(PEER_TIMEOUT + MARGIN);
         let told = format!("node {asked}: {path} after {took:?}: {answer:?}");
         (!is_right || !is_in_time).then(|| told.chars().take(600).collect())
     }

@@ -4,7 +4,7 @@ use super::{
     client::{LEVELS, Talk},
     packets::{Connect, Publish, WillRetain, subscribe},
 };
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, kind, packet};
 use std::time::Duration;
 
 /// [MQTT-3.3.4-9], [MQTT-3.3.4-10], [MQTT-4.9.0-1], [MQTT-4.9.0-2], [MQTT-4.9.0-3]
@@ -154,7 +154,7 @@ async fn granted(client: &mut Talk, filters: &[&str]) -> Vec<u8> {
     let wanted: Vec<_> = filters.iter().map(|filter| (*filter, 0)).collect();
     client.send(&subscribe(client.level, 9, &wanted)).await;
     let suback = client.frame().await;
-    assert_eq!(suback.kind(), 9, "{suback:?}");
+    assert_eq!(suback.kind(), kind::SUBACK, "{suback:?}");
     suback.body[suback.body.len() - filters.len()..].to_vec()
 }
 
@@ -174,6 +174,8 @@ async fn a_session_at_its_subscription_limit_can_only_renew_existing_subscriptio
 }
 
 mod timed {
+    use raftmq_cluster_tests::bound;
+
     use super::*;
 
     /// [MQTT-3.1.2-22], [MQTT-3.2.2-22], 3.1.1 [MQTT-3.1.2-24]
@@ -198,6 +200,6 @@ mod timed {
             assert_eq!(said, if level == 5 { vec![0x8D] } else { vec![] });
         }
         // Check only the faster run, because the machine may be busy.
-        assert!(shortest < Duration::from_secs(2), "{shortest:?}");
+        assert!(shortest < bound(Duration::from_secs(2)), "{shortest:?}");
     }
 }

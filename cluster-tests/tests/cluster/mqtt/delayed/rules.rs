@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_cluster_tests::{
-    Cluster, Filter, RawClient, SOON, Setup, Version, eventually, packet, within,
+    Cluster, Filter, RawClient, SOON, Setup, Version, eventually, kind, packet, within,
 };
 use serde_json::{Value, json};
 
@@ -164,7 +164,7 @@ async fn a_zero_delay_publishes_at_once_and_no_local_and_aliases_apply() {
         body.extend([0, 7, 3, 0x23, 0, 1, b'x']);
         raw.send(&packet::framed(0x32, &body)).await;
         let puback = raw.next_frame(SOON).await.expect("PUBACK");
-        assert_eq!(puback.kind(), 4, "{puback:?}");
+        assert_eq!(puback.kind(), kind::PUBACK, "{puback:?}");
     }
     for _ in 0..2 {
         assert_eq!(next(&mut other).await.0, "aliased");

@@ -1,6 +1,6 @@
 //! Boundary cases: the longest and shortest values.
 
-use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, SharedCluster, packet};
+use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, SharedCluster, kind, packet};
 
 const LONGEST: usize = 65_535;
 
@@ -42,7 +42,10 @@ async fn the_longest_names_work_alone_and_together() {
         let (mut other, connack) = answered(&cluster, 2, &connect(level, 2, &["other"])).await;
         assert_eq!(connack.connack_code(), 0);
         asked(&mut other, &packet::publish(level, "short", 1, 7, b"x")).await;
-        assert_eq!(client.next_frame(SOON).await.expect("PUBLISH").kind(), 3);
+        assert_eq!(
+            client.next_frame(SOON).await.expect("PUBLISH").kind(),
+            kind::PUBLISH
+        );
     }
     let (_client, connack) = answered(&cluster, 3, &connect(5, 0x82, &["named", &longest])).await;
     assert_eq!(connack.connack_code(), 0, "a user name");
@@ -96,7 +99,10 @@ async fn empty_values_are_not_treated_as_absent() {
         let (mut client, _) = answered(&cluster, 3, &connect(level, 2, &[&id])).await;
         client.send(&packet::subscribe(level, 3, "", 0)).await;
         let frames = client.frames_until_closed(SOON).await;
-        assert!(frames.iter().all(|f| f.kind() == 14), "[MQTT-4.7.3-1]");
+        assert!(
+            frames.iter().all(|f| f.kind() == kind::DISCONNECT),
+            "[MQTT-4.7.3-1]"
+        );
     }
 }
 
@@ -167,7 +173,7 @@ async fn a_full_receive_maximum_can_be_repeated_after_a_move() {
             &packet::publish(5, "twice", 2, packet_id, b"x"),
         )
         .await;
-        assert_eq!(pubrec.kind(), 5);
+        assert_eq!(pubrec.kind(), kind::PUBREC);
     }
     drop(client);
     let mut client = RawClient::open(cluster.node(2).mqtt()).await;
@@ -178,7 +184,11 @@ async fn a_full_receive_maximum_can_be_repeated_after_a_move() {
     for packet_id in 1..=3 {
         let mut repeated = packet::publish(5, "twice", 2, packet_id, b"x");
         repeated[0] |= 8;
-        assert_eq!(asked(&mut client, &repeated).await.kind(), 5, "{packet_id}");
+        assert_eq!(
+            asked(&mut client, &repeated).await.kind(),
+            kind::PUBREC,
+            "{packet_id}"
+        );
     }
     client.send(&packet::publish(5, "twice", 2, 4, b"x")).await;
     let frames = client.frames_until_closed(SOON).await;

@@ -1,6 +1,6 @@
 //! MQTT 3.1 (`MQIsdp`, level 3), and the protocol levels of old bridges.
 
-use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, packet};
+use raftmq_cluster_tests::{Cluster, RawClient, SOON, Setup, SharedCluster, kind, packet};
 
 fn connect(name: &str, level: u8, flags: u8, id: &str) -> Vec<u8> {
     let header = [&packet::string(name)[..], &[level, flags, 0, 60]].concat();
@@ -28,16 +28,25 @@ async fn a_client_of_3_1_talks_to_one_of_5_on_another_node() {
     let mut new = cluster.connect(3, "new").open().await;
     new.subscribed("to/new", 2).await;
     old.send(&packet::publish(4, "to/new", 2, 9, b"x")).await;
-    assert_eq!(old.next_frame(SOON).await.expect("PUBREC").kind(), 5);
+    assert_eq!(
+        old.next_frame(SOON).await.expect("PUBREC").kind(),
+        kind::PUBREC
+    );
     old.send(&packet::acknowledgement(0x62, 9)).await;
-    assert_eq!(old.next_frame(SOON).await.expect("PUBCOMP").kind(), 7);
+    assert_eq!(
+        old.next_frame(SOON).await.expect("PUBCOMP").kind(),
+        kind::PUBCOMP
+    );
     assert_eq!(new.next_message(SOON).await.topic, "to/new");
     new.publish("to/old/1", 1, "y").await.unwrap();
     let publish = old.next_frame(SOON).await.expect("PUBLISH");
     assert_eq!(publish.first, 0x32);
     old.send(&packet::acknowledgement(0x40, 1)).await;
     old.send(&packet::PINGREQ).await;
-    assert_eq!(old.next_frame(SOON).await.expect("PINGRESP").kind(), 13);
+    assert_eq!(
+        old.next_frame(SOON).await.expect("PINGRESP").kind(),
+        kind::PINGRESP
+    );
 }
 
 /// MQTT 3.1 §3.1 allows 1 to 23 characters, but many clients use more.
@@ -130,10 +139,10 @@ async fn clients_of_all_versions_are_members_of_one_share_group() {
     for member in &mut members {
         for _ in 0..5 {
             let frame = member.next_frame(SOON).await.expect("its share");
-            assert_eq!(frame.kind(), 3);
+            assert_eq!(frame.kind(), kind::PUBLISH);
         }
         member.send(&packet::PINGREQ).await;
         let last = member.next_frame(SOON).await.expect("PINGRESP");
-        assert_eq!(last.kind(), 13, "half of them and no more");
+        assert_eq!(last.kind(), kind::PINGRESP, "half of them and no more");
     }
 }

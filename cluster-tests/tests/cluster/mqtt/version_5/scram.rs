@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raftmq_cluster_tests::{
-    Cluster, Frame, RawClient, SOON, ScramExchange, Setup, packet, scram_line,
+    Cluster, Frame, RawClient, SOON, ScramExchange, Setup, kind, packet, scram_line,
 };
 use tempfile::TempDir;
 
@@ -205,7 +205,10 @@ async fn a_client_may_begin_the_exchange_in_an_auth_pipelined_after_connect() {
     let both = [auth(CONTINUE, &with(&last)), packet::PINGREQ.to_vec()].concat();
     let connack = asked(&mut client, &both, 2).await;
     assert_eq!(connack.connack_code(), 0);
-    assert_eq!(client.next_frame(SOON).await.expect("PINGRESP").kind(), 13);
+    assert_eq!(
+        client.next_frame(SOON).await.expect("PINGRESP").kind(),
+        kind::PINGRESP
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,6 @@
 //! MQTT 5 packets with properties, written and read.
 
-use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, eventually, packet};
+use raftmq_cluster_tests::{Cluster, Frame, RawClient, SOON, eventually, kind, packet};
 
 /// Identifiers of properties (§2.2.2.2).
 pub(super) mod id {
@@ -72,7 +72,7 @@ pub(super) struct Published {
 
 impl Published {
     pub(super) fn read(frame: &Frame) -> Self {
-        assert_eq!(frame.kind(), 3, "PUBLISH expected: {frame:?}");
+        assert_eq!(frame.kind(), kind::PUBLISH, "PUBLISH expected: {frame:?}");
         let (topic, mut rest) = string(&frame.body);
         let mut packet_id = 0;
         if frame.first & 0b110 != 0 {
@@ -130,13 +130,13 @@ pub(super) fn properties(bytes: &[u8]) -> (Vec<Property>, &[u8]) {
 
 /// Properties of a CONNACK.
 pub(super) fn of_connack(frame: &Frame) -> Vec<Property> {
-    assert_eq!(frame.kind(), 2, "CONNACK expected: {frame:?}");
+    assert_eq!(frame.kind(), kind::CONNACK, "CONNACK expected: {frame:?}");
     properties(&frame.body[2..]).0
 }
 
 /// Properties of a DISCONNECT or an AUTH.
 pub(super) fn of_reason(frame: &Frame) -> Vec<Property> {
-    assert!(matches!(frame.kind(), 14 | 15), "{frame:?}");
+    assert!(matches!(frame.kind(), kind::DISCONNECT | 15), "{frame:?}");
     match frame.body.len() {
         0 | 1 => Vec::new(),
         _ => properties(&frame.body[1..]).0,
@@ -145,7 +145,7 @@ pub(super) fn of_reason(frame: &Frame) -> Vec<Property> {
 
 /// Properties of a SUBACK.
 pub(super) fn of_suback(frame: &Frame) -> Vec<Property> {
-    assert_eq!(frame.kind(), 9, "SUBACK expected: {frame:?}");
+    assert_eq!(frame.kind(), kind::SUBACK, "SUBACK expected: {frame:?}");
     properties(&frame.body[2..]).0
 }
 

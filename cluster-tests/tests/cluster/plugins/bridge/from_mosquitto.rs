@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use raftmq_cluster_tests::{
     Client, Cluster, Connect, Mosquitto, NumberedStream, RawClient, SOON, START, Setup, eventually,
-    number_of, numbered, packet,
+    kind, number_of, numbered, packet,
 };
 use serde_json::json;
 
@@ -209,7 +209,7 @@ async fn published(client: &mut RawClient, last: &str) -> Vec<(String, bool)> {
     let mut published = Vec::new();
     while published.last().is_none_or(|(topic, _)| topic != last) {
         let frame = client.next_frame(SOON).await.expect("a packet");
-        if frame.kind() == 3 {
+        if frame.kind() == kind::PUBLISH {
             let length = usize::from(frame.body[1]);
             let topic = String::from_utf8(frame.body[2..2 + length].to_vec()).expect("text");
             published.push((topic, frame.first & 1 == 1));
@@ -238,7 +238,10 @@ async fn the_subscription_options_of_a_bridge_move_with_its_session() {
         let http = cluster.node(node).http();
         if node == 1 {
             bridge.send(&packet::subscribe(4, 1, "own/#", 0)).await;
-            assert_eq!(bridge.next_frame(SOON).await.expect("SUBACK").kind(), 9);
+            assert_eq!(
+                bridge.next_frame(SOON).await.expect("SUBACK").kind(),
+                kind::SUBACK
+            );
             let body = json!({"clientid": "bridge", "topic": "asked/#", "qos": 0});
             let answer = http.post("/api/v1/mqtt/subscribe", &body).await;
             assert_eq!(answer.status, 200, "{}", answer.body);
@@ -259,7 +262,7 @@ async fn the_subscription_options_of_a_bridge_move_with_its_session() {
             // An echoed message would arrive before PINGRESP.
             bridge.send(&packet::PINGREQ).await;
             let answer = bridge.next_frame(SOON).await.expect("PINGRESP");
-            assert_eq!(answer.kind(), 13, "{topic}: {answer:?}");
+            assert_eq!(answer.kind(), kind::PINGRESP, "{topic}: {answer:?}");
             let done = other.publish_retained(topic, 1, format!("{node}")).await;
             assert_eq!(done, Ok(0));
             assert_eq!(

@@ -18,7 +18,7 @@ fn assert_linear(work: impl Fn(usize)) {
         Some(thread_time()? - before).filter(|time| *time > 0)
     };
     let Some((small, large)) = time(5_000).zip(time(50_000)) else {
-        return println!("skipped: the system does not report the time of a thread");
+        return println!("LEFT OUT: the system does not report the time of a thread");
     };
     println!("{small} ns, and {large} ns for ten times as much");
     assert!(large < small * 40);

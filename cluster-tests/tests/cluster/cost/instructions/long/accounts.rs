@@ -1,18 +1,17 @@
-//! The cost of accounts. Each count is compared with another one of the same node, so any build and compiler will do.
+//! The cost of accounts. Each count is compared with another one of the same node, so any compiler will do.
 
-use raftmq_cluster_tests::{CountedNodes, RawClient, eventually, needed_program};
+use raftmq_cluster_tests::{CountedNodes, RawClient, eventually, needed_program, release_binary};
 use serde_json::{Value, json};
 
-use super::traffic::{Login, SLOW, Traffic, connect_packet};
-use super::{Build, PAIRS, Scenario, WARM_UP};
+use crate::cost::instructions::traffic::{Login, SLOW, Traffic, connect_packet};
+use crate::cost::instructions::{PAIRS, Scenario, WARM_UP};
 
+const USERS: usize = 1_000_000;
 /// The users of one request. More would exceed its timeout under valgrind.
 const IMPORTED_AT_ONCE: usize = 500;
 /// The CONNECTs of one count.
 const CONNECTS: usize = 20;
 const LOGIN_WORSE_MAX_PERCENT: f64 = 10.0;
-/// The build of the tests optimises the broker less than its libraries, so the login has a larger part of the count.
-const SHORT_LOGIN_WORSE_MAX_PERCENT: f64 = 25.0;
 /// The noise of the count.
 const PUBLISH_WORSE_MAX_PERCENT: f64 = 3.0;
 
@@ -21,36 +20,31 @@ async fn neither_a_login_nor_the_number_of_users_costs_much() {
     if needed_program("valgrind").is_none() {
         return;
     }
-    let build = Build::chosen();
-    let (users, login_worse_max_percent) = match build {
-        Build::Release => (1_000_000, LOGIN_WORSE_MAX_PERCENT),
-        Build::Test => (2_000, SHORT_LOGIN_WORSE_MAX_PERCENT),
-    };
-    let mut nodes = CountedNodes::single(&build.program()).await;
+    let mut nodes = CountedNodes::single(&release_binary()).await;
     let rules = ["publish", "subscribe"].map(|action| json!({"action": action, "topic": "%u/#"}));
     let role = json!({"name": "device", "rules": rules});
     import(&nodes, &json!({"roles": [role]})).await;
     let mut logins = add_users(&nodes, 0..10).await;
-    let scenario = build.adapt(Scenario {
+    let scenario = Scenario {
         name: "user-0",
         ..PAIRS
-    });
+    };
     let mut traffic = Traffic::connect_as(&nodes, scenario, logins.first()).await;
     nodes.instrument().await;
     let with_few = per_delivery(&mut nodes, &mut traffic, scenario.rounds).await;
 
     nodes.stop_instrumenting().await;
-    for first in (10..users).step_by(IMPORTED_AT_ONCE) {
-        logins = add_users(&nodes, first..users.min(first + IMPORTED_AT_ONCE)).await;
+    for first in (10..USERS).step_by(IMPORTED_AT_ONCE) {
+        logins = add_users(&nodes, first..USERS.min(first + IMPORTED_AT_ONCE)).await;
     }
     nodes.instrument().await;
     let with_many = per_delivery(&mut nodes, &mut traffic, scenario.rounds).await;
-    println!("instructions of a PUBLISH: {with_few:.0} with 10 users, {with_many:.0} with {users}");
+    println!("instructions of a PUBLISH: {with_few:.0} with 10 users, {with_many:.0} with {USERS}");
 
     let [anonymous, with_login] = per_connect(&mut nodes, &logins).await;
     println!("instructions of a CONNECT: {anonymous:.0} anonymous, {with_login:.0} with a login");
     assert!(with_many <= with_few * (1.0 + PUBLISH_WORSE_MAX_PERCENT / 100.0));
-    assert!(with_login <= anonymous * (1.0 + login_worse_max_percent / 100.0));
+    assert!(with_login <= anonymous * (1.0 + LOGIN_WORSE_MAX_PERCENT / 100.0));
 }
 
 async fn import(nodes: &CountedNodes, accounts: &Value) -> Value {

@@ -1,11 +1,11 @@
-//! The cost of a stream for other topics. Both counts are of the same node, so any build and compiler will do.
+//! The cost of a stream for other topics. Both counts are of the same node, so any compiler will do.
 
-use raftmq_cluster_tests::{CountedNodes, eventually, needed_program};
+use raftmq_cluster_tests::{CountedNodes, eventually, needed_program, release_binary};
 use serde_json::json;
 
 use super::accounts::per_delivery;
-use super::traffic::{SLOW, Traffic};
-use super::{Build, PAIRS};
+use crate::cost::instructions::PAIRS;
+use crate::cost::instructions::traffic::{SLOW, Traffic};
 
 /// The noise of the count.
 const WORSE_MAX_PERCENT: f64 = 3.0;
@@ -15,9 +15,8 @@ async fn a_stream_costs_other_topics_nothing() {
     if needed_program("valgrind").is_none() {
         return;
     }
-    let build = Build::chosen();
-    let scenario = build.adapt(PAIRS);
-    let mut nodes = CountedNodes::single(&build.program()).await;
+    let scenario = PAIRS;
+    let mut nodes = CountedNodes::single(&release_binary()).await;
     let mut traffic = Traffic::connect(&nodes, scenario).await;
     nodes.instrument().await;
     let without = per_delivery(&mut nodes, &mut traffic, scenario.rounds).await;

@@ -151,15 +151,9 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
     };
     let building = "creating 300 sessions";
     // The step `snapshot` writes about 500 MB.
-    let is_long = std::env::var_os("RAFTMQ_LONG").is_some();
-    let mut steps =
-        "quiet,visits,connections,retained,storm,memory,restart,dashboard,copy,backlog,expiry"
-            .to_owned();
-    steps += ",sweep,shortage";
-    if is_long {
-        steps += ",cluster-storm,snapshot";
-    }
-    assert!(run(&["--step", &steps]).await.contains(building));
+    let steps = "quiet,visits,connections,retained,storm,memory,restart,dashboard,copy,backlog,expiry,\
+        sweep,shortage,cluster-storm,snapshot";
+    assert!(run(&["--step", steps]).await.contains(building));
     let again = run(&["--step", "broadcast"]).await;
     assert!(
         again.contains("wait during a broadcast") && !again.contains(building),
@@ -181,7 +175,7 @@ async fn a_small_fleet_has_every_figure_and_is_kept_for_the_next_run() {
     let waits = page
         .lines()
         .filter(|line| line.starts_with('|') && line.contains("**wait**"));
-    assert_eq!(waits.count(), if is_long { 15 } else { 12 }, "{page}");
+    assert_eq!(waits.count(), 15, "{page}");
 }
 
 #[tokio::test]
