@@ -4,7 +4,6 @@
 # The only list of packages. Each line has a tool, the way to install it, and its packages.
 #   apt: Debian packages    rustup: components of the Rust toolchain    cargo: crates with programs    conda: conda-forge
 tool_list='
-c++            apt     g++
 ca-certificates apt   ca-certificates
 cc             apt     gcc libc6-dev
 chromium       apt     chromium
@@ -59,6 +58,8 @@ find_new_programs() {
 
 has() { # <tool>
     case "$1" in
+        # The step of this name in scripts/test leaves the file.
+        base-images) [ ! -e "${scratch:-}/no-base-images" ] ;;
         # rustup has a program of this name even when the component is missing.
         cargo-fmt | cargo-clippy) "$1" --version ;;
         # Cargo 1.90 is the first that packs crates that need each other.
@@ -89,6 +90,7 @@ missing() { # <tool>...
 
 why_missing() { # <tool>
     case "$1" in
+        base-images) printf 'no image registry is reachable, and making the base images needs root and debootstrap' ;;
         cargo-1.90) printf 'cargo is older than 1.90' ;;
         cgroup-v1) printf 'the control groups are not of version 1' ;;
         conda) printf 'neither micromamba, mamba nor conda is installed' ;;
@@ -197,7 +199,7 @@ install_tools() { # <tool>...
     if [ "${#components[@]}" != 0 ]; then printf '  rustup component add %s\n' "${components[*]}"; fi
     if [ "${#crates[@]}" != 0 ]; then printf '  cargo install %s\n' "${crates[*]}"; fi
     if [ "${#forge[@]}" != 0 ]; then printf '  from conda-forge: %s\n' "${forge[*]}"; fi
-    if has_terminal && [ -z "${CI:-}" ]; then
+    if has_terminal; then
         read -r -p 'Install them now? Without them, some tests are left out. [Y/n] ' answer || answer=no
         if [[ "$answer" == [nN]* ]]; then return; fi
     fi

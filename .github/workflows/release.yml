@@ -37,8 +37,7 @@ jobs:
           grep -xF "appVersion: $version" deploy/helm/raftmq/Chart.yaml
           grep -xF "## $version" CHANGELOG.md
           printf 'version=%s\nimage=ghcr.io/%s\n' "$version" "${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
-      # With CI set, the tests that need root or one certain compiler could not be left out.
-      - run: env -u CI scripts/test --fast
+      - run: scripts/test --fast
 
   build:
     needs: check

@@ -10,6 +10,8 @@
 #   base-images.sh debian      provide only this image
 #   base-images.sh --remove    remove only the images that this script built
 #
+# The status is 77 if this machine can neither pull nor make an image.
+#
 # Environment: DEBIAN_MIRROR (default http://deb.debian.org/debian), DEBIAN_SUITE (default bookworm).
 set -euo pipefail
 
@@ -22,9 +24,9 @@ readonly pull_seconds_max=180
 root= # the scratch folder with the root file systems, once there is one
 
 say() { printf 'base images: %s\n' "$*"; }
-fail() {
-    printf 'base images: %s\n' "$*" >&2
-    exit 1
+fail() { # <message> [status]
+    printf 'base images: %s\n' "$1" >&2
+    exit "${2:-1}"
 }
 
 # Reads a program's image name from the files in deploy/, so that the name is defined only there.
@@ -40,8 +42,8 @@ made_here() {
 }
 
 need_root_and_debootstrap() {
-    [ "$(id -u)" = 0 ] || fail "no registry can be reached, and making the images from packages needs root"
-    command -v debootstrap >/dev/null || fail "no registry can be reached, and debootstrap is missing (apt-get install debootstrap)"
+    [ "$(id -u)" = 0 ] || fail "no registry can be reached, and making the images from packages needs root" 77
+    command -v debootstrap >/dev/null || fail "no registry can be reached, and debootstrap is missing (apt-get install debootstrap)" 77
 }
 
 # The root file system of Debian's smallest installation, made once per run and copied for each image.

@@ -1,0 +1,54 @@
+# shellcheck shell=bash
+# Runs the steps of scripts/test. A step belongs to a lane, and the steps of a lane run in their order.
+
+scratch=$(mktemp -d)
+readonly scratch
+trap 'rm -rf "$scratch"' EXIT
+
+lanes=()
+names=()
+commands=()
+needs=()
+
+step() { # <lane> <name> <command> <tool that it needs>...
+    lanes+=("$1")
+    names+=("$2")
+    commands+=("$3")
+    needs+=("${*:4}")
+}
+
+run_step() { # <name> <command> <tool>...
+    local name=$1 started=$SECONDS result=passed lacking command tool reasons=
+    read -r -a command <<<"$2"
+    mapfile -t lacking < <(missing "${@:3}")
+    if [ "${#lacking[@]}" != 0 ]; then
+        for tool in "${lacking[@]}"; do reasons+=", $(why_missing "$tool")"; done
+        record_step "$name" 0 "left out: ${reasons#, }"
+        return
+    fi
+    printf '\n==> %s\n' "$name"
+    "${command[@]}" || result="FAILED ($?)"
+    printf '==> %s: %s, %d s\n' "$name" "$result" "$((SECONDS - started))"
+    record_step "$name" "$((SECONDS - started))" "$result"
+}
+
+run_lane() { # <lane>
+    local index
+    for index in "${!names[@]}"; do
+        # shellcheck disable=SC2086 # Names of tools are words.
+        if [ "${lanes[index]}" = "$1" ]; then run_step "${names[index]}" "${commands[index]}" ${needs[index]}; fi
+    done
+}
+
+# The output of the second lane shows at once, and that of the first follows at the end. The lints yield the processor.
+# The pipe carries nothing: unlike a job in the background, both of its sides get Ctrl-C.
+run_side_by_side() { # <lane> <lane>
+    {
+        if [ "$1" = lints ]; then renice -n 19 -p "$BASHPID" >/dev/null 2>&1 || true; fi
+        run_lane "$1"
+    } </dev/null >"$scratch/$1.log" 2>&1 | {
+        exec </dev/null
+        run_lane "$2"
+    }
+    cat "$scratch/$1.log"
+}
