@@ -125,7 +125,7 @@ pub(super) async fn until_released(shard: &ShardRef, client_id: &str) {
     }
 }
 
-async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
+pub(in crate::shard) async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
     until_claimed(shard, client_id).await;
     let engine = shard.lock().engine.clone();
     match old_node(&engine, client_id) {
@@ -137,6 +137,10 @@ async fn wait_for_old_connection(shard: &ShardRef, client_id: &str) {
                 read_received_bytes(shard, client_id),
             )
             .await;
+            // A connection that has just ended proposes its release from a new task, which must run before the claim.
+            if shard.lock().releases.awaited(client_id).is_some() {
+                scheduler::yield_now().await;
+            }
         }
         Some(node) => {
             let deadline = Instant::now() + BUSY_TIMEOUT;

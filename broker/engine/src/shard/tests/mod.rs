@@ -12,6 +12,7 @@ mod guards;
 mod messages;
 mod operator;
 mod queued_qos_0;
+mod reconnects;
 mod rig;
 mod share_groups;
 mod streams;

@@ -4,10 +4,7 @@ use super::rig::*;
 use crate::{
     scheduler,
     shard::{
-        Shard,
-        connection::{packets::Next, read_barrier},
-        publish::pending_acks::ReplyTo,
-        testing::publication,
+        Shard, connection::packets::Next, publish::pending_acks::ReplyTo, testing::publication,
     },
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication};
@@ -81,23 +78,6 @@ fn a_publish_without_subscribers_waits_until_the_other_shards_have_read() {
         feed(shard, key, &publish("t"))
     });
     assert!(matches!(next, Next::More), "a known route does not wait");
-}
-
-/// Otherwise the client's next CONNECT would overtake a DISCONNECT among these packets, and publish the will.
-#[test]
-fn packets_behind_the_read_barrier_count_as_unread_until_their_connection_runs() {
-    let rig = Rig::start();
-    let client = rig.client("hasty");
-    let is_held = client.turn(|shard, key| {
-        let shard: &mut Shard = shard;
-        connection(shard, key).is_at_read_barrier = true;
-        let waited = vec![(key, connection(shard, key).id)];
-        shard.read_barrier.finish_round(waited, &mut shard.sessions);
-        read_barrier::holds(&shard.sessions, "hasty")
-    });
-    assert!(is_held);
-    client.subscribe("t");
-    assert!(!client.turn(|shard, _| read_barrier::holds(&shard.sessions, "hasty")));
 }
 
 #[test]
