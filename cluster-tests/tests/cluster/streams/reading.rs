@@ -202,7 +202,9 @@ async fn the_options_of_subscription_message_and_connection_apply() {
         let mut probe = RawReader::open(cluster.node(1), "probe", &[]).await;
         probe.subscribe("$stream/s@1", 0, &[]).await;
         let first = probe.next().await;
-        (first.sequence() == 2).then_some(()).ok_or(first.topic)
+        // The third message is younger than the first, so its first second can end later.
+        let has_aged = first.sequence() == 2 && probe.next().await.expiry_seconds < Some(100);
+        has_aged.then_some(()).ok_or(first.topic)
     })
     .await;
     for (id, session) in [("ordinary", &[][..]), ("persistent", &PERSISTENT[..])] {
