@@ -11,8 +11,7 @@ const USERS: usize = 1_000_000;
 const IMPORTED_AT_ONCE: usize = 500;
 /// The CONNECTs of one count.
 const CONNECTS: usize = 100;
-/// A login costs up to 10 %. The rest is the noise of the count, which includes the timers of all threads.
-const LOGIN_WORSE_MAX_PERCENT: f64 = 12.0;
+const LOGIN_WORSE_MAX_PERCENT: f64 = 10.0;
 /// The noise of the count.
 const PUBLISH_WORSE_MAX_PERCENT: f64 = 3.0;
 
