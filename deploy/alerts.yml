@@ -87,10 +87,10 @@ groups:
 
       - alert: RaftmqMemoryNearlyFull
         # Every node holds the table, so it is one alert for the cluster. The queues have RaftmqQueuesNearlyFull, and
-        # caches are meant to be full.
+        # caches and connectors may fill their shares.
         expr: |
           max by (part) (raftmq_memory_used_bytes{part="table"} / raftmq_memory_limit_bytes) >= 0.8
-          or raftmq_memory_used_bytes{part!~"table|queues|caches"} / raftmq_memory_limit_bytes >= 0.8
+          or raftmq_memory_used_bytes{part!~"table|queues|caches|connectors"} / raftmq_memory_limit_bytes >= 0.8
         for: 1m
         labels:
           severity: page
@@ -317,6 +317,32 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
           description: A node whose disk is full ends its service.
+
+      - alert: RaftmqConsumerStalled
+        expr: max by (kind, name, source) (raftmq_consumer_stalled_seconds) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "Messages wait for the {{ $labels.kind }} {{ $labels.name }}"
+          description: It has not advanced, or has been falling behind, for {{ $value | humanizeDuration }}. raftmq ctl doctor names the oldest message and the cause.
+
+      - alert: RaftmqClockWrong
+        expr: abs(raftmq_clock_ahead_seconds) > 5
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
+          description: The node uses the cluster's time, but checks certificates and tokens by its own clock.
+
+      - alert: RaftmqClockJumped
+        expr: increase(raftmq_clock_jumps_total[15m]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The clock of {{ $labels.instance }} has jumped"
+          description: Nothing expires for that. raftmq ctl doctor tells whether the times of streams need a repair.
 
       - alert: RaftmqConnectionsNearLimit
         expr: raftmq_sockets > 0.9 * raftmq_sockets_limit

@@ -748,3 +748,48 @@ tests:
             exp_annotations:
               summary: "The target of the connector down has lost messages that it had confirmed"
               description: The database was restored, or has failed over. The connector sends them again, if its stream has them.
+
+  - name: one clock falls behind
+    interval: 1m
+    input_series:
+      - series: 'raftmq_clock_ahead_seconds{instance="one"}'
+        values: 0+0x10
+      - series: 'raftmq_clock_ahead_seconds{instance="two"}'
+        values: 0 0 -120+0x8
+      - series: 'raftmq_clock_jumps_total{instance="one"}'
+        values: 0+0x10
+      - series: 'raftmq_clock_jumps_total{instance="two"}'
+        values: 0 0 1+0x8
+    alert_rule_test:
+      - alertname: RaftmqClockWrong
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: two }
+            exp_annotations:
+              summary: "The clock of two is wrong by 2m 0s"
+              description: The node uses the cluster's time, but checks certificates and tokens by its own clock.
+      - alertname: RaftmqClockJumped
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: two }
+            exp_annotations:
+              summary: "The clock of two has jumped"
+              description: Nothing expires for that. raftmq ctl doctor tells whether the times of streams need a repair.
+
+  - name: a group stands still, and two nodes see it
+    interval: 1m
+    input_series:
+      - series: 'raftmq_consumer_stalled_seconds{instance="one", kind="stream_group", name="billing", source="telemetry"}'
+        values: _ 60+60x4 stale
+      - series: 'raftmq_consumer_stalled_seconds{instance="two", kind="stream_group", name="billing", source="telemetry"}'
+        values: _ 55+60x4 stale
+    alert_rule_test:
+      - alertname: RaftmqConsumerStalled
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: page, kind: stream_group, name: billing, source: telemetry }
+            exp_annotations:
+              summary: "Messages wait for the stream_group billing"
+              description: It has not advanced, or has been falling behind, for 3m 0s. raftmq ctl doctor names the oldest message and the cause.
+      - alertname: RaftmqConsumerStalled
+        eval_time: 7m

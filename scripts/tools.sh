@@ -13,6 +13,7 @@ docker         apt     docker.io
 docker-compose apt     docker-compose
 dpkg-deb       apt     dpkg
 eslint         apt     eslint
+faketime       apt     faketime
 git            apt     git
 haproxy        apt     haproxy
 iptables       apt     iptables
@@ -22,7 +23,9 @@ mandoc         apt     mandoc
 mosquitto      apt     mosquitto
 mosquitto_sub  apt     mosquitto-clients
 nats-server    apt     nats-server
+nginx          apt     nginx
 openssl        apt     openssl
+pgbouncer      apt     pgbouncer
 postgres       apt     postgresql
 promtool       apt     prometheus
 python3-venv   apt     python3 python3-venv

@@ -55,8 +55,9 @@ export class Chart {
     this.now = h("output", { class: "now" });
     this.plot = h("div", { class: "plot", tabindex: "0", role: "slider", "aria-label": `${series.title} over time` });
     this.tip = h("div", { class: "tip", hidden: true });
+    this.tint = h("p", { class: "caption tint", hidden: true }, "A node is missing. Its past is unknown until it answers.");
     this.element = h("figure", { class: "chart", "data-series": series.key },
-      h("figcaption", {}, h("span", {}, series.title), this.now), h("div", { class: "frame" }, this.plot, this.tip));
+      h("figcaption", {}, h("span", {}, series.title), this.now), h("div", { class: "frame" }, this.plot, this.tip), this.tint);
     this.plot.addEventListener("pointermove", (event) => this.point(event));
     this.plot.addEventListener("pointerdown", (event) => this.point(event));
     this.plot.addEventListener("pointerleave", () => this.moveTo(null));
@@ -73,6 +74,7 @@ export class Chart {
   update(drawn, now) {
     this.drawn = { ...drawn, samples: [...drawn.samples] };
     this.now.textContent = `${this.format(now[this.series.key])}${this.series.unit}`;
+    this.tint.hidden = !drawn.samples.some((sample) => Object.keys(sample.nodes).length < drawn.nodes);
     this.draw();
   }
 

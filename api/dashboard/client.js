@@ -13,6 +13,7 @@ import { askToEmpty, queueList } from "./queue.js";
 import { askToSubscribe } from "./subscribe.js";
 import { subscriptionTable } from "./subscriptions.js";
 import { span, time } from "./time.js";
+import { Trace } from "./trace.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 
@@ -72,7 +73,8 @@ class ClientPage {
     const head = (/** @type {string} */ title, /** @type {Child} */ action) => h("div", { class: "section-head" }, h("h2", {}, title), action);
     show(this.lists, head("Subscriptions", subscribe), this.subscriptions.element, head("Queue", this.purge), this.queuePlace);
     const links = [h("a", { href: `#/events${query({ clientid: id })}` }, "Its live events"), " · ", h("a", { href: "#/clients" }, "All clients")];
-    show(view, heading(shortened(id), links, this.actions), this.said, this.state, this.lists);
+    this.trace = new Trace(id);
+    show(view, heading(shortened(id), links, this.actions), this.said, this.state, this.lists, this.trace.element);
     this.timer = 0;
     this.isClosed = false;
     this.refreshing = this.refresh();
@@ -80,6 +82,7 @@ class ClientPage {
 
   close() {
     this.isClosed = true;
+    this.trace.stop();
     clearTimeout(this.timer);
   }
 
@@ -107,7 +110,7 @@ class ClientPage {
     const list = facts(factsOf(row));
     list.classList.add("paired");
     const whole = shortened(this.id) === this.id ? null : facts([["Identifier", this.id]]);
-    update(this.state, h("div", {}, missing(unreachable, "The state of this client is unknown."), lossOf(row, this.findings)), h("div", { class: "panel" }, list, whole));
+    update(this.state, h("div", {}, missing(unreachable, "The state of this client is unknown."), lossOf(row, this.findings), (row.denied ?? []).map(denialOf)), h("div", { class: "panel" }, list, whole));
     this.state.removeAttribute("aria-busy");
     this.lists.hidden = false;
     if (!before) this.subscriptions.search({ clientid: this.id });
@@ -169,6 +172,12 @@ function lossOf({ clientid, dropped_recently: counted, node_answers: isCounted }
     h("a", { href: `#/events${query({ event: "dropped", clientid })}` }, "Follow its losses"), causes);
 }
 
+/** @param {{ action: string, count: number, last_topic: string, last_at_ms: number, reason: string }} denial */
+function denialOf({ action, count: messages, last_topic: topic, last_at_ms: at, reason }) {
+  return notice("warn", h("strong", {}, `Denied: ${plural(messages, "message")} ${action === "publish" ? "from" : "for"} this client. `),
+    `The last was on ${shortened(topic)} at ${time(at)}.`, h("span", { class: "cause" }, `Cause: ${reason}`));
+}
+
 /**
  * @param {any} row
  * @returns {([string, Child] | null)[]}
@@ -187,8 +196,9 @@ function factsOf(row) {
     row.disconnected_at_ms ? ["Disconnected since", time(row.disconnected_at_ms)] : null,
     ["Session", sessionOf(row)],
     ["Keep alive", row.keepalive ? `${count(row.keepalive)} s` : "off"],
+    row.connected ? ["Messages", `${count(row.messages_in)} in and ${count(row.messages_out)} out on this connection`] : null,
     ["Subscriptions", count(row.subscriptions_cnt)],
-    ["Queue", known(count(row.mqueue_len) + (row.mqueue_len > row.max_mqueue ? "" : ` of ${count(row.max_mqueue)}`))],
+    ["Queue", known(count(row.mqueue_len) + (row.mqueue_grows ? ", limited by memory alone" : ` of ${count(row.max_mqueue)}`))],
     ["In flight", known(`${count(row.inflight)} of ${count(row.max_inflight)}`)],
     ["Lost recently", row.dropped_recently ? badge("bad", plural(row.dropped_recently, "message")) : row.node_answers ? "none reported" : unknownAt(row)],
     ["Will", will ? `${will.topic}, QoS ${will.qos}${will.retain ? ", retained" : ""}` : "none"],

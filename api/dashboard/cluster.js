@@ -5,6 +5,7 @@ import { adminButton, badge, h, heading, notice, show, update } from "./dom.js";
 import { query } from "./api.js";
 import { Chart } from "./chart.js";
 import { askToDrain, askToUndrain, progressOf } from "./drain.js";
+import { followFlows, stallNotice } from "./flows.js";
 import { bytes, count, microseconds, milliseconds, short, uptime } from "./format.js";
 import { follow, KEPT_MS } from "./live.js";
 import { lastLossAt, LOSSES_PAGE, lossNotice } from "./losses.js";
@@ -31,18 +32,18 @@ export function open(view) {
   const lost = h("div", {});
   const said = h("div", { class: "said", "aria-live": "polite" });
   const say = (/** @type {string} */ text) => show(said, notice("idle", text));
-  const [nodes, machines, links] = ["Nodes", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
+  const [flows, nodes, machines, links] = ["Flows", "Nodes", "Machines", "Links"].map((label) => h("section", { "aria-label": label }));
   const drawing = h("section", { class: "panel", "aria-label": "Map" });
   const charts = SERIES.filter(({ key }) => CHARTED.includes(key)).map((series) => new Chart(series));
   const join = adminButton("Add a node…", () => askToJoin(say), { "data-action": "join" });
-  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), lost, tiles, h("div", { class: "charts" }, charts.map((chart) => chart.element)), nodes, said, drawing, machines, links);
+  show(view, heading("Cluster", "All nodes, asked every two seconds.", join), lost, tiles, h("div", { class: "charts" }, charts.map((chart) => chart.element)), flows, nodes, said, drawing, machines, links);
   /** @type {Live | null} */
   let latest = null;
   const draw = (/** @type {Live} */ live) => {
     latest = live;
     if (!live.nodes.length) return;
     update(tiles, sums(live));
-    update(lost, lossNotice(live.nodes));
+    update(lost, stallNotice(live), lossNotice(live.nodes));
     for (const chart of charts) drawChart(chart, live);
     update(nodes, h("h2", {}, "Nodes"), nodeTable(live, say));
     drawing.hidden = live.nodes.length < 2;
@@ -52,8 +53,8 @@ export function open(view) {
   };
   const redraw = () => { if (latest) draw(latest); };
   NARROW.addEventListener("change", redraw);
-  const leave = follow(draw);
-  return () => { leave(); charts.forEach((chart) => chart.close()); NARROW.removeEventListener("change", redraw); };
+  const [leave, leaveFlows] = [follow(draw), followFlows(flows)];
+  return () => { leave(); leaveFlows(); charts.forEach((chart) => chart.close()); NARROW.removeEventListener("change", redraw); };
 }
 
 /**
@@ -95,11 +96,13 @@ function sums(live) {
   const total = (/** @type {string} */ key) => (known(key).length ? known(key).reduce((sum, value) => sum + value, 0) : null);
   const tile = (/** @type {string} */ title, /** @type {string} */ value, /** @type {string} */ unit = "", /** @type {string} */ href = "") => h("div", {},
     h("dt", {}, href ? h("a", { href }, title) : title), h("dd", {}, value, unit && h("small", {}, unit)));
+  // Every node has the replicated queues of all sessions.
+  const queued = atLeast && live.queued !== null ? Math.max(live.queued, total("message_queues.count") ?? 0) : total("message_queues.count");
   return [
     tile("Messages in", short(now.in), "/s", "#/rates"),
     tile("Messages out", short(now.out), "/s", "#/rates"),
     lossTile(live, now),
-    tile("Queued", atLeast + count(total("message_queues.count")), "", `#/clients${query({ _sort: "-mqueue_len" })}`),
+    tile("Queued", atLeast + count(queued), "", `#/clients${query({ _sort: "-mqueue_len" })}`),
     tile("Connections", count(total("connections.count")), "", `#/clients${query({ connected: true })}`),
     tile("Sessions", atLeast + count(total("sessions.count")), "", "#/clients"),
     tile("Subscriptions", atLeast + count(total("subscriptions.count")), "", "#/subscriptions"),

@@ -20,7 +20,7 @@ import { time } from "./time.js";
  */
 /**
  * @typedef {{ name: string, state: string, state_since: string | null, node: number | null, lag: number, lag_seconds: number,
- *   lag_bytes: number, max_bytes: number, is_full: boolean, sent: number, last_sent_at: string | null, missed: number,
+ *   lag_bytes: number, max_bytes: number, is_full: boolean, sent: number, skipped: number, last_sent_at: string | null, missed: number,
  *   dead_letters: number, dead_letters_to_resend: number, dead_letters_total: number, last_error: string | null,
  *   last_error_at: string | null, defined_by: string | null, definition: Definition }} Connector
  */

@@ -8,6 +8,7 @@ import { editConnector } from "./connector_form.js";
 import { bytes, count, plural } from "./format.js";
 import { table } from "./table.js";
 import { span, time } from "./time.js";
+import { ofConnector, TrendCharts } from "./trend.js";
 
 /** @typedef {import("./connector_actions.js").Connector} Connector */
 
@@ -64,7 +65,7 @@ function keepFresh(place, path, draw) {
 const tell = (place, text) => show(place, h("p", { class: "said notice idle", role: "status" }, text));
 
 /** @param {Connector} connector */
-const stateOf = ({ state }) => badge(...(STATES[state] ?? ["warn", "Unknown"]));
+export const stateOf = ({ state }) => badge(...(STATES[state] ?? ["warn", "Unknown"]));
 
 /** @param {Connector} connector */
 const isInbound = ({ definition }) => definition.direction === "in";
@@ -125,6 +126,7 @@ function figuresOf(connector) {
     ["Lag", [plural(lag, "message"), size > 0 && `, the oldest for ${ageOf(connector)}`]],
     limit ? ["Unsent size", fill] : null,
     ["Sent", [count(connector.sent), connector.last_sent_at && `, the last at ${time(connector.last_sent_at)}`]],
+    connector.skipped ? ["Skipped", `${count(connector.skipped)} of them, of which the mapping made no row`] : null,
     connector.missed ? ["Missed", badge("warn", `${plural(connector.missed, "message")}, dropped before they were sent`)] : null,
     ["Dead letters", [count(connector.dead_letters), connector.dead_letters_to_resend > 0 && `, ${count(connector.dead_letters_to_resend)} being sent again`]],
     connector.last_error ? ["Last error", `${time(connector.last_error_at)}: ${connector.last_error}`] : null,
@@ -147,7 +149,7 @@ function definitionOf(connector) {
     stream || isInbound(connector) ? null : ["When full", whenFull === "drop" ? "Drop the oldest messages" : "Refuse new messages"],
     given.length ? ["Settings", lines(given.map(([name, value]) => `${name} = ${value}`))] : null,
     hidden.length ? ["Secrets", lines(hidden.map(([name, source]) => `${name}, ${placeOf(source)}`))] : null,
-    mapping ? ["Mapping", h("code", {}, JSON.stringify(mapping))] : null,
+    mapping ? ["Mapping", h("pre", { class: "mapping" }, JSON.stringify(mapping, null, 2))] : null,
     connector.defined_by ? ["Defined by", connector.defined_by] : null,
   ]);
 }
@@ -160,12 +162,15 @@ function openOne(view, name) {
   const [said, state] = [h("div", {}), h("section", { "aria-label": "State" })];
   const say = (/** @type {string} */ text) => { tell(said, text); refresh(); };
   const letters = deadLetterSection(name, say);
+  const [charts, definition] = [new TrendCharts("Sent", "Lag"), h("section", { "aria-label": "Definition" })];
   /** @type {(title: string, action: string, act: (connector: Connector) => unknown, kind?: string) => HTMLElement} Each begins with the newest figures. */
   const action = (title, id, act, kind) => button(title, () => ask(pathOf(name)).then(({ body }) => act(body)).catch((error) => show(said, failure(error))), { "data-action": id, class: kind });
   /** @type {(verb: string) => () => Promise<void>} */
   const order = (verb) => () => ask(`${pathOf(name)}/${verb}`, { method: "POST" }).then(() => say(`The connector was ${verb}d.`));
   const draw = (/** @type {Connector} */ connector) => {
     letters.notice(connector);
+    charts.add(ofConnector(connector));
+    update(definition, h("h2", {}, "Definition"), h("div", { class: "panel" }, definitionOf(connector)));
     const actions = [
       connector.state === "paused" ? action("Resume", "resume", order("resume"), "primary") : action("Pause", "pause", order("pause")),
       action("Test…", "test", openTest),
@@ -173,12 +178,9 @@ function openOne(view, name) {
       !isInbound(connector) && action("Rewind…", "rewind", (fresh) => askToRewind(fresh, say)),
       !connector.defined_by && action("Remove…", "remove", (fresh) => askToRemove(fresh, () => { location.hash = "#/connectors"; }), "danger"),
     ];
-    return [
-      h("div", { class: "legend" }, actions), h("div", {}, notices(connector, null)), h("div", { class: "panel" }, figuresOf(connector)),
-      h("h2", {}, "Definition"), h("div", { class: "panel" }, definitionOf(connector)),
-    ];
+    return [h("div", { class: "legend" }, actions), h("div", {}, notices(connector, null)), h("div", { class: "panel" }, figuresOf(connector))];
   };
   const { refresh, stop } = keepFresh(state, pathOf(name), draw);
-  show(view, heading(name, h("a", { href: "#/connectors" }, "All connectors")), said, state, h("h2", {}, "Dead letters"), letters.element);
-  return stop;
+  show(view, heading(name, h("a", { href: "#/connectors" }, "All connectors")), said, state, charts.element, definition, h("h2", {}, "Dead letters"), letters.element);
+  return () => { stop(); charts.close(); };
 }

@@ -26,6 +26,8 @@ const KINDS = {
   refused: { kind: "bad", word: "Refused", text: (event) => [event.reason, event.ip_address && `from ${event.ip_address}`].filter(Boolean).join(", ") },
   taken_over: { kind: "warn", word: "Taken over", text: (event) => `by a new connection to node ${event.new_node_id}` },
   dropped: { kind: "bad", word: "Lost", text: (event) => `${plural(event.count, "message")}${event.topic ? ` on ${event.topic}` : ""}${event.hasOtherTopics ? " and other topics" : ""}: ${causeOf(event.reason)}` },
+  denied: { kind: "bad", word: "Denied", text: (event) => `${plural(event.count, "message")} ${event.action === "publish" ? "from" : "for"} it on ${event.topic}: ${event.reason}` },
+  traced: { kind: "idle", word: "", text: (event) => [event.topic, event.detail, event.publisher && `from ${shortened(event.publisher)}`, event.payload && JSON.stringify(event.payload)].filter(Boolean).join(" · ") },
   subscribed: { kind: "ok", word: "Subscribed", text: (event) => `to ${filterOf(event)}, QoS ${event.qos}` },
   unsubscribed: { kind: "idle", word: "Unsubscribed", text: (event) => `from ${filterOf(event)}` },
   skipped: { kind: "warn", word: "Left out", text: (event) => `${plural(event.count, "event")}: there were too many` },
@@ -33,12 +35,16 @@ const KINDS = {
   listening: { kind: "idle", word: "Listening", text: (event) => `to node ${event.node_id}` },
 };
 
+/** @type {Record<string, Kind>} The steps of a trace that decide a message's fate. */
+const STEPS = { acknowledged: "ok", delivered: "ok", dropped: "bad", withheld: "bad" };
+
 /** @type {[string, string][]} */
 const CHOICES = [
   ["", "All"],
   ["connected,disconnected,taken_over,refused", "Connections"],
   ["refused", "Refused clients"],
   ["dropped", "Lost messages"],
+  ["denied", "Denied messages"],
   ["subscribed,unsubscribed", "Subscriptions"],
 ];
 
@@ -131,13 +137,13 @@ function lossLine(event, rows) {
 }
 
 /** @param {any} event */
-function line(event) {
+export function line(event) {
   const known = KINDS[event.event];
   // A client that is refused early has no identifier.
   const client = event.clientid ? clientLink(event.clientid) : null;
   return h("li", { "data-event": event.event },
     h("time", {}, timeOfDay(event.at_ms ?? Date.now())),
-    badge(known?.kind ?? "idle", known?.word ?? event.event),
+    event.step ? badge(STEPS[event.step] ?? "idle", event.step.replace(/^./, (/** @type {string} */ first) => first.toUpperCase())) : badge(known?.kind ?? "idle", known?.word ?? event.event),
     h("span", { class: "text" }, client, " ", known ? known.text(cut(event)) : JSON.stringify(event)),
     h("span", { class: "muted" }, event.node_id ? `node ${event.node_id}` : ""));
 }

@@ -84,6 +84,9 @@ export function listed(names) {
 /** @param {number[]} ids */
 export const nodeNames = (ids) => `${ids.length === 1 ? "node" : "nodes"} ${listed(ids)}`;
 
+/** @param {string} name */
+export const inOneLine = (name) => name.replace(/[\t\n\r]/g, (character) => JSON.stringify(character).slice(1, -1));
+
 /** Characters of a name that are shown outside of its own page. */
 const NAME_MAX = 80;
 
@@ -92,7 +95,7 @@ const NAME_MAX = 80;
  * @param {string} name
  */
 export function shortened(name) {
-  const line = name.replace(/[\t\n\r]/g, (character) => JSON.stringify(character).slice(1, -1));
+  const line = inOneLine(name);
   const characters = [...line];
   return characters.length <= NAME_MAX ? line : `${characters.slice(0, NAME_MAX - 24).join("")}…${characters.slice(-16).join("")}`;
 }

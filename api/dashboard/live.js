@@ -22,11 +22,14 @@ const PATIENCE_MS = 15_000;
  */
 
 /** @typedef {{ available: boolean, running: number, serving: number, needed: number, members: number, text: string }} Service */
+/** @typedef {{ kind: string, name: string, source: string, waiting: number, message: string }} Stall */
 
 /**
  * @typedef {object} Live
  * @property {LiveNode[]} nodes In the order of their numbers.
  * @property {Service | null} service `null`: not known yet.
+ * @property {Stall[]} stalls The consumers that stand still or fall behind.
+ * @property {number | null} queued The messages in the replicated queues, which each node knows.
  * @property {number | null} leader
  * @property {number | null} term
  * @property {number | null} answeredAt When this page's node last answered. Everything here is as old as that.
@@ -36,7 +39,13 @@ const PATIENCE_MS = 15_000;
  */
 
 /** @type {Live} */
-export const live = { nodes: [], service: null, leader: null, term: null, answeredAt: null, isLost: false, problem: null, samples: [] };
+export const live = { nodes: [], service: null, stalls: [], queued: null, leader: null, term: null, answeredAt: null, isLost: false, problem: null, samples: [] };
+
+/**
+ * The stream that a stalled consumer reads, if it is a reader or a group.
+ * @param {Stall} stall
+ */
+export const streamOf = ({ kind, source }) => (kind.startsWith("stream_") ? source.replace(/^\$stream\/|[/@].*$/gs, "") : null);
 
 /** @type {Set<(state: Live) => void>} */
 const listeners = new Set();
@@ -90,6 +99,8 @@ async function poll() {
   live.answeredAt = Date.now();
   live.nodes = merge(known[0]?.nodes, known[1], known[2], known[3]);
   live.service = known[0] ? known[0].service : null;
+  live.stalls = known[0]?.stalls ?? [];
+  live.queued = known[0]?.queues?.messages ?? null;
   // Without a majority, the last leader still believes that it leads.
   live.leader = live.service?.available ? known[0].leader_id : null;
   live.term = known[0]?.term ?? null;

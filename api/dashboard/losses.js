@@ -30,6 +30,7 @@ const LOSSES = {
   purged: "an operator emptied the queue",
   session_ended: "the session ended while the messages were queued",
   session_expired: "the session expired while the messages were queued",
+  set_aside: "the client's connection has ended three times on the message, which has a control character",
   shard_full: "this node has too much to do",
   link_full: "the link to another node is full",
   publisher_moved: "the message was late, and its publisher has connected to another node",
@@ -39,7 +40,7 @@ const LOSSES = {
 export const causeOf = (reason) => LOSSES[reason] ?? reason.replaceAll("_", " ");
 
 /** The reasons for which a subscriber misses messages that it expects: `Gravity::Grave` in the broker. */
-const GRAVE = ["no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "too_large"];
+const GRAVE = ["no_room", "not_bridged", "not_stored", "queue_full", "session_expired", "set_aside", "too_large"];
 
 /**
  * The time of the last unwanted loss among the samples, or `undefined`.

@@ -10,7 +10,7 @@ import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 
 /** @typedef {{ action: string, topic: string, allow: boolean, priority: number }} Rule */
-/** @typedef {Record<"connections" | "messages_per_second" | "queue_bytes" | "retained_bytes", number | null> & { topic_prefix: string | null }} Limits */
+/** @typedef {Record<"connections" | "messages_per_second" | "queue_bytes" | "retained_bytes" | "subscriptions" | "offline_sessions" | "delayed_messages" | "stream_groups", number | null> & { topic_prefix: string | null, adds_no_groups: boolean | null }} Limits */
 /** @typedef {import("./accounts.js").Named & { rules: Rule[], limits: Limits, allow_wildcards: boolean }} Role */
 /** @typedef {import("./accounts.js").Say} Say */
 
@@ -59,6 +59,10 @@ function limitsOf({ limits }) {
     limits.queue_bytes && `${bytes(limits.queue_bytes)} queued`,
     limits.retained_bytes && `${bytes(limits.retained_bytes)} retained`,
     limits.topic_prefix && `prefix ${limits.topic_prefix}`,
+    limits.subscriptions && `${plural(limits.subscriptions, "subscription")} a session`,
+    limits.offline_sessions && plural(limits.offline_sessions, "offline session"),
+    limits.delayed_messages && plural(limits.delayed_messages, "delayed message"),
+    limits.adds_no_groups ? "adds no groups" : limits.stream_groups && plural(limits.stream_groups, "group"),
   ];
   return parts.filter(Boolean).join(", ") || "None";
 }
@@ -119,7 +123,12 @@ function limitFields(limits) {
       field("Connections", number("connections", limits?.connections, unlimited)),
       field("Messages a second", number("messages_per_second", limits?.messages_per_second, unlimited)),
       field("Queued, as in 64 MiB", sizeField("queue_bytes", limits?.queue_bytes)),
-      field("Retained, as in 1 MiB", sizeField("retained_bytes", limits?.retained_bytes))),
+      field("Retained, as in 1 MiB", sizeField("retained_bytes", limits?.retained_bytes)),
+      field("Subscriptions a session", number("subscriptions", limits?.subscriptions, unlimited)),
+      field("Offline sessions", number("offline_sessions", limits?.offline_sessions, unlimited)),
+      field("Delayed messages", number("delayed_messages", limits?.delayed_messages, unlimited)),
+      field("Groups of streams", number("stream_groups", limits?.stream_groups, unlimited))),
+    checkbox("adds_no_groups", limits?.adds_no_groups ?? false, "Users only join the groups that a stream has"),
     field("Topic prefix, as in tenants/%u/. A change disconnects the role's clients.", text("topic_prefix", limits?.topic_prefix ?? "", { placeholder: "None" })),
   ];
 }
@@ -145,6 +154,11 @@ function editRole(role, say) {
       queue_bytes: sizeOf(values.queue_bytes),
       retained_bytes: sizeOf(values.retained_bytes),
       topic_prefix: values.topic_prefix,
+      subscriptions: Number(values.subscriptions),
+      offline_sessions: Number(values.offline_sessions),
+      delayed_messages: Number(values.delayed_messages),
+      stream_groups: Number(values.stream_groups),
+      adds_no_groups: "adds_no_groups" in values,
     };
     return { rules: rules.read(), limits, allow_wildcards: "allow_wildcards" in values, text_name: values.text_name, text_description: values.text_description };
   };

@@ -2,7 +2,7 @@
 // The status bar at the top of every view: whether the cluster serves, and the remedy if it does not.
 
 import { badge, h, show } from "./dom.js";
-import { nodeNames } from "./format.js";
+import { nodeNames, plural, shortened } from "./format.js";
 import { lastLossAt, LOSSES_PAGE } from "./losses.js";
 import { nodesToStart, pages, silentNodes, stateOf } from "./nodes.js";
 import { span, timeOfDay } from "./time.js";
@@ -29,10 +29,20 @@ export function alarm(live) {
     return { kind: "warn", title, advice: [start, toDoctor()] };
   }
   const unready = nodes.filter((node) => stateOf(node, live).id === "not-ready");
-  if (!unready.length) return hasSpare(live) ? null : { kind: "warn", title: "The next failure stops the service. Add a node.", advice: [toDoctor()] };
+  if (!unready.length) return hasSpare(live) ? stalled(live) : { kind: "warn", title: "The next failure stops the service. Add a node.", advice: [toDoctor()] };
   const reasons = [...new Set(unready.map((node) => node.member.reason))].filter(Boolean).join("; ");
   const title = `${capital(nodeNames(unready.map((node) => node.id)))} ${unready.length === 1 ? "is" : "are"} not ready${reasons ? `: ${reasons}` : ""}.`;
   return { kind: "warn", title, advice: [toDoctor()] };
+}
+
+/**
+ * @param {Live} live
+ * @returns {Alarm | null}
+ */
+function stalled({ stalls }) {
+  if (!stalls.length) return null;
+  const others = stalls.length > 1 ? ` and ${plural(stalls.length - 1, "other consumer")}` : "";
+  return { kind: "warn", title: `Messages wait for ${shortened(stalls[0].name)}${others}.`, advice: [toDoctor()] };
 }
 
 /**
@@ -75,11 +85,11 @@ const LOSING_MS = 60_000;
  * @param {Live} live
  */
 export function pulse(live) {
-  const { answeredAt, isLost, problem, service } = live;
+  const { answeredAt, isLost, problem, service, stalls } = live;
   if (isLost) return badge("bad", `No connection${answeredAt ? ` for ${span(Date.now() - answeredAt)}` : ""}`);
   if (!service) return problem ? badge("warn", problem) : "Connecting…";
   if (!service.available) return badge("bad", "Out of service");
   const text = service.members === 1 ? "In service" : `${service.serving} of ${service.members} nodes in service`;
   const isLosing = Date.now() - (lastLossAt(live) ?? 0) < LOSING_MS;
-  return [badge(service.serving < service.members || isLosing ? "warn" : "ok", text), isLosing && h("a", { href: LOSSES_PAGE }, badge("bad", "Losing messages"))];
+  return [badge(service.serving < service.members || isLosing || stalls.length ? "warn" : "ok", text), isLosing && h("a", { href: LOSSES_PAGE }, badge("bad", "Losing messages"))];
 }

@@ -4,35 +4,42 @@
 import { badge, h } from "./dom.js";
 import { ask } from "./api.js";
 import { named } from "./accounts.js";
-import { count } from "./format.js";
+import { count, inOneLine } from "./format.js";
 import { List } from "./list.js";
+import { live, streamOf } from "./live.js";
 import { pathOf } from "./stream_forms.js";
 import { table } from "./table.js";
 import { span } from "./time.js";
 
 /**
  * @typedef {{ kind: "session" | "group", name: string, filter: string, position: number, lag: number,
- *   lag_seconds: number, missed: number, in_flight: number, connected: boolean, at_risk: boolean }} Reader
+ *   lag_seconds: number, missed: number, in_flight: number, connected: boolean, at_risk: boolean, dead_letters: number }} Reader
  */
 
 const PAGE_ROWS = 20;
 
-/** @param {Reader} reader */
-function stateOf({ connected, at_risk: isAtRisk }) {
+/**
+ * @param {Reader} reader
+ * @param {string} stream
+ */
+function stateOf({ kind, name, connected, at_risk: isAtRisk }, stream) {
+  const stalls = live.stalls.filter((stall) => stall.name === name && (stall.kind === "stream_group") === (kind === "group"));
+  if (stalls.some((stall) => stall.kind === "session" || streamOf(stall) === stream)) return badge("bad", "Stuck");
   if (isAtRisk) return badge("bad", connected ? "At risk" : "Offline, at risk");
   return connected ? badge("ok", "Connected") : badge("idle", "Offline");
 }
 
-/** @type {import("./table.js").Column<Reader>[]} */
-const COLUMNS = [
-  { title: "Reader", phone: "lead", cell: (row) => [h("strong", {}, named(row.name)), h("span", { class: "about" }, row.filter)] },
+/** @type {(stream: string) => import("./table.js").Column<Reader>[]} */
+const columnsOf = (stream) => [
+  { title: "Reader", phone: "lead", cell: (row) => [h("strong", {}, named(inOneLine(row.name))), h("span", { class: "about" }, inOneLine(row.filter))] },
   { title: "Kind", kind: "fixed", phone: "bare", cell: (row) => (row.kind === "group" ? "Group" : "Session") },
-  { title: "State", kind: "fixed", phone: "side", cell: stateOf },
+  { title: "State", kind: "fixed", phone: "side", cell: (row) => stateOf(row, stream) },
   { title: "Position", kind: "number", phone: "hidden", cell: (row) => String(row.position) },
   { title: "Lag", kind: "number", cell: (row) => count(row.lag) },
   { title: "Behind", kind: "number", cell: (row) => span(row.lag_seconds * 1_000) },
   { title: "In flight", kind: "number", phone: "hidden", cell: (row) => count(row.in_flight) },
   { title: "Missed", kind: "number", cell: (row) => (row.missed ? badge("warn", count(row.missed)) : "0") },
+  { title: "Dead letters", kind: "number", phone: "hidden", cell: (row) => (row.dead_letters ? badge("warn", count(row.dead_letters)) : "0") },
 ];
 
 /**
@@ -50,7 +57,7 @@ export function readerList(name) {
       return { rows, next: body.has_more && rows.length === PAGE_ROWS ? first + PAGE_ROWS : null, total: body.count, unreachable };
     },
     draw: ({ rows }) => [
-      table({ label: "Readers", columns: COLUMNS, rows, attributes: (row) => ({ "data-reader": row.name }) }),
+      table({ label: "Readers", columns: columnsOf(name), rows, attributes: (row) => ({ "data-reader": row.name }) }),
       rows.some((row) => row.at_risk) && h("p", { class: "caption" }, "At risk: the reader's unread messages have reached 80 % of a limit of the stream."),
     ],
     empty: () => h("p", {}, "No persistent session and no group reads this stream."),

@@ -11,6 +11,7 @@ import { messageSection } from "./stream_messages.js";
 import { readerList } from "./stream_readers.js";
 import { table } from "./table.js";
 import { span, time } from "./time.js";
+import { ofStream, TrendCharts } from "./trend.js";
 
 /** @typedef {import("./stream_forms.js").Stream} Stream */
 
@@ -118,10 +119,14 @@ function factsOf(stream) {
 function openOne(view, name, parameters) {
   const [said, state] = [h("div", {}), h("section", { "aria-label": "State", "aria-busy": "true" })];
   const [readers, messages] = [readerList(name), messageSection(name, parameters)];
+  const charts = new TrendCharts("Messages in", "Largest lag");
   let turns = 0;
   const refresh = async () => {
     const turn = ++turns;
-    const draw = (/** @type {import("./api.js").Answer} */ { body }) => [notices([body]), h("div", { class: "panel" }, factsOf(body))];
+    const draw = (/** @type {import("./api.js").Answer} */ { body }) => {
+      charts.add(ofStream(body));
+      return [notices([body]), h("div", { class: "panel" }, factsOf(body))];
+    };
     const content = await ask(pathOf(name)).then(draw, failure);
     if (turn !== turns) return;
     update(state, content);
@@ -143,10 +148,10 @@ function openOne(view, name, parameters) {
     adminButton("Delete…", withStream((stream) => askToDelete(stream, leave)), { class: "danger", "data-action": "delete" }),
   ];
   const sentence = ["Clients subscribe to ", h("code", {}, `$stream/${name}`), ". ", h("a", { href: "#/streams" }, "All streams")];
-  show(view, heading(name, sentence, ...actions), said, state, h("h2", {}, "Readers"), readers.element, h("h2", {}, "Messages"), messages.element);
+  show(view, heading(name, sentence, ...actions), said, state, charts.element, h("h2", {}, "Readers"), readers.element, h("h2", {}, "Messages"), messages.element);
   refresh();
   readers.search({});
   messages.search();
   const unfollow = readers.follow();
-  return () => { unfollow(); turns += 1; };
+  return () => { unfollow(); charts.close(); turns += 1; };
 }

@@ -18,6 +18,7 @@ use crate::http::page::Consistency;
 use crate::http::rate::RateLimits;
 use crate::node::{Identity, Node, NodeError, PeerNode};
 use crate::replicated::ReplicatedView;
+use crate::resources::streams::followers::Followers;
 
 /// Limits and the token. The defaults serve a cluster on one local network.
 #[derive(Debug, Clone)]
@@ -159,6 +160,7 @@ struct Inner {
     phase: watch::Receiver<Phase>,
     /// One permit for each `/tail` listener.
     listeners: Arc<Semaphore>,
+    followers: Arc<Followers>,
     comparing: Semaphore,
     findings: Mutex<Vec<Finding>>,
     rate_limits: RateLimits,
@@ -220,6 +222,7 @@ impl Api {
             .map(|peer| (peer.id(), Arc::new(peer)));
         let inner = Inner {
             listeners: Arc::new(Semaphore::new(parts.config.max_listeners)),
+            followers: Arc::default(),
             rate_limits: RateLimits::new(&parts.config),
             retained_bookmarks: Bookmarks::default(),
             delayed_bookmarks: Bookmarks::default(),
@@ -327,6 +330,10 @@ impl Api {
     /// A permit for one more `/tail` listener; `None` if the limit is reached.
     pub(crate) fn listener_place(&self) -> Option<OwnedSemaphorePermit> {
         self.inner.listeners.clone().try_acquire_owned().ok()
+    }
+
+    pub(crate) fn followers(&self) -> &Arc<Followers> {
+        &self.inner.followers
     }
 
     /// Waits until this node's state is as fresh as asked for.

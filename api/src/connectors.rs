@@ -1,7 +1,7 @@
 //! The connectors as the handlers read and change them. Every node has all definitions and positions.
 
 use futures::future::BoxFuture;
-use raftmq_connector_api::{Definition, Failure, Target};
+use raftmq_connector_api::{Definition, Failure, Message, Target};
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_store::{ReadLimits, StoredEntry};
 
@@ -20,11 +20,12 @@ pub trait ConnectorsView: Send + Sync {
     /// # Errors
     /// The mistake, and its remedy.
     fn check(&self, definition: Definition) -> Result<Definition, ConnectorRefusal>;
-    /// Tests the target of a checked definition from this node. Returns remarks for the operator.
-    fn probe<'a>(
+    /// Runs [`Target::dry_run`] for a checked definition, from this node.
+    fn dry_run<'a>(
         &'a self,
         definition: &'a Definition,
-    ) -> BoxFuture<'a, Result<Vec<String>, Failure>>;
+        message: Message<'a>,
+    ) -> BoxFuture<'a, Result<Option<Vec<serde_json::Value>>, Failure>>;
     /// Completes when the change is committed, and applied here. Returns the number of dead letters that it concerns,
     /// or for a rewind the sequence number of the next message.
     fn change<'a>(
@@ -54,8 +55,12 @@ pub struct KnownConnector {
     pub created_at_ms: u64,
     /// Whether an operator has paused it.
     pub is_paused: bool,
+    /// Whether it has a position from an import or a rewind, and has not yet sent from this cluster.
+    pub is_unstarted_import: bool,
     /// The node that has claimed it.
     pub node: Option<u64>,
+    /// The epoch of that claim.
+    pub epoch: u64,
     /// The sequence number of its next message.
     pub next: u64,
     /// The number of unsent messages in its stream.
@@ -102,10 +107,10 @@ pub enum ConnectorChange {
     Resume,
     /// Moves its position.
     Rewind(Start),
-    /// Sends all dead letters again.
-    Resend,
-    /// Deletes all dead letters.
-    Discard,
+    /// Sends the dead letters with these numbers again; without numbers, all.
+    Resend(Vec<u64>),
+    /// Deletes the dead letters with these numbers; without numbers, all.
+    Discard(Vec<u64>),
 }
 
 /// Consecutive dead letters.

@@ -55,6 +55,27 @@ pub(crate) enum Kind<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         qos: Option<u8>,
     },
+    Denied {
+        /// `publish` or `receive`.
+        action: &'a str,
+        topic: &'a str,
+        reason: &'a str,
+        count: u64,
+    },
+    Traced {
+        /// `received` or `sent` for a packet. For a message: `routed`, `queued`, `delivered`, `acknowledged`, `withheld`
+        /// or `dropped`.
+        step: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        topic: Option<&'a str>,
+        /// The publisher, if `clientid` is a subscriber.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        publisher: Option<&'a str>,
+        detail: &'a str,
+        /// The first 256 bytes. Those that are not UTF-8 become U+FFFD.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        payload: Option<std::borrow::Cow<'a, str>>,
+    },
 }
 
 impl<'a> From<&'a EventKind> for Kind<'a> {
@@ -104,6 +125,24 @@ impl<'a> From<&'a EventKind> for Kind<'a> {
                 topic: filter,
                 share: share.as_deref(),
                 qos: None,
+            },
+            EventKind::Denied {
+                action,
+                topic,
+                reason,
+                count,
+            } => Kind::Denied {
+                action,
+                topic,
+                reason,
+                count: *count,
+            },
+            EventKind::Traced(it) => Kind::Traced {
+                step: &it.step,
+                topic: it.topic.as_deref(),
+                publisher: it.publisher.as_deref(),
+                detail: &it.detail,
+                payload: it.payload.as_deref().map(String::from_utf8_lossy),
             },
         }
     }

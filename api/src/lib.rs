@@ -27,6 +27,7 @@ pub use api::{Api, ApiConfig, ApiParts, Phase};
 pub use cleanup::{CleanupError, KnownQueued, OfflineChange, QueuePiece};
 pub use cluster::evidence::{NOT_ASKED, NOT_JOINED};
 pub use cluster::watch::watch;
+pub use http::access::without_url_paths;
 pub use http::server::serve;
 pub use node::{Identity, Node, NodeError, PeerNode, query_server};
 pub use replicated::{

@@ -7,8 +7,9 @@ use futures::future::BoxFuture;
 use raftmq_mqtt::stream_filter::Start;
 use raftmq_proto::v1;
 use raftmq_store::stream_files::DiskSpace;
-use raftmq_store::streams::{Entry, Limits, Stream, StreamId};
+use raftmq_store::streams::{Entry, LetterOrder, Limits, Stream, StreamId};
 use raftmq_store::{Batch, ReadLimits, StreamCopyProgress, StreamReadError, StreamRepairs};
+use raftmq_telemetry::clock::on_calendar;
 
 use crate::node::PublishProperties;
 
@@ -23,6 +24,8 @@ pub trait StreamsView: Send + Sync {
     fn named(&self, name: &str) -> Option<KnownStream>;
     /// The `count` durable readers with the lowest positions, the lowest first.
     fn slowest_readers(&self, stream: StreamId, count: usize) -> Vec<KnownReader>;
+    /// The ascending sequence numbers of a group's dead letters. `None`: there is no such group.
+    fn dead_letters(&self, stream: StreamId, group: &ReaderChoice) -> Option<Vec<u64>>;
     /// The state of the files.
     fn storage(&self) -> StreamStorage;
     /// Completes when the change is committed, and applied here.
@@ -74,6 +77,9 @@ pub trait UserLogin: Send + Sync {
         stream: &str,
         filter: Option<&str>,
     ) -> Result<Box<dyn UserRights>, LoginRefusal>;
+
+    /// The user name, and the limit of its roles on connections; 0: none.
+    fn user(&self) -> (&str, u32);
 }
 
 /// The rights of a user at one moment.
@@ -112,7 +118,13 @@ pub struct KnownStream {
     pub lost_unread: u64,
     /// The number of its durable readers.
     pub readers: u64,
-    /// The unread messages of the slowest one.
+    /// The number of its groups.
+    pub groups: u64,
+    /// The user that has added the most of them, with their number.
+    pub most_groups: Option<(String, u32)>,
+    /// The dead letters of all its groups.
+    pub dead_letters: u64,
+    /// The unread messages of the slowest reader.
     pub backlog: Backlog,
     /// Whether it is so full that it refuses a message of its mean size.
     pub is_refusing: bool,
@@ -138,6 +150,13 @@ impl KnownStream {
             period_ms: ends.map(|(oldest, newest)| (oldest.first_ms, newest.last_ms)),
             lost_unread: state.lost_unread(),
             readers: state.reader_count() as u64,
+            groups: state.group_count() as u64,
+            most_groups: (state.groups_by_user().max_by_key(|(_, count)| *count))
+                .map(|(user, count)| (user.to_owned(), count)),
+            dead_letters: state
+                .groups()
+                .map(|(_, it)| it.dead_letters(state).len() as u64)
+                .sum(),
             backlog: Backlog::behind(state, state.lowest_position().unwrap_or(state.next())),
             is_refusing: state.refuses(mean_bytes.saturating_sub(Entry::OVERHEAD_BYTES)),
             refused: 0,
@@ -181,7 +200,9 @@ impl Backlog {
             position,
             messages: state.next().saturating_sub(position),
             bytes: segments.range(read..).map(|segment| segment.bytes).sum(),
-            oldest_ms: segments.get(read).map(|segment| segment.last_ms),
+            oldest_ms: segments
+                .get(read)
+                .map(|it| on_calendar(it.last_steady_ms())),
         }
     }
 
@@ -229,6 +250,8 @@ pub struct KnownReader {
     pub name: String,
     /// The whole subscribed filter of a session. For a group, the part behind the stream's name; may be empty.
     pub filter: String,
+    /// The user for whom a group counts; empty: none.
+    pub user: String,
     /// Its unread messages.
     pub backlog: Backlog,
     /// The messages that were dropped before it had read them.
@@ -237,6 +260,10 @@ pub struct KnownReader {
     pub in_flight: u64,
     /// Whether the client, or a member of the group, is connected.
     pub is_connected: bool,
+    /// A group's limit on the deliveries of one job; 0: none.
+    pub deliveries_max: u32,
+    /// The jobs that have reached it.
+    pub dead_letters: u64,
 }
 
 /// A reader, as an operator names it.
@@ -261,6 +288,8 @@ pub struct StreamStorage {
     pub copies: Vec<StreamCopyProgress>,
     /// The damage on this node.
     pub repairs: StreamRepairs,
+    /// The name of each stream, also of a connector's, with the earliest time that its next message can get.
+    pub latest_times_ms: Vec<(String, u64)>,
 }
 
 /// The fields of a definition that a request gives.
@@ -278,9 +307,9 @@ pub struct StreamEdit {
 
 impl StreamEdit {
     /// Replaces the given fields.
-    pub fn apply_to(self, stream: &mut v1::Stream) {
-        if let Some(filters) = self.filters {
-            stream.filters = filters;
+    pub fn apply_to(&self, stream: &mut v1::Stream) {
+        if let Some(filters) = &self.filters {
+            stream.filters.clone_from(filters);
         }
         stream.max_age_seconds = self.max_age_seconds.unwrap_or(stream.max_age_seconds);
         stream.max_bytes = self.max_bytes.unwrap_or(stream.max_bytes);
@@ -297,12 +326,18 @@ pub enum StreamChange {
     Edit(StreamEdit),
     /// Drops its messages.
     Empty,
+    /// Repairs the times that lie in the future, in all streams. It takes no name.
+    RepairTimes,
     /// Removes it.
     Delete,
     /// Moves a reader. Creates a group that does not exist.
     Seek(ReaderChoice, Start),
     /// Removes a reader.
     Forget(ReaderChoice),
+    /// Sets a group's limit on the deliveries of one job; 0: none.
+    Limit(ReaderChoice, u32),
+    /// Sends a group's dead letters again, or discards them.
+    Letters(ReaderChoice, LetterOrder),
 }
 
 /// Why a change failed.

@@ -2,9 +2,9 @@
 
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 
-/// Unix milliseconds of this machine's clock; 0 when it is before 1970.
+/// Unix milliseconds of the cluster's calendar.
 pub(crate) fn now_ms() -> u64 {
-    u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
+    raftmq_telemetry::clock::wall_clock_ms()
 }
 
 const FORMAT: &str = "%Y-%m-%d %H:%M:%S";

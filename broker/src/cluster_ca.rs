@@ -206,7 +206,7 @@ fn ca_params(key: &KeyPair) -> CertificateParams {
 /// The period begins a day ago, because the clock of a node may be behind.
 fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
     let now = date_time_ymd(1970, 1, 1)
-        + Duration::from_secs(raftmq_telemetry::clock::wall_clock_ms() / 1_000);
+        + Duration::from_secs(raftmq_telemetry::clock::machine_clock_ms() / 1_000);
     params.not_before = now - DAY;
     params.not_after = now + DAY * days;
     params

@@ -73,6 +73,7 @@ fn report<E: std::fmt::Display>(result: Result<(), E>) -> ExitCode {
 }
 
 fn run(serve: Serve) -> Result<(), Box<dyn std::error::Error>> {
+    node::suit_allocator_to_budget(&serve.loaded);
     let config = &serve.loaded.config;
     logging::start(&config.log)?;
     config::raise_open_files();

@@ -18,6 +18,8 @@ const SLOW_START: Duration = Duration::from_secs(150);
 
 /// A function that runs in each turn of a shard, and that is too large to be inlined.
 const SHARD: &str = "::end_turn";
+/// The doctor's periodic round. It costs as much as 600 deliveries, and falls into a count or not.
+const DOCTOR: &str = "raftmq_api::cluster::doctor";
 
 /// How long the cost of idling is counted: a multiple of the intervals of the timers.
 const IDLE: Duration = Duration::from_secs(2);
@@ -224,6 +226,8 @@ impl CountedNodes {
             for (number, profile) in take_profiles(&folder(self.cluster.node(id))) {
                 if profile.contains(SHARD) {
                     shards.push((id, number.clone()));
+                } else if profile.contains(DOCTOR) {
+                    continue;
                 }
                 costs.insert((id, number), cost(&profile));
             }

@@ -30,7 +30,23 @@ struct Shared {
     status: AtomicU16,
     /// A body with one of these texts gets 422.
     rejected: Mutex<Vec<String>>,
+    rule: Mutex<Option<Rule>>,
     log: Mutex<Vec<HookRequest>>,
+}
+
+type Rule = Box<dyn Fn(&HookRequest) -> HookReply + Send>;
+
+/// The reaction to one request.
+#[derive(Clone, Copy, Debug)]
+pub enum HookReply {
+    /// An answer with this status.
+    Status(u16),
+    /// The same, with these seconds in `Retry-After`.
+    RetryAfter(u16, u32),
+    /// 200 after this time.
+    Late(Duration),
+    /// The end of the connection.
+    Close,
 }
 
 /// A request that the server has read.
@@ -105,6 +121,7 @@ impl HookServer {
         let shared = Arc::new(Shared {
             status: AtomicU16::new(200),
             rejected: Mutex::default(),
+            rule: Mutex::default(),
             log: Mutex::default(),
         });
         let serving = shared.clone();
@@ -144,6 +161,14 @@ impl HookServer {
     pub fn reject(&self, texts: &[&str]) {
         let texts = texts.iter().map(|text| (*text).to_owned());
         *self.shared.rejected.lock().expect("no panic") = texts.collect();
+    }
+
+    /// From now on, lets the rule alone decide on each request.
+    ///
+    /// # Panics
+    /// When the server has panicked.
+    pub fn reply_by(&self, rule: impl Fn(&HookRequest) -> HookReply + Send + 'static) {
+        *self.shared.rule.lock().expect("no panic") = Some(Box::new(rule));
     }
 
     /// The number of requests that have been read.
@@ -222,20 +247,29 @@ where
         received.clear();
         let is_in_body = |text: &String| request.body.contains(text);
         let is_rejected = shared.rejected.lock().ok()?.iter().any(is_in_body);
-        let status = match shared.status.load(SeqCst) {
-            200 if is_rejected => 422,
-            status => status,
+        let reply = shared.rule.lock().ok()?.as_ref().map(|rule| rule(&request));
+        let (status, header) = match (reply, shared.status.load(SeqCst)) {
+            (None, 200) if is_rejected => (422, String::new()),
+            (None, status) | (Some(HookReply::Status(status)), _) => (status, String::new()),
+            (Some(HookReply::RetryAfter(status, seconds)), _) => {
+                (status, format!("retry-after: {seconds}\r\n"))
+            }
+            (Some(HookReply::Late(_)), _) => (200, String::new()),
+            (Some(HookReply::Close), _) => (SILENT, String::new()),
         };
         // Some real servers quote the request in an error, secrets included.
         let quoted = if status == 200 { "" } else { &request.head };
         let length = quoted.len();
         let answer = format!(
-            "HTTP/1.1 {status} Status\r\nlocation: /moved\r\ncontent-length: {length}\r\n\r\n{quoted}"
+            "HTTP/1.1 {status} Status\r\n{header}location: /moved\r\ncontent-length: {length}\r\n\r\n{quoted}"
         );
         request.status = status;
         shared.log.lock().ok()?.push(request);
-        if status == SILENT {
-            std::future::pending::<()>().await;
+        match reply {
+            Some(HookReply::Close) => return None,
+            Some(HookReply::Late(time)) => tokio::time::sleep(time).await,
+            _ if status == SILENT => std::future::pending().await,
+            _ => {}
         }
         stream.write_all(answer.as_bytes()).await.ok()?;
     }

@@ -146,7 +146,7 @@ impl Http {
         let gets = rows.filter(|row| row["method"] == "GET");
         let paths = gets.map(|row| row["path"].as_str().expect("a path").to_owned());
         paths
-            .filter(|path| path != "/tail" && path != "/messages")
+            .filter(|path| !["/tail", "/trace", "/messages"].contains(&path.as_str()))
             .collect()
     }
 

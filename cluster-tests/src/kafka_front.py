@@ -6,6 +6,9 @@
 - SASL PLAIN and SCRAM. kcat logs in, too, which checks this side of the exchange.
 - A record batch above a size, or with the text POISON, is refused as a whole.
 - Topics whose names begin with "missing" do not exist. The mock creates every topic that a client names.
+- Faults that last while a file of their name is in the folder of --faults: "unknown" also denies "shaky", "no-fetch"
+  closes the first broker's connections at each Fetch, "ahead" adds 3 to the offsets of groups, and "event-hubs" has
+  the rules of Azure Event Hubs for compression and the size of a request.
 
 It prints a line when it listens, and one for each record batch. It knows only the versions of the mock.
 """
@@ -15,6 +18,7 @@ import base64
 import hashlib
 import hmac
 import io
+import pathlib
 import re
 import secrets
 import socket
@@ -24,9 +28,11 @@ import sys
 import threading
 from collections.abc import Generator
 
-PRODUCE, LIST_OFFSETS, METADATA, FIND_COORDINATOR = 0, 2, 3, 10
+PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_FETCH, FIND_COORDINATOR = 0, 1, 2, 3, 9, 10
 SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 17, 18, 36
 MESSAGE_TOO_LARGE, UNSUPPORTED_VERSION, SASL_AUTHENTICATION_FAILED, INVALID_RECORD = 10, 35, 58, 87
+UNSUPPORTED_FOR_MESSAGE_FORMAT = 43
+EVENT_HUBS_REQUEST_BYTES = 1_046_528
 API_VERSIONS_MAX = 2
 SCRAM_ITERATIONS = 4096
 
@@ -104,12 +110,30 @@ def advertised(text: str, offset: int = 0) -> bytes:
     return string(host.encode()) + struct.pack(">i", port)
 
 
+def moved_ahead(answer: bytes) -> bytes:
+    """Changes an answer of version 5 to OffsetFetch."""
+    body = Reader(answer)
+    body.number(4)
+    for _ in range(body.number(4)):
+        body.field(2)
+        for _ in range(body.number(4)):
+            _, offset = body.number(4), body.number(8)
+            body.seek(-8, io.SEEK_CUR)
+            body.write(struct.pack(">q", offset + 3))
+            _, _, _ = body.number(4), body.field(2), body.number(2)
+    return body.getvalue()
+
+
 class Session:
-    def __init__(self, options: argparse.Namespace, mock: socket.socket) -> None:
+    def __init__(self, options: argparse.Namespace, mock: socket.socket, broker: str) -> None:
         self.options = options
+        self.is_first = self.options.mock.split(",")[0] == broker
         self.mock = mock
         self.login: Login | None = None
         self.is_admitted = options.login is None
+
+    def has(self, fault: str) -> bool:
+        return self.options.faults is not None and pathlib.Path(self.options.faults, fault).exists()
 
     def forward(self, request: bytes) -> bytes:
         """The mock's answer, without its correlation id."""
@@ -127,7 +151,7 @@ class Session:
             return self.handshake(body.field(2))
         if key == SASL_AUTHENTICATE:
             return self.authenticate(body.field(4)) + bytes(8 if version else 0)
-        if not self.is_admitted:
+        if not self.is_admitted or (key == FETCH and self.is_first and self.has("no-fetch")):
             raise ConnectionError
         if key == PRODUCE:
             return self.produce(request, body)
@@ -135,8 +159,9 @@ class Session:
         if key in (METADATA, FIND_COORDINATOR):
             for index, broker in enumerate(self.options.mock.split(",")):
                 answer = answer.replace(advertised(broker), advertised(self.options.advertise, index))
-            answer = re.sub(rb"\0\0(\0.missing)", b"\0\3\\1", answer, flags=re.DOTALL)
-        return answer
+            denied = rb"(?:missing|shaky)" if self.has("unknown") else rb"missing"
+            answer = re.sub(rb"\0\0(\0." + denied + rb")", b"\0\3\\1", answer, flags=re.DOTALL)
+        return moved_ahead(answer) if key == OFFSET_FETCH and self.has("ahead") else answer
 
     def offered(self, versions: bytes) -> bytes:
         count = int.from_bytes(versions[2:6], "big")
@@ -176,7 +201,11 @@ class Session:
                 index, batch = body.read(4), body.field(4)
                 codec, is_idempotent = batch[22] & 7, batch[43] < 0x80
                 say(f"batch acks={acks} idempotent={is_idempotent} codec={codec}")
-                if len(batch) > self.options.batch_bytes or b"POISON" in batch:
+                if self.has("event-hubs") and len(request) > EVENT_HUBS_REQUEST_BYTES:
+                    say("too large a request")
+                if self.has("event-hubs") and codec:
+                    answer += index + struct.pack(">hqqq", UNSUPPORTED_FOR_MESSAGE_FORMAT, -1, -1, -1)
+                elif len(batch) > self.options.batch_bytes or b"POISON" in batch:
                     error = INVALID_RECORD if b"POISON" in batch else MESSAGE_TOO_LARGE
                     answer += index + struct.pack(">hqqq", error, -1, -1, -1)
                 else:
@@ -190,7 +219,7 @@ def serve(options: argparse.Namespace, tls: ssl.SSLContext | None, broker: str, 
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         client = tls.wrap_socket(client, server_side=True) if tls else client
         with socket.create_connection(address(broker)) as mock:
-            session = Session(options, mock)
+            session = Session(options, mock, broker)
             while True:
                 request = frame(client)
                 client.sendall(sized(request[4:8] + session.answer(request)))
@@ -205,7 +234,7 @@ def accept(options: argparse.Namespace, tls: ssl.SSLContext | None, broker: str,
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    for name in ("--listen", "--advertise", "--mock", "--certificate", "--key", "--client-ca", "--login"):
+    for name in ("--listen", "--advertise", "--mock", "--certificate", "--key", "--client-ca", "--login", "--faults"):
         parser.add_argument(name)
     parser.add_argument("--batch-bytes", type=int, default=1 << 20)
     options = parser.parse_args()

@@ -19,6 +19,7 @@ mod bulk_sessions;
 mod callgrind;
 mod client;
 mod cluster;
+mod gateways;
 mod hooks;
 mod http;
 mod kafka;
@@ -60,7 +61,8 @@ pub use client::{
     Acknowledged, Client, Closed, Connect, Filter, Message, Over, Refused, Version, Will,
 };
 pub use cluster::{Cluster, Setup};
-pub use hooks::{HookRequest, HookServer};
+pub use gateways::Gateway;
+pub use hooks::{HookReply, HookRequest, HookServer};
 pub use http::{Answer, Http};
 pub use kafka::{KafkaFront, KafkaRecord, MockKafka};
 pub use latency::{Way, percentiles};

@@ -21,6 +21,7 @@ const NOBODY: u32 = 65_534;
 
 /// The tests' own user comes by the Unix socket. The user `certified` needs a client certificate.
 const ACCESS: &str = "local all all trust\n\
+    local replication all trust\n\
     hostssl all certified 127.0.0.0/8 cert\n\
     host all all 127.0.0.0/8 scram-sha-256\n";
 
@@ -41,16 +42,7 @@ impl Postgres {
     /// # Panics
     /// When it does not start, and as [`leave_out`](crate::leave_out).
     pub async fn start(address: SocketAddr) -> Option<Self> {
-        let programs = programs()?;
-        // Another user may be unable to enter the folder of `TMPDIR`.
-        let folder = tempfile::tempdir_in("/tmp").expect("a temporary folder");
-        give_to_server(folder.path());
-        let mut server = Self {
-            address,
-            folder,
-            programs,
-            child: None,
-        };
+        let mut server = Self::without_data(address, programs()?);
         let mut initdb = server.command("initdb");
         initdb.args([
             "--no-sync",
@@ -65,14 +57,7 @@ impl Postgres {
             .expect("initdb starts");
         assert!(status.success(), "{}", server.log_text());
         fs::write(server.folder().join("data/pg_hba.conf"), ACCESS).expect("a file");
-        // Only a failure of the machine needs fsync.
-        server.configure(&format!(
-            "listen_addresses = '{}'\nport = {}\nunix_socket_directories = '{}'\nfsync = off\ntimezone = UTC",
-            address.ip(),
-            address.port(),
-            server.folder().display()
-        ));
-        server.run().await;
+        server.run_at_its_address().await;
         let admin = server
             .try_connect("admin", "postgres")
             .await
@@ -82,6 +67,65 @@ impl Postgres {
             admin.batch_execute(sql).await.expect(sql);
         }
         Some(server)
+    }
+
+    fn without_data(address: SocketAddr, programs: PathBuf) -> Self {
+        // Another user may be unable to enter the folder of `TMPDIR`.
+        let folder = tempfile::tempdir_in("/tmp").expect("a temporary folder");
+        give_to_server(folder.path());
+        Self {
+            address,
+            folder,
+            programs,
+            child: None,
+        }
+    }
+
+    async fn run_at_its_address(&mut self) {
+        // Only a failure of the machine needs fsync.
+        self.configure(&format!(
+            "listen_addresses = '{}'\nport = {}\nunix_socket_directories = '{}'\nfsync = off\ntimezone = UTC",
+            self.address.ip(),
+            self.address.port(),
+            self.folder().display()
+        ));
+        self.run().await;
+    }
+
+    /// Starts an asynchronous standby of this server.
+    ///
+    /// # Panics
+    /// When it does not start.
+    pub async fn standby(&self, address: SocketAddr) -> Self {
+        let mut standby = Self::without_data(address, self.programs.clone());
+        let mut copy = standby.command("pg_basebackup");
+        copy.args([
+            "--no-sync",
+            "--checkpoint=fast",
+            "--write-recovery-conf",
+            "--pgdata=data",
+            "--username=admin",
+        ]);
+        copy.arg("--host")
+            .arg(self.folder())
+            .arg(format!("--port={}", self.address.port()));
+        let status = tokio::process::Command::from(copy).status().await;
+        assert!(
+            status.is_ok_and(|it| it.success()),
+            "{}",
+            standby.log_text()
+        );
+        standby.run_at_its_address().await;
+        standby
+    }
+
+    /// Stops the process that takes connections, for good. The kernel still accepts them.
+    ///
+    /// # Panics
+    /// When the server does not run.
+    pub fn freeze(&self) {
+        let process = Pid::from_child(self.child.as_ref().expect("a process"));
+        kill_process(process, Signal::STOP).expect("a signal");
     }
 
     /// The URL for `raftmq`, with the password.
@@ -277,15 +321,14 @@ impl Postgres {
             .current_dir(self.folder())
             .stdout(log.try_clone().expect("a file"))
             .stderr(log);
-        if geteuid().is_root() {
-            command.uid(NOBODY).gid(NOBODY);
-        }
+        as_server(&mut command);
         command
     }
 
     fn end(&mut self, signal: Signal) {
         if let Some(mut child) = self.child.take() {
             let _ended_already = kill_process(Pid::from_child(&child), signal);
+            let _ended_already = kill_process(Pid::from_child(&child), Signal::CONT);
             let _status = child.wait();
         }
     }
@@ -305,8 +348,11 @@ impl Drop for Postgres {
     }
 }
 
-/// The folder of the newest version. Debian keeps it out of the `PATH`.
+/// The folder that `POSTGRES_BIN` names, or that of the newest version. Debian keeps it out of the `PATH`.
 fn programs() -> Option<PathBuf> {
+    if let Some(folder) = std::env::var_os("POSTGRES_BIN") {
+        return Some(folder.into());
+    }
     let versions = fs::read_dir("/usr/lib/postgresql")
         .into_iter()
         .flatten()
@@ -327,7 +373,13 @@ fn programs() -> Option<PathBuf> {
     }
 }
 
-fn give_to_server(path: &Path) {
+pub(crate) fn as_server(command: &mut Command) {
+    if geteuid().is_root() {
+        command.uid(NOBODY).gid(NOBODY);
+    }
+}
+
+pub(crate) fn give_to_server(path: &Path) {
     if geteuid().is_root() {
         chown(path, Some(NOBODY), Some(NOBODY)).expect("a new owner");
     }

@@ -52,7 +52,11 @@ impl SmallDisk {
         let disk = statvfs(&self.mount_point).expect("a mounted disk");
         let free = disk.f_bavail * disk.f_frsize;
         let bytes = usize::try_from(free.saturating_sub(left)).expect("a small disk");
-        let mut ballast = File::create(self.ballast()).expect("a file");
+        let ballast = File::options()
+            .create(true)
+            .append(true)
+            .open(self.ballast());
+        let mut ballast = ballast.expect("a file");
         ballast.write_all(&vec![0; bytes]).expect("room for it");
     }
 

@@ -22,7 +22,7 @@ pub struct Version {
 }
 
 /// All versions, the latest last.
-pub const VERSIONS: [Version; 14] = [
+pub const VERSIONS: [Version; 15] = [
     Version {
         number: 1,
         since: "0.1.0",
@@ -111,6 +111,17 @@ pub const VERSIONS: [Version; 14] = [
         since: "0.2.0",
         changes: "a queue drops a QoS 0 message from the earlier node of its session",
     },
+    Version {
+        number: 15,
+        since: "0.3.0",
+        changes: "a node tells how much of a segment it has intact; \
+                  nodes report their clocks, and take the time from the leader; \
+                  the queues have the records Calendar and Retimed; \
+                  a change of a stream names the definition that it replaces; groups have a limit on deliveries; the \
+                  queues pass on the messages that end connections; traces; readers of streams have memory of their own, \
+                  and groups know their members' rights; roles limit sessions, subscriptions, delayed messages and groups; \
+                  nodes test connectors for each other; single dead letters; inbound connectors keep a bookmark",
+    },
 ];
 
 /// The version from which the table and the queues do large work in slices.
@@ -119,6 +130,15 @@ pub const WITH_SLICES: u32 = 12;
 pub const WITH_MISSED_JOBS: u32 = 13;
 /// The version from which a QoS 0 message for offline sessions names the claims that its proposer knows.
 pub const WITH_HOLDERS: u32 = 14;
+/// The version from which nodes count the connections that a message ends, and groups can have dead letters.
+pub const WITH_DELIVERY_LIMITS: u32 = 15;
+/// The version from which the readers of streams have memory of their own, and roles have more limits.
+pub const WITH_TENANT_LIMITS: u32 = 15;
+/// The version from which streams follow the calendar, and their changes cannot overwrite each other.
+pub const WITH_CALENDAR: u32 = 15;
+
+/// The version from which an order can name single dead letters, and an inbound connector has a position.
+pub const WITH_SINGLE_LETTERS: u32 = 15;
 /// The version from which the cluster has connectors.
 pub const WITH_CONNECTORS: u32 = 11;
 /// The version from which the cluster has streams.
@@ -148,8 +168,9 @@ pub fn needed_for(op: &v1::Op) -> u32 {
             | v1::op::Kind::DeleteConnector(_)
             | v1::op::Kind::ClaimConnector(_),
         ) => WITH_CONNECTORS,
+        Some(v1::op::Kind::SetStream(op)) if op.replaces.is_some() => WITH_CALENDAR,
         Some(v1::op::Kind::SetStream(_) | v1::op::Kind::DeleteStream(_)) => WITH_STREAMS,
-        Some(v1::op::Kind::ChangeAccounts(_)) => WITH_ACCOUNTS,
+        Some(v1::op::Kind::ChangeAccounts(op)) => needed_for_accounts(&op.changes),
         Some(v1::op::Kind::ClaimSession(op)) if names_login(op) => WITH_ACCOUNTS,
         Some(v1::op::Kind::SetRetained(op)) if op.message.as_ref().is_some_and(has_owner) => {
             WITH_ACCOUNTS
@@ -160,12 +181,37 @@ pub fn needed_for(op: &v1::Op) -> u32 {
         Some(v1::op::Kind::Restore(v1::Restore {
             item: Some(v1::BackupItem { kind: Some(item) }),
             ..
-        })) if is_of_accounts(item) => WITH_ACCOUNTS,
+        })) if is_of_accounts(item) => match item {
+            v1::backup_item::Kind::Account(change) => needed_for_accounts([change]),
+            _ => WITH_ACCOUNTS,
+        },
         Some(v1::op::Kind::Restore(_)) => FIRST_WITH_RESTORE,
         Some(v1::op::Kind::DeleteDelayed(_)) => WITH_BUDGETS,
         Some(v1::op::Kind::DropWill(_)) => WITH_USER_GUARDS,
         Some(v1::op::Kind::ClaimSession(op)) if op.user_guard.is_some() => WITH_USER_GUARDS,
         _ => 0,
+    }
+}
+
+/// The version that a node must speak to apply these changes.
+#[must_use]
+pub fn needed_for_accounts<'a>(changes: impl IntoIterator<Item = &'a v1::AccountChange>) -> u32 {
+    let mut limits = changes.into_iter().filter_map(|change| match &change.kind {
+        Some(v1::account_change::Kind::PutRole(role)) => role.limits.as_ref(),
+        _ => None,
+    });
+    let has_tenant_limits = limits.any(|it| {
+        let counts = [
+            it.subscriptions,
+            it.offline_sessions,
+            it.delayed_messages,
+            it.stream_groups,
+        ];
+        it.adds_no_groups || counts != [0; 4]
+    });
+    match has_tenant_limits {
+        true => WITH_TENANT_LIMITS,
+        false => WITH_ACCOUNTS,
     }
 }
 
@@ -229,7 +275,7 @@ impl Spoken {
     /// The versions that this program speaks.
     pub const OWN: Self = Self {
         oldest: 4,
-        newest: 14,
+        newest: 15,
     };
     /// The versions of a node that announces none.
     pub const FIRST: Self = Self {

@@ -1,4 +1,4 @@
-//! The two clocks: boot time for leases and deadlines, wall time for display and for timestamps in the table.
+//! Boot time, for leases and deadlines. The stamps in the table have the [time of the cluster](crate::time).
 
 use std::time::Duration;
 
@@ -47,11 +47,6 @@ impl std::ops::Add<Duration> for Moment {
                 .saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)),
         )
     }
-}
-
-/// Unix time in milliseconds.
-pub(crate) fn unix_ms() -> u64 {
-    millis(raftmq_platform::clock::unix_time())
 }
 
 /// Whole milliseconds.

@@ -30,6 +30,7 @@ mod storage;
 mod store;
 mod stream_copy;
 pub mod stream_files;
+mod time;
 
 pub use commands::applied::{Observer, Phase};
 pub use commands::batcher::{Proposal, Proposals, client_of};

@@ -97,12 +97,17 @@ impl Report {
         }
     }
 
+    /// The messages of which a condition has left nothing for the target.
+    pub(crate) fn skipped(&self) -> u64 {
+        self.runs.iter().map(|(_, run)| run.skipped).sum()
+    }
+
     /// The part of the stream's size limit that unsent messages use.
     pub(crate) fn fill(&self) -> f64 {
         self.known.lag_bytes as f64 / self.known.stream_max_bytes.max(1) as f64
     }
 
-    /// An error as the read-only token may see it. The path of a web hook can be a secret, and servers quote it.
+    /// An error for the doctor or a metric. The path of a web hook can be a secret, and servers quote it.
     pub(crate) fn public(&self, error: &str) -> String {
         let mut text = without_url_paths(error);
         let web = self

@@ -1,7 +1,7 @@
 //! Collects the reports of all nodes concurrently, and derives the leader, the membership and the lag from them.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use raftmq_proto::versions::REMEDY;
@@ -189,11 +189,10 @@ async fn question(node: Arc<dyn Node>) -> Result<(Option<ClockReading>, InspectR
 }
 
 async fn read_clock(node: &dyn Node) -> Option<ClockReading> {
-    let asked_at = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
+    let asked_at_ms = crate::time::now_ms();
     let began = Instant::now();
     let answered_ms = node.broker().await.ok()?.now_ms;
     let round_trip_ms = u64::try_from(began.elapsed().as_millis()).ok()?;
-    let asked_at_ms = u64::try_from(asked_at.as_millis()).ok()?;
     Some(ClockReading::new(asked_at_ms, round_trip_ms, answered_ms))
 }
 

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`evidence`] | asking all nodes at the same time |
 //! | [`connectors`] | the connectors with the reports of their nodes |
+//! | [`reach`] | testing a connector's target from each node; moving a connector that fails on its node alone |
 //! | [`queues`] | the Raft group of the queues, and each node's replica |
 //! | [`reason`] | parsing a node's reason for not serving |
 //! | [`service`] | whether the cluster serves clients now |
@@ -17,7 +18,9 @@ pub(crate) mod doctor;
 pub(crate) mod evidence;
 pub(crate) mod memory;
 pub(crate) mod queues;
+pub(crate) mod reach;
 pub(crate) mod reason;
 pub(crate) mod service;
+pub(crate) mod stalls;
 pub(crate) mod table_hashes;
 pub(crate) mod watch;

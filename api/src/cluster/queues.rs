@@ -24,6 +24,8 @@ pub(crate) struct QueuesGroup {
     leader_id: Option<u64>,
     term: u64,
     pub(crate) voters: Vec<u64>,
+    /// The messages in all queues. With very many sessions the count is up to two minutes old.
+    messages: u64,
     /// The memory of all queued messages. Every node holds all of them.
     pub(crate) bytes: u64,
     /// The lowest `mqtt.max_queued_bytes` of the nodes that answer.
@@ -43,6 +45,10 @@ impl QueuesGroup {
             leader_id,
             term,
             voters: newest.voters.clone(),
+            messages: answered(nodes)
+                .filter_map(|(_, it)| Some(it.backlog.as_ref()?.messages))
+                .max()
+                .unwrap_or(0),
             bytes: newest.bytes,
             max_bytes: replicas(nodes).map(|replica| replica.bytes_max).min()?,
             outbox: newest.outbox_messages,

@@ -14,8 +14,16 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The usual pause between two rounds.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Keeps the findings for the metrics, and logs each difference in access control once. Never returns.
+/// Keeps the findings for the metrics, and logs each difference in access control once. Also moves failing connectors.
+/// Never returns.
 pub async fn watch(api: Api) {
+    tokio::join!(
+        examine(api.clone()),
+        super::reach::move_failing_connectors(&api)
+    );
+}
+
+async fn examine(api: Api) {
     let mut pause = PAUSE_MIN;
     loop {
         tokio::time::sleep(pause).await;

@@ -78,6 +78,7 @@ const FILES: &[File] = &files![
     "editor.js": JAVASCRIPT,
     "events.js": JAVASCRIPT,
     "findings.js": JAVASCRIPT,
+    "flows.js": JAVASCRIPT,
     "format.js": JAVASCRIPT,
     "groups.js": JAVASCRIPT,
     "history.js": JAVASCRIPT,
@@ -117,6 +118,8 @@ const FILES: &[File] = &files![
     "topic_store.js": JAVASCRIPT,
     "topic_tree.js": JAVASCRIPT,
     "topics.js": JAVASCRIPT,
+    "trace.js": JAVASCRIPT,
+    "trend.js": JAVASCRIPT,
     "users.js": JAVASCRIPT,
 ];
 

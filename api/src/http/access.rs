@@ -83,8 +83,21 @@ pub(crate) fn visible(text: &str) -> String {
     }
 }
 
+/// A connector's error without the words of its server, which follow the first ": ".
+pub(crate) fn own_words(error: &str) -> &str {
+    error.split_once(": ").map_or(error, |(own, _)| own)
+}
+
+/// A connector's error, as the current request may see it.
+pub(crate) fn visible_error(error: &str) -> &str {
+    match granted() {
+        Access::Full => error,
+        Access::ReadOnly | Access::Accounts | Access::User => own_words(error),
+    }
+}
+
 /// Hides the path of each URL in a text.
-pub(crate) fn without_url_paths(mut text: &str) -> String {
+pub fn without_url_paths(mut text: &str) -> String {
     let mut shown = String::new();
     while let Some((before, rest)) = text.split_once("://") {
         // A normalized URL contains none of these characters.

@@ -8,6 +8,7 @@ use axum::extract::{FromRequest, Request};
 use axum::http::header;
 use bytes::Bytes;
 use futures::StreamExt;
+use raftmq_mqtt::budget::Part;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -22,6 +23,48 @@ use crate::api::Api;
 const DISCARD_TIME: Duration = Duration::from_secs(5);
 /// The memory of a parsed element of a list, beside its text. A comma separates such elements, also within `topics`.
 const ELEMENT_BYTES: usize = 64;
+/// The text, its value, and a copy that the handler makes.
+const COPIES: usize = 3;
+/// The memory of an object in a tree of `serde_json::Value`, whose map allocates a whole node, and of an array.
+const OBJECT_BYTES: usize = 700;
+const ARRAY_BYTES: usize = 128;
+/// A tree may take the share of HTTP, or this much: the largest mapping, and a sample with the most elements.
+const TREE_BYTES_MIN: usize = 12 << 20;
+
+/// Refuses a text whose tree of values would take too much memory. Returns the size of that tree.
+pub(crate) fn check_tree(text: &[u8], api: &Api) -> Result<usize, ApiError> {
+    let bytes_of = |byte: &u8| match byte {
+        b'{' => OBJECT_BYTES,
+        b'[' => ARRAY_BYTES,
+        b',' => ELEMENT_BYTES,
+        _ => 1,
+    };
+    let (bytes, share) = (
+        text.iter().map(bytes_of).sum(),
+        api.config().budget.of(Part::Http).limit_bytes(),
+    );
+    match bytes <= TREE_BYTES_MIN.max(share as usize) {
+        true => Ok(bytes),
+        false => Err(ApiError::new(
+            Code::BodyTooLarge,
+            "The JSON has too many objects and elements.",
+        )),
+    }
+}
+
+/// Like [`JsonBody`], for a type that keeps JSON of any shape.
+#[derive(Debug)]
+pub(crate) struct JsonTree<T>(pub(crate) T);
+
+impl<T: DeserializeOwned> FromRequest<Api> for JsonTree<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+        let (body, text) = Arriving::whole(request, api).await?;
+        let bytes = COPIES * check_tree(&text, api)?;
+        body.parse_with(&text, bytes).await.map(JsonTree)
+    }
+}
 
 /// A JSON body. The content type is not checked, because `curl -d` sends a wrong one.
 #[derive(Debug)]
@@ -31,12 +74,8 @@ impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        let mut body = Arriving::open(request, api.config().max_body_bytes as u64, api)?;
-        let mut bytes = Vec::new();
-        while let Some(part) = body.next_part(bytes.capacity()).await? {
-            bytes.extend_from_slice(&part);
-        }
-        body.parse(&bytes).await.map(JsonBody)
+        let (body, text) = Arriving::whole(request, api).await?;
+        body.parse(&text).await.map(JsonBody)
     }
 }
 
@@ -73,6 +112,15 @@ impl Arriving {
         }
     }
 
+    async fn whole(request: Request, api: &Api) -> Result<(Arriving, Vec<u8>), ApiError> {
+        let mut body = Arriving::open(request, api.config().max_body_bytes as u64, api)?;
+        let mut text = Vec::new();
+        while let Some(part) = body.next_part(text.capacity()).await? {
+            text.extend_from_slice(&part);
+        }
+        Ok((body, text))
+    }
+
     /// The `Content-Length`, or 0.
     pub(crate) fn announced_bytes(&self) -> u64 {
         self.announced
@@ -100,7 +148,15 @@ impl Arriving {
     /// Waits until there is memory for the text, its value and a copy that the handler makes. Then parses the text.
     pub(crate) async fn parse<T: DeserializeOwned>(self, text: &[u8]) -> Result<T, ApiError> {
         let commas = text.iter().filter(|byte| **byte == b',').count();
-        let bytes = 3 * text.len() + ELEMENT_BYTES * commas;
+        self.parse_with(text, COPIES * text.len() + ELEMENT_BYTES * commas)
+            .await
+    }
+
+    async fn parse_with<T: DeserializeOwned>(
+        self,
+        text: &[u8],
+        bytes: usize,
+    ) -> Result<T, ApiError> {
         self.place.work_with(bytes as u64).await;
         serde_json::from_slice(text).map_err(|e| ApiError::new(Code::InvalidJson, e.to_string()))
     }

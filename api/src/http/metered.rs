@@ -34,13 +34,20 @@ pub(crate) async fn admit_list(State(api): State<Api>, request: Request, next: N
 pub(super) fn answer(response: Response, place: Arc<Place>) -> Response<Answer> {
     let streamed = response.extensions().get::<StreamedBytes>();
     place.begin_answer(streamed.map_or(response.body().size_hint().lower(), |bytes| bytes.0));
-    response.map(|body| Answer { body, place })
+    let kind = response.headers().get(axum::http::header::CONTENT_TYPE);
+    let has_events = kind.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
+    response.map(|body| Answer {
+        body,
+        place,
+        has_events,
+    })
 }
 
 /// The body of an answer.
 pub(super) struct Answer {
     body: Body,
     place: Arc<Place>,
+    has_events: bool,
 }
 
 impl HttpBody for Answer {
@@ -51,7 +58,12 @@ impl HttpBody for Answer {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let data = frame.iter().flatten().find_map(Frame::data_ref);
+        if let Some(events) = data.filter(|_| self.has_events) {
+            self.place.add_events(events.len());
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {

@@ -20,7 +20,7 @@ mod login;
 pub(crate) mod metered;
 pub(crate) mod page;
 pub(crate) mod parameters;
-mod places;
+pub(crate) mod places;
 mod proxy_header;
 pub(crate) mod rate;
 pub(crate) mod reply;

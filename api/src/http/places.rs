@@ -7,6 +7,10 @@
 //! A new connection takes a place only from its own address, or from one that holds more. So no address can displace
 //! the others, and a proxy that is the only address can use all places.
 
+mod events;
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -75,6 +79,8 @@ enum Step {
     Waiting,
     Working,
     Answering,
+    /// The answer has no end. Its events count until the socket has them.
+    Streaming,
     /// hyper has the rest of the answer in its buffer.
     Flushing,
 }
@@ -112,12 +118,14 @@ struct Occupant {
     buffer_bytes: u64,
     /// The body, the handler's data or the answer.
     content_bytes: u64,
+    /// The data from which the next events are made.
+    source_bytes: u64,
     closing: Arc<Notify>,
 }
 
 impl Occupant {
     fn bytes(&self) -> u64 {
-        let bytes = self.buffer_bytes + self.content_bytes;
+        let bytes = self.buffer_bytes + self.content_bytes + self.source_bytes;
         if bytes > SMALL_BYTES { bytes } else { 0 }
     }
 
@@ -174,8 +182,12 @@ impl Ledger {
     /// Closes the connections with the most bytes and the longest silence until the rest fits. The last one stays, so
     /// that a message larger than the share can still be read.
     fn free_memory(&mut self) {
+        self.free_down_to(self.holding.account().limit_bytes());
+    }
+
+    fn free_down_to(&mut self, most_bytes: u64) {
         let limit = self.holding.account().limit_bytes();
-        while self.holding.bytes() > limit {
+        while self.holding.bytes() > most_bytes {
             let (now, waiting_bytes) = (Instant::now(), self.holding.bytes() - self.working_bytes);
             let is_urgent = waiting_bytes > limit.saturating_mul(BURST_FACTOR);
             let candidates = self.closable().filter(|(_, occupant)| {
@@ -312,6 +324,7 @@ impl Places {
             received: 0,
             buffer_bytes: 0,
             content_bytes: 0,
+            source_bytes: 0,
             closing: closing.clone(),
         };
         ledger.last_id += 1;
@@ -426,7 +439,7 @@ impl Place {
 
     /// hyper has taken the whole answer.
     pub(super) fn end_answer(&self) {
-        self.change(|occupant| occupant.step = Step::Flushing);
+        self.change(|occupant| (occupant.step, occupant.source_bytes) = (Step::Flushing, 0));
     }
 
     /// hyper's write buffer is empty.
@@ -435,6 +448,8 @@ impl Place {
             if occupant.step == Step::Flushing {
                 occupant.begin(Step::Idle, 0);
                 occupant.received = 0;
+            } else if occupant.step == Step::Streaming {
+                occupant.content_bytes = 0;
             }
         });
     }
@@ -455,133 +470,5 @@ impl Drop for Place {
             .into_iter()
             .flatten()
             .for_each(|(_, waker)| waker.wake());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-
-    use super::*;
-
-    const SHARE: usize = 1 << 20;
-
-    #[derive(Default)]
-    struct Wakes(Mutex<u32>);
-
-    impl std::task::Wake for Wakes {
-        fn wake(self: Arc<Self>) {
-            *self.0.lock().unwrap() += 1;
-        }
-    }
-
-    fn host(number: u8) -> SocketAddr {
-        ([127, 0, 0, number], 1).into()
-    }
-
-    async fn three() -> (Arc<Account>, Arc<Places>, [Arc<Place>; 3]) {
-        let account = Arc::new(Account::new(SHARE as u64));
-        let places = Places::new(3, &account);
-        let enter = || places.clone().enter(host(1));
-        let three = [enter().await, enter().await, enter().await];
-        (account, places, three)
-    }
-
-    fn is_closed(place: &Place) -> bool {
-        place.needed().now_or_never().is_some()
-    }
-
-    #[tokio::test]
-    async fn the_largest_waiting_connection_is_closed_and_never_a_running_handler() {
-        let (account, _, [working, large, small]) = three().await;
-        working.work_with(9 * SHARE as u64).await;
-        large.begin_answer(3 * SHARE as u64);
-        assert!(!is_closed(&large), "a single answer may exceed the share");
-        small.wait_with(SHARE / 10);
-        assert!(is_closed(&large) && !is_closed(&small) && !is_closed(&working));
-        let wakes = Arc::new(Wakes::default());
-        let waker = Waker::from(wakes.clone());
-        let context = &mut Context::from_waker(&waker);
-        assert!(
-            small.poll_may_read(context).is_pending(),
-            "the memory of the closed connection is not free yet"
-        );
-        assert_eq!(
-            *wakes.0.lock().unwrap(),
-            0,
-            "a paused connection does not spin"
-        );
-        drop(large);
-        assert_eq!(*wakes.0.lock().unwrap(), 1);
-        assert!(small.poll_may_read(context).is_ready());
-        drop((working, small));
-        assert_eq!((account.used_bytes(), account.limited()), (0, 1));
-    }
-
-    #[tokio::test]
-    async fn a_large_request_waits_for_its_turn_and_a_small_one_does_not() {
-        let (_, _, [first, second, small]) = three().await;
-        first.work_with(2 * SHARE as u64).await;
-        let mut turn = Box::pin(second.work_with(SHARE as u64));
-        assert!((&mut turn).now_or_never().is_none());
-        assert!(small.work_with(SMALL_BYTES).now_or_never().is_some());
-        first.begin_answer(0);
-        turn.await;
-    }
-
-    #[tokio::test]
-    async fn an_idle_connection_loses_its_place_before_one_that_reads_an_answer() {
-        let (_, places, [working, reading, idle]) = three().await;
-        working.begin_request();
-        reading.begin_answer(0);
-        idle.end_answer();
-        idle.flushed();
-        let frees = || places.ledger().free_place(host(1), Need::Overdue).is_some();
-        assert!(frees() && is_closed(&idle));
-        assert!(frees() && is_closed(&reading));
-        assert!(!frees());
-    }
-
-    #[tokio::test]
-    async fn another_address_takes_a_busy_place_of_the_largest_holder_without_waiting_in_line() {
-        let (_, places, held) = three().await;
-        held.iter().for_each(|place| place.wait_with(1));
-        let _first_in_line = places.entering.lock().await;
-        let other = places.clone().enter(host(2)).now_or_never();
-        assert!(other.is_some());
-        assert_eq!(held.iter().filter(|place| is_closed(place)).count(), 1);
-    }
-
-    #[tokio::test]
-    async fn the_largest_holder_replaces_only_its_own_connections() {
-        let (_, places, [gone, uploading, streaming]) = three().await;
-        drop(gone);
-        let idle = places.clone().enter(host(2)).await;
-        uploading.wait_with(1);
-        streaming.begin_answer(0);
-        let mut newer = Vec::new();
-        for _ in 0..10 {
-            let place = places.try_enter(host(1), Need::Overdue).expect("a place");
-            place.wait_with(1);
-            newer.push(place);
-        }
-        assert!(is_closed(&uploading) && is_closed(&streaming) && !is_closed(&idle));
-        assert_eq!(places.ledger().occupants.len(), 3);
-    }
-
-    #[tokio::test]
-    async fn a_full_line_does_not_wait_for_old_connections_that_stay_busy() {
-        let (_, places, _held) = three().await;
-        let later = Instant::now() + Duration::from_secs(3_600);
-        for occupant in places.ledger().occupants.values_mut() {
-            (occupant.step, occupant.since) = (Step::Answering, later);
-            occupant.entered -= GRACE;
-        }
-        assert!(places.clone().enter(host(1)).now_or_never().is_none());
-        let _line = places
-            .waiting
-            .try_acquire_many(WAITING_MAX as u32)
-            .expect("room");
-        assert!(places.clone().enter(host(1)).now_or_never().is_some());
     }
 }

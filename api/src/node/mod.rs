@@ -17,6 +17,7 @@ mod service;
 use std::net::IpAddr;
 
 use futures::{future::BoxFuture, stream::BoxStream};
+use raftmq_connector_api::Definition;
 pub use raftmq_proto::v1::{
     AclVerdict, Arrivals, Backlog, CertificateState, ClientLoss, DrainProgress, DrainReply,
     ExplainReply, ExplainedGroup, ExplainedStream, ExplainedSubscriber, FlushState, InspectReply,
@@ -28,7 +29,8 @@ pub use raftmq_proto::v1::{
     LogChange, LogReply, Machine, NodeReply, PublishProperties, UserProperty, VitalsReply, WillRow,
 };
 pub use raftmq_proto::v1::{
-    CertificateRole, ConnectorRun, TlsCertificate, TlsUsage, UncheckedClient, UncheckedReply,
+    CertificateRole, ClaimConnector, ConnectorRun, ConnectorTestReply, TlsCertificate, TlsUsage,
+    UncheckedClient, UncheckedReply,
 };
 pub use raftmq_proto::v1::{MessagesReply, WatchedMessage};
 use raftmq_proto::versions::{Speaker, Spoken};
@@ -173,6 +175,14 @@ pub trait Node: Send + Sync + 'static {
 
     /// The connectors that this node runs or has run.
     fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>>;
+
+    /// Tests the target of a checked definition from this node. If the test passes, the node proposes `claim`. The caller
+    /// sets the time limit.
+    fn test_connector(
+        &self,
+        definition: Definition,
+        claim: Option<ClaimConnector>,
+    ) -> Answer<'_, ConnectorTestReply>;
 }
 
 /// The publication to explain.

@@ -418,6 +418,29 @@ impl Node for PeerNode {
         Box::pin(self.ask(ask, |reply| reply.runs))
     }
 
+    fn test_connector(
+        &self,
+        definition: raftmq_connector_api::Definition,
+        claim: Option<v1::ClaimConnector>,
+    ) -> Answer<'_, v1::ConnectorTestReply> {
+        Box::pin(async move {
+            let (origin, definition) = (
+                Some(self.origin()?),
+                serde_json::json!(definition).to_string(),
+            );
+            let test = v1::ConnectorTest {
+                origin,
+                definition,
+                claim,
+            };
+            let answer = self.query_client().test_connector(test).await;
+            *self.unanswered_since() = None;
+            answer
+                .map(Response::into_inner)
+                .map_err(|status| self.error(&status))
+        })
+    }
+
     fn explain(&self, question: ExplainQuestion) -> Answer<'_, ExplainReply> {
         let ask = move |mut client: NodeQueryClient<_>, origin| async move {
             client

@@ -375,6 +375,19 @@ impl NodeQuery for QueryService {
         Ok(Response::new(v1::ConnectorsReply { runs }))
     }
 
+    async fn test_connector(
+        &self,
+        r: Request<v1::ConnectorTest>,
+    ) -> Result<Response<v1::ConnectorTestReply>, Status> {
+        let r = r.into_inner();
+        self.admit(r.origin)?;
+        // The parser's error could quote a secret.
+        let definition = serde_json::from_str(&r.definition)
+            .map_err(|_| Status::invalid_argument("this node cannot read the definition"))?;
+        let reply = self.node.test_connector(definition, r.claim).await;
+        reply.map(Response::new).map_err(status)
+    }
+
     async fn explain(
         &self,
         r: Request<v1::ExplainRequest>,

@@ -29,6 +29,9 @@ pub(super) struct ClientJson<'a> {
     created_at: String,
     /// Unix milliseconds.
     created_at_ms: u64,
+    /// The messages that access rules have denied on its node: one entry for `publish`, and one for `receive`. An entry
+    /// stays for an hour after the last.
+    denied: Vec<DenialJson<'a>>,
     /// Empty while connected.
     disconnected_at: String,
     /// Unix milliseconds; null while connected, and when the time is not known.
@@ -49,8 +52,13 @@ pub(super) struct ClientJson<'a> {
     max_inflight: u64,
     max_mqueue: u64,
     max_subscriptions: u64,
+    /// The PUBLISH packets of the present connection, from the client and to it. Null if its node does not tell.
+    messages_in: Option<u64>,
+    messages_out: Option<u64>,
     /// Memory of the messages of a persistent session, each shared one in full; null for other sessions.
     mqueue_bytes: Option<u64>,
+    /// Whether only memory limits the queue, so that it can exceed `max_mqueue`.
+    mqueue_grows: bool,
     /// False if only the node of the session has its queue, and that node does not answer.
     mqueue_known: bool,
     /// Messages that wait for the client. Has no meaning while `mqueue_known` is false.
@@ -64,6 +72,18 @@ pub(super) struct ClientJson<'a> {
     subscriptions_cnt: u64,
     superuser: bool,
     username: &'a str,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "ClientDenial")]
+struct DenialJson<'a> {
+    action: &'a str,
+    count: u64,
+    last_topic: &'a str,
+    /// Unix milliseconds.
+    last_at_ms: u64,
+    /// The rule that has denied the last one.
+    reason: &'a str,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -93,7 +113,20 @@ impl<'a> From<&'a ShownClient> for ClientJson<'a> {
         let (ip_address, port) = split_address(&row.peer_address);
         let offline = !row.connected;
         let disconnected_at_ms = Some(row.disconnected_at_ms).filter(|ms| offline && *ms > 0);
+        let traffic = row.traffic.as_ref();
+        let denials = traffic.iter().flat_map(|it| &it.denials);
+        let denied = denials.map(|it| DenialJson {
+            action: &it.action,
+            count: it.count,
+            last_topic: &it.topic,
+            last_at_ms: it.at_ms,
+            reason: &it.reason,
+        });
         Self {
+            denied: denied.collect(),
+            messages_in: traffic.map(|it| it.messages_in),
+            messages_out: traffic.map(|it| it.messages_out),
+            mqueue_grows: row.queue_grows,
             clean_start: row.clean_start,
             clientid: &row.client_id,
             connected: row.connected,

@@ -66,6 +66,8 @@ struct Overview<'a> {
     service: Service,
     #[serde(skip_serializing_if = "Option::is_none")]
     queues: Option<QueuesGroup>,
+    /// The consumers that stand still or fall behind, up to 32 of each node.
+    stalls: Vec<crate::cluster::stalls::StallRow<'a>>,
     nodes: Vec<Row<MemberRow<'a>, SilentMember<'a>>>,
 }
 
@@ -229,6 +231,7 @@ async fn overview(State(api): State<Api>) -> Response {
         term: leadership.term,
         service: Service::new(&nodes),
         queues: QueuesGroup::new(&nodes),
+        stalls: crate::cluster::stalls::rows(&nodes),
         nodes: nodes
             .iter()
             .map(|node| member_row(&nodes, node, &known))

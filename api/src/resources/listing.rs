@@ -168,12 +168,15 @@ fn complete(row: &mut ClientRow, live: &ClientRow) {
         listener: _,
         queue_is_replicated: _,
         queue_bytes: _,
+        queue_grows: _,
+        ref traffic,
     } = *live;
     row.connected &= connected;
     row.inflight = inflight;
     row.inflight_max = inflight_max;
     row.queue = queue;
     row.dropped_recently = dropped_recently;
+    row.traffic.clone_from(traffic);
 }
 
 /// The results of querying the nodes.

@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
@@ -27,7 +28,7 @@ use super::tail::lines::{COMMENT, NodeState, Skipped, line, node_state};
 use super::tail::sources::{self, Heard, Open};
 use super::tail::{event_stream, listener_place};
 use crate::api::{Api, Phase};
-use crate::http::{code::Code, error::ApiError, parameters::Parameters};
+use crate::http::{code::Code, error::ApiError, parameters::Parameters, places::Place};
 use crate::node::{MessagesReply, WatchedMessage};
 use crate::openapi::{Operation, TOPIC_FILTER, query};
 use crate::router::Endpoints;
@@ -99,7 +100,11 @@ struct Ended<'a> {
     message: &'a str,
 }
 
-async fn watch(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
+async fn watch(
+    State(api): State<Api>,
+    Extension(connection): Extension<Arc<Place>>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
     let filter = filter(&parameters)?;
     let open: Open<MessagesReply> = Arc::new(move |node| {
         let filter = filter.clone();
@@ -109,6 +114,7 @@ async fn watch(State(api): State<Api>, parameters: Parameters) -> Result<Respons
         _place: listener_place(&api)?,
         heartbeat_at: Instant::now() + api.config().tail_heartbeat,
         api,
+        connection,
         open,
         heard: SelectAll::new(),
         nodes: BTreeMap::new(),
@@ -142,6 +148,7 @@ type Events = BoxStream<'static, String>;
 
 struct Watcher {
     api: Api,
+    connection: Arc<Place>,
     open: Open<MessagesReply>,
     heard: SelectAll<Abortable<BoxStream<'static, Heard<MessagesReply>>>>,
     /// The nodes in `heard`, by their names.
@@ -174,11 +181,18 @@ impl Watcher {
     }
 
     async fn next(&mut self) -> Result<Events, ApiError> {
+        self.connection.keep_for_events(0);
         loop {
+            self.connection.room_for_events().await;
             let heard = timeout(CHECK_INTERVAL, self.heard.next()).await;
             self.check()?;
             let events = match heard {
                 Ok(Some(Heard::Told { node_id, told })) if told != MessagesReply::default() => {
+                    let bytes = told
+                        .messages
+                        .iter()
+                        .map(|it| it.topic.len() + it.payload.len());
+                    self.connection.keep_for_events(bytes.sum());
                     batch(node_id, told)
                 }
                 Ok(Some(Heard::Listening { node_id })) => {

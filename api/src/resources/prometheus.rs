@@ -16,11 +16,13 @@ use super::account_series::tell_accounts;
 use super::arrival_series::tell_arrivals;
 use super::bridge_series::tell_bridges;
 use super::certificate_series::tell_certificates;
+use super::clock_series::tell_clock;
 use super::connectors::tell_connectors;
 use super::doctor_series::tell_findings;
 use super::exposition::{Exposition, Labels};
 use super::memory_series::{tell_backlog, tell_memory};
 use super::rmqtt_series::{self, Series};
+use super::stall_series::tell_stalls;
 use super::streams::tell_streams;
 use crate::api::{Api, Asked, Member};
 use crate::http::code::Code;
@@ -235,6 +237,12 @@ fn tell(exposition: &mut Exposition, id: u64, told: &Told) {
     }
     if let Some(arrivals) = &told.vitals.arrivals {
         tell_arrivals(exposition, &of_node(id), arrivals);
+    }
+    if let Some(clock) = &told.vitals.clock {
+        tell_clock(exposition, &of_node(id), clock);
+    }
+    if let Some(stalls) = &told.vitals.stalls {
+        tell_stalls(exposition, &of_node(id), stalls);
     }
     tell_certificates(exposition, &of_node(id), &told.vitals.tls_usages);
     tell_bridges(exposition, &of_node(id), &told.plugins);

@@ -74,6 +74,7 @@ async fn a_connected_client_has_the_fields_of_both_generations() {
         "last_will": {"message": "dGVzdCAvdGVzdC9sd3QgLi4u", "qos": 1, "retain": false, "topic": "/test/lwt"},
         "listener": "mqtt",
         "max_inflight": 16, "max_mqueue": 1000, "max_subscriptions": 0, "mqueue_len": 0, "mqueue_known": true,
+        "mqueue_grows": false, "denied": [], "messages_in": null, "messages_out": null,
         "mqueue_bytes": null,
         "node_answers": true, "node_id": 1, "port": 10839, "proto_ver": 4, "session_present": false,
         "subscriptions_cnt": 0, "superuser": false, "username": "undefined",

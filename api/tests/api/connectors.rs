@@ -87,14 +87,12 @@ impl ConnectorsView for Connectors {
     fn check(&self, definition: Definition) -> Result<Definition, ConnectorRefusal> {
         Ok(definition)
     }
-    fn probe<'a>(
+    fn dry_run<'a>(
         &'a self,
-        definition: &'a Definition,
-    ) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
-        Box::pin(ready(match definition.url.contains("down") {
-            true => Err(Failure::Unavailable("down refuses the connection".into())),
-            false => Ok(vec!["The connector will create the table.".into()]),
-        }))
+        _: &'a Definition,
+        _: Message<'a>,
+    ) -> BoxFuture<'a, Result<Option<Vec<Value>>, Failure>> {
+        Box::pin(ready(Ok(None)))
     }
     fn change<'a>(
         &'a self,

@@ -22,6 +22,11 @@ fn node(id: u64) -> Arc<TestNode> {
         queues: Some(crate::queues::replica(id)),
         memory: Some(crate::queues::memory()),
         backlog: Some(Default::default()),
+        clock: Some(Default::default()),
+        stalls: Some(raftmq_proto::v1::Stalls {
+            count: 1,
+            worst: vec![Default::default()],
+        }),
         tls_usages: vec![raftmq_api::node::TlsUsage {
             owner: "listener tls".to_owned(),
             certificates: vec![raftmq_api::node::TlsCertificate {
@@ -148,16 +153,17 @@ async fn all_gauges_and_counters_are_there_with_labels_of_closed_sets() {
     let counters: usize = counters.map(|family| family.samples.len()).sum();
     assert_eq!(
         counters,
-        Metric::COUNT - 4 + 1 + 2,
-        "all but the sums over the origins, one for the part of the memory budget, and two for the bridge"
+        Metric::COUNT - 4 + 2 + 2,
+        "all but the sums over the origins, one each for the part of the memory budget and the clock, and two for the bridge"
     );
     let labels = families.values().flat_map(|family| family.samples.keys());
     let labels: BTreeSet<_> = labels.flatten().map(|(label, _)| label.as_str()).collect();
+    // `kind`, `name` and `source` name a stalled consumer. A node reports at most 32 of them.
     assert_eq!(
         labels,
         BTreeSet::from([
-            "bridge", "entry", "file", "item", "node", "origin", "owner", "part", "peer", "reason",
-            "setting", "severity"
+            "bridge", "entry", "file", "item", "kind", "name", "node", "origin", "owner", "part",
+            "peer", "reason", "setting", "severity", "source"
         ])
     );
 }

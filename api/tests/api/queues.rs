@@ -63,7 +63,7 @@ async fn world() -> World {
 async fn the_overview_shows_the_group_and_each_replica() {
     let cluster = world().await.get("/api/v1/cluster").await.json();
     let group = json!({
-        "leader_id": 2, "term": 5, "voters": [1, 2], "bytes": 200, "max_bytes": 1001, "outbox": 3,
+        "leader_id": 2, "term": 5, "voters": [1, 2], "bytes": 200, "max_bytes": 1001, "outbox": 3, "messages": 0,
     });
     assert_eq!(cluster["queues"], group);
     let first = json!({

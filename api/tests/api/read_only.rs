@@ -14,9 +14,11 @@ const CONFIDENTIAL: &[&str] = &[
     "get_connector",
     "get_connectors",
     "get_dead_letters",
+    "get_stream_dead_letters",
     "get_stream_messages",
     "get_tokens",
     "node_plugin_config",
+    "trace",
     "watch_messages",
 ];
 

@@ -126,6 +126,7 @@ impl Streams {
             (StreamChange::Add(new), None) => {
                 all.push(KnownStream::new(StreamId(2), new, &Stream::default()))
             }
+            (StreamChange::RepairTimes, _) => {}
             (_, None) => return Err(StreamFault::NoStream),
             (StreamChange::Edit(edit), Some(at)) => edit.apply_to(&mut all[at].definition),
             (StreamChange::Delete, Some(at)) => drop(all.remove(at)),
@@ -145,6 +146,9 @@ impl StreamsView for Streams {
     fn slowest_readers(&self, id: StreamId, count: usize) -> Vec<KnownReader> {
         let stream = self.get(id).unwrap();
         let group = |number| KnownReader {
+            user: String::new(),
+            deliveries_max: 0,
+            dead_letters: 0,
             kind: ReaderKind::Group,
             name: format!("workers-{number}"),
             filter: String::new(),
@@ -155,8 +159,16 @@ impl StreamsView for Streams {
         };
         (1..=stream.readers).take(count).map(group).collect()
     }
+    fn dead_letters(
+        &self,
+        _: StreamId,
+        group: &raftmq_api::streams::ReaderChoice,
+    ) -> Option<Vec<u64>> {
+        (group.name == "workers").then(|| vec![4])
+    }
     fn storage(&self) -> StreamStorage {
         StreamStorage {
+            latest_times_ms: Vec::new(),
             disk: DiskSpace {
                 total_bytes: 8 << 30,
                 free_bytes: 5 << 30,

@@ -598,6 +598,17 @@ impl Node for TestNode {
     fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>> {
         now(Ok(vec![crate::connectors::run()]))
     }
+    fn test_connector(
+        &self,
+        definition: raftmq_connector_api::Definition,
+        _: Option<raftmq_api::node::ClaimConnector>,
+    ) -> Answer<'_, raftmq_api::node::ConnectorTestReply> {
+        let is_down = definition.url.contains("down");
+        now(Ok(raftmq_api::node::ConnectorTestReply {
+            failure: is_down.then(|| "down refuses the connection".into()),
+            remarks: vec!["The connector will create the table.".into()],
+        }))
+    }
     fn broker(&self) -> Answer<'_, BrokerReply> {
         now(Ok(BrokerReply {
             description: "RaftMQ Broker".into(),

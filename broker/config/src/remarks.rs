@@ -26,9 +26,11 @@ impl Config {
 fn overbooking(budget: &Budget) -> Option<String> {
     let share = |part: Part| budget.of(part).share_bytes();
     let chosen = share(Part::Table).saturating_add(share(Part::Queues));
+    // Readers and connectors take no memory in a cluster without streams.
+    let left_out = [Part::Table, Part::Queues, Part::Readers, Part::Connectors];
     let others = Part::ALL
         .into_iter()
-        .filter(|part| ![Part::Table, Part::Queues].contains(part));
+        .filter(|part| !left_out.contains(part));
     let room = budget.total_bytes().saturating_sub(others.map(share).sum());
     (chosen > room).then(|| {
         let [chosen, room, total] = [chosen, room, budget.total_bytes()].map(|bytes| bytes >> 20);

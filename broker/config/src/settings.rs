@@ -49,7 +49,9 @@ settings! {
         /// How long a node that is asked to stop goes on serving while the cluster cannot spare it. With 0 it stops at
         /// once. A second signal ends the wait.
         stop_wait: Duration = seconds(0), 0 => 24 * HOUR;
-        /// The memory budget, of which each part of the node gets a fixed share. `auto` is the memory of the machine
+        /// How long a consumer may stand still while messages wait for it, before log, doctor and metrics name it.
+        stall_after: Duration = seconds(60), SECOND => 24 * HOUR;
+        /// The memory budget, of which each part of the node gets a share. `auto` is the memory of the machine
         /// or of the node's control group, whichever is less. Give a size if other programs share that memory.
         max_memory: MemoryLimit = MemoryLimit::Auto, 64 * MIB => 65_536 * GIB;
         /// `rmqtt` gives plugin files, reasons and answers the meaning that they have in RMQTT where it differs from
@@ -65,6 +67,9 @@ settings! {
         addr: SocketAddr = any(1883);
         /// Whether the node opens `addr`. With `false`, clients can connect only to the `[listener.<name>]` tables.
         listen: bool = true;
+        /// Whether the node keeps all clients and bridges out, and refuses messages of the HTTP API. Set it during a
+        /// restore, until the import is complete.
+        closed: bool = false;
         /// Number of shards that share the connections. Each can use one core. `0` means one per core.
         shards: usize = 0, 0 => 1_024;
         /// Largest packet that a client may send, header included. MQTT 5 clients are told the limit (Maximum Packet
@@ -176,6 +181,9 @@ settings! {
         /// and wills. Payloads that are not UTF-8 are rejected with 0x99 (Payload format invalid). Without the check
         /// they are passed on unchanged.
         check_payload_format: bool = false;
+        /// Whether the node refuses messages and wills whose topic or properties have a control character or a
+        /// non-character, as mosquitto does. Some clients close their connection on such a message.
+        refuse_control_characters: bool = false;
         /// Longest client identifier of an MQTT 3.1 client, in characters. The MQTT 3.1 standard allows 23, but many
         /// clients use longer ones.
         max_client_id_3_1: usize = 65_535, 23 => 65_535;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 41] = [
+const KEYS: [&str; 42] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -35,6 +35,7 @@ const KEYS: [&str; 41] = [
     "mqtt.topic_alias_max",
     "mqtt.response_information",
     "mqtt.check_payload_format",
+    "mqtt.refuse_control_characters",
     "mqtt.max_client_id_3_1",
     "mqtt.proxy_protocol",
     "mqtt.allow_anonymous",

@@ -258,6 +258,16 @@ impl Account {
         self.verdict(request) == Some(false)
     }
 
+    /// `false` if the roles let the client subscribe to none of the topics that the filter matches.
+    pub(crate) fn may_subscribe_within(&self, filter: &str) -> bool {
+        let names = Names {
+            client_id: &self.client_id,
+            user_name: &self.user_name,
+        };
+        let own = filter.strip_prefix(&*self.mount_point).unwrap_or(filter);
+        self.is_superuser || self.permissions.may_subscribe_within(names, own)
+    }
+
     /// Like [`Account::verdict`], with the reason. A client without an account is only kept from the control topics.
     pub fn judgement(account: Option<&Account>, request: Request<'_>) -> Option<Judgement> {
         let ruling = match account {

@@ -37,6 +37,11 @@ pub enum PublishError {
 /// # Errors
 /// The request is invalid, or [`PublishError::NotKept`] if a message could not be stored for all of its recipients.
 pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<(), PublishError> {
+    if engine.settings.is_closed {
+        return Err(PublishError::NotServing(
+            "this node takes no messages (mqtt.closed)".to_owned(),
+        ));
+    }
     let properties = encode_properties(&admin).map_err(PublishError::Refused)?;
     let qos = u8::try_from(admin.qos).ok().and_then(QoS::from_number);
     let qos = qos.ok_or_else(|| PublishError::Refused("QoS above 2".to_owned()))?;
@@ -49,7 +54,7 @@ pub async fn publish(engine: &Arc<Engine>, admin: AdminPublication) -> Result<()
         retain: admin.retain,
         expiry: expiry_seconds.map(|seconds| Expiry {
             seconds,
-            received_at_ms: raftmq_telemetry::clock::wall_clock_ms(),
+            received_at_ms: raftmq_telemetry::clock::steady_ms(),
         }),
         origin: Origin::Admin,
         publisher: &admin.client_id,
@@ -89,6 +94,14 @@ fn check(
 ) -> Result<(), PublishError> {
     if is_control(publication.topic) {
         let message = "the topics of dynamic security are for MQTT users; use /api/v1/accounts";
+        return Err(PublishError::Refused(message.to_owned()));
+    }
+    if engine
+        .settings
+        .refuses_text(publication.topic, publication.properties)
+    {
+        let message =
+            "the topic or a property has a control character (mqtt.refuse_control_characters)";
         return Err(PublishError::Refused(message.to_owned()));
     }
     let limits = engine.extensions.current().retain;

@@ -1,6 +1,6 @@
 //! The clock that a shard reads once per turn.
 
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::{machine_clock_ms, on_calendar, steady_ms};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time as of the beginning of the current turn.
@@ -9,8 +9,10 @@ pub(crate) struct CoarseClock {
     pub now: Instant,
     /// Computed once per turn, because every message needs it.
     since_start_ms: u64,
-    /// Unix milliseconds at `started`, refreshed by the shard's timers.
-    wall_base_ms: u64,
+    /// The cluster's steady time and the machine's wall clock at `started`. The shard's timers and a new lease refresh
+    /// them. They wrap if the clock was set back.
+    steady_base_ms: u64,
+    machine_base_ms: u64,
     #[cfg(test)]
     is_stopped: bool,
 }
@@ -22,7 +24,8 @@ impl CoarseClock {
             started: now,
             now,
             since_start_ms: 0,
-            wall_base_ms: wall_clock_ms(),
+            steady_base_ms: steady_ms(),
+            machine_base_ms: machine_clock_ms(),
             #[cfg(test)]
             is_stopped: false,
         }
@@ -48,19 +51,27 @@ impl CoarseClock {
             return;
         }
         self.tick();
-        self.wall_base_ms = wall_clock_ms() - self.since_start_ms();
+        self.steady_base_ms = steady_ms().wrapping_sub(self.since_start_ms);
+        self.machine_base_ms = machine_clock_ms().wrapping_sub(self.since_start_ms);
     }
 
     pub fn since_start_ms(&self) -> u64 {
         self.since_start_ms
     }
 
-    pub fn unix_ms(&self) -> u64 {
-        self.wall_base_ms + self.since_start_ms()
+    /// The time for all that expires.
+    pub fn steady_ms(&self) -> u64 {
+        self.steady_base_ms.wrapping_add(self.since_start_ms)
     }
 
+    /// The time for events.
+    pub fn calendar_ms(&self) -> u64 {
+        on_calendar(self.steady_ms())
+    }
+
+    /// The machine's clock, for the end of a token.
     pub fn wall(&self) -> SystemTime {
-        UNIX_EPOCH + Duration::from_millis(self.unix_ms())
+        UNIX_EPOCH + Duration::from_millis(self.machine_base_ms.wrapping_add(self.since_start_ms))
     }
 
     /// Milliseconds since the shard started, for keep alive. Wraps every 49 days.

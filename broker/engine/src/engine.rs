@@ -101,6 +101,12 @@ pub struct Engine {
     pub takeovers: Arc<Takeovers>,
     /// The clients that have moved from one node to another.
     pub(crate) moves: Arc<Moves>,
+    /// The connections that messages have ended.
+    pub(crate) strikes: Arc<crate::strikes::Strikes>,
+    /// Shared by the readers of streams.
+    pub(crate) readers: crate::streams::Readers,
+    /// The groups of streams that a member has joined lately.
+    pub joined_groups: crate::streams::JoinedGroups,
     /// Set for good when the cluster uses a protocol in which commands and records name the publisher's connection.
     pub(crate) names_publishers: AtomicBool,
     /// Whether all nodes know [`Source::Holder`](raftmq_store::queues::Source::Holder).

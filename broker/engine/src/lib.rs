@@ -32,6 +32,7 @@ mod runner;
 mod scheduler;
 mod shard;
 pub mod streams;
+mod strikes;
 mod table_observer;
 pub mod upgrade;
 
@@ -39,7 +40,7 @@ pub use account::{Account, AccountHolder};
 pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier};
 pub use drain::Step as DrainStep;
 pub use engine::Engine;
-pub use events::{Terms, Watch, Watched, count_loss};
+pub use events::{Terms, Trace, Watch, Watched, count_loss};
 pub use fatal::{end_at_panic, permanent, survive_panics};
 pub use ids::shard_of;
 pub use link::{LinkStatus, endpoint};
@@ -51,5 +52,6 @@ pub use queues::{
 pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain, explain_among};
 pub use runner::{OpenError, Parts, Runner, store_config};
 pub use shard::{
-    DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState, SubscribeRefusal,
+    Consumer, DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState,
+    SubscribeRefusal,
 };

@@ -8,7 +8,7 @@ use raftmq_store::{
     queues::Recent,
     table::{Countable, NodeId, TableEvent},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::{
     hash::{BuildHasher, RandomState},
     sync::atomic::{AtomicU64, Ordering},
@@ -59,7 +59,7 @@ impl Moves {
                 } => {
                     let ended = Whereabouts {
                         node: *node,
-                        ended_at_ms: wall_clock_ms(),
+                        ended_at_ms: steady_ms(),
                         ..self.of(client_id).unwrap_or_default()
                     };
                     self.write(client_id, ended);

@@ -24,7 +24,7 @@ use raftmq_store::{
     },
 };
 use raftmq_telemetry::{
-    clock::wall_clock_ms,
+    clock::{on_calendar, wall_clock_ms},
     counters::Metric,
     event::{ClaimName, EventClient},
 };
@@ -327,7 +327,7 @@ impl TableObserver {
         match what {
             Countable::SessionCreated(session) => {
                 self.counters.add(Metric::SessionCreated, 1);
-                let created_at_ms = session.created_at_ms;
+                let created_at_ms = on_calendar(session.created_at_ms);
                 let what = What::SessionCreated { created_at_ms };
                 self.note(session, NoticeKind::SessionCreated, what);
             }

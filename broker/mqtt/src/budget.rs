@@ -12,6 +12,17 @@ pub const WARNING_PERCENT: u64 = 80;
 /// The budget of a system that does not report its memory.
 pub const ASSUMED_BYTES: u64 = 4 << 30;
 
+/// The fixed costs of connections may take this percentage of the budget before the table and the queues lend them room.
+const UNBORROWED_PERCENT: u64 = 20;
+/// The most that they can borrow.
+const BORROWED_PERCENT_MAX: u64 = 40;
+/// They borrow in steps of this percentage, so that the limits of the cluster seldom change.
+const BORROWING_STEP_PERCENT: u64 = 2;
+/// A lender stays below this percentage of its reduced share, so that lending causes no warning.
+const LENDER_FILL_PERCENT: u64 = 70;
+/// The share of [`Part::Readers`] is that of [`Part::Queues`], divided by this.
+pub const QUEUES_PER_READERS: u64 = 5;
+
 /// A kind of memory with a share of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
@@ -29,11 +40,15 @@ pub enum Part {
     Http,
     /// Caches of routes.
     Caches,
+    /// The messages that persistent sessions have taken from streams, and have not acknowledged.
+    Readers,
+    /// The batches and buffers of connectors.
+    Connectors,
 }
 
 impl Part {
     /// All parts, in the order of the documentation.
-    pub const ALL: [Part; 7] = [
+    pub const ALL: [Part; 9] = [
         Part::Table,
         Part::Queues,
         Part::Sessions,
@@ -41,6 +56,8 @@ impl Part {
         Part::Replication,
         Part::Http,
         Part::Caches,
+        Part::Readers,
+        Part::Connectors,
     ];
 
     /// The name in metrics, logs and the HTTP API.
@@ -53,10 +70,12 @@ impl Part {
             Part::Replication => "replication",
             Part::Http => "http",
             Part::Caches => "caches",
+            Part::Readers => "readers",
+            Part::Connectors => "connectors",
         }
     }
 
-    /// The share of the budget. The shares leave a fifth for the program, the allocator, sockets and snapshots.
+    /// The share of the budget. The shares leave a tenth for the program, the allocator, sockets and snapshots.
     pub fn percent(self) -> u64 {
         match self {
             Part::Table => 20,
@@ -66,6 +85,8 @@ impl Part {
             Part::Replication => 6,
             Part::Http => 4,
             Part::Caches => 2,
+            Part::Readers => Part::Queues.percent() / QUEUES_PER_READERS,
+            Part::Connectors => 5,
         }
     }
 }
@@ -75,6 +96,7 @@ impl Part {
 pub struct Budget {
     total_bytes: u64,
     accounts: [Arc<Account>; Part::ALL.len()],
+    fixed: Arc<Account>,
 }
 
 impl Default for Budget {
@@ -87,9 +109,11 @@ impl Budget {
     /// Divides `total_bytes` among the parts.
     pub fn new(total_bytes: u64) -> Budget {
         let account = |part: Part| Arc::new(Account::new(total_bytes / 100 * part.percent()));
+        let fixed_percent = UNBORROWED_PERCENT + BORROWED_PERCENT_MAX;
         Budget {
             total_bytes,
             accounts: Part::ALL.map(account),
+            fixed: Arc::new(Account::new(total_bytes / 100 * fixed_percent)),
         }
     }
 
@@ -97,7 +121,10 @@ impl Budget {
     #[must_use]
     pub fn with_share(mut self, part: Part, bytes: u64) -> Budget {
         self.accounts[part as usize] = Arc::new(Account::new(bytes));
-        self
+        match part {
+            Part::Queues => self.with_share(Part::Readers, bytes / QUEUES_PER_READERS),
+            _ => self,
+        }
     }
 
     /// The memory that the node may use.
@@ -115,6 +142,51 @@ impl Budget {
     pub fn of(&self, part: Part) -> &Arc<Account> {
         &self.accounts[part as usize]
     }
+
+    /// The fixed costs of all connections. They also count as [`Part::Connections`], and can exceed its share.
+    pub fn fixed_of_connections(&self) -> &Arc<Account> {
+        &self.fixed
+    }
+
+    /// The share of the table or of the queues, less the room that this node's connections have borrowed.
+    pub fn unlent_bytes(&self, part: Part) -> u64 {
+        let used_percent = self.fixed.used_bytes().div_ceil(self.percent_bytes());
+        let borrowed_percent = used_percent.saturating_sub(UNBORROWED_PERCENT);
+        let lent_percent = borrowed_percent.next_multiple_of(BORROWING_STEP_PERCENT);
+        let share = self.of(part).share_bytes();
+        share - share / lenders_percent() * lent_percent.min(BORROWED_PERCENT_MAX)
+    }
+
+    /// Lets the connections have the room that the table and the queues leave free at present.
+    pub fn lend_to_connections(&self) {
+        let kept_percent = |part: Part| {
+            let (used, share) = (self.of(part).used_bytes(), self.of(part).share_bytes());
+            let most = (share / 100 * LENDER_FILL_PERCENT).max(1);
+            used.saturating_mul(lenders_percent()).div_ceil(most)
+        };
+        let kept_percent = kept_percent(Part::Table).max(kept_percent(Part::Queues));
+        let free_percent = lenders_percent().saturating_sub(kept_percent);
+        let steps = free_percent.min(BORROWED_PERCENT_MAX) / BORROWING_STEP_PERCENT;
+        let fixed_max =
+            self.percent_bytes() * (UNBORROWED_PERCENT + steps * BORROWING_STEP_PERCENT);
+        self.fixed.limit_bytes.store(fixed_max, Relaxed);
+        // Half of the share always remains for buffers.
+        let connections = self.of(Part::Connections);
+        let buffers = connections.share_bytes / 2;
+        let limit = match self.fixed.used_bytes() > buffers {
+            true => fixed_max + buffers,
+            false => connections.share_bytes,
+        };
+        connections.limit_bytes.store(limit, Relaxed);
+    }
+
+    fn percent_bytes(&self) -> u64 {
+        (self.total_bytes / 100).max(1)
+    }
+}
+
+fn lenders_percent() -> u64 {
+    Part::Table.percent() + Part::Queues.percent()
 }
 
 /// The bytes that one part holds, and its limit. Aligned, so that threads with different accounts share no cache line.
@@ -143,7 +215,8 @@ impl Account {
         self.share_bytes
     }
 
-    /// The share. For the table and the queues, which every node holds, the smallest share in the cluster.
+    /// The share. For the table and the queues, which every node holds, the smallest share in the cluster. For the
+    /// connections, it includes the room that they can borrow.
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes.load(Relaxed)
     }
@@ -250,11 +323,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shares_leave_a_fifth_of_the_budget() {
+    fn the_shares_leave_a_tenth_of_the_budget() {
         let budget = Budget::new(1_000);
         let shares = Part::ALL.map(|part| budget.of(part).limit_bytes());
-        assert_eq!(shares.iter().sum::<u64>(), 800);
+        assert_eq!(shares.iter().sum::<u64>(), 900);
         assert_eq!(budget.of(Part::Queues).limit_bytes(), 250);
+    }
+
+    #[test]
+    fn connections_borrow_only_the_room_that_table_and_queues_leave_free() {
+        const GB: u64 = 1_000_000_000;
+        let budget = Budget::new(16 * GB);
+        let (table, connections) = (budget.of(Part::Table), budget.of(Part::Connections));
+        let mut fixed = budget.fixed_of_connections().holding();
+        assert!(fixed.try_grow(3 * GB));
+        assert_eq!(budget.unlent_bytes(Part::Queues), 4 * GB);
+
+        // A million devices, and half of their connections with TLS.
+        table.set_used(GB);
+        budget.lend_to_connections();
+        assert!(fixed.try_grow(2 * GB));
+        connections.set_used(fixed.bytes());
+        assert!(!connections.is_nearly_full());
+        while fixed.try_grow(GB / 100) {}
+        let unlent = [Part::Table, Part::Queues].map(|part| budget.unlent_bytes(part));
+        assert!(unlent[0] / 100 * LENDER_FILL_PERCENT >= GB);
+        assert!(fixed.bytes() + unlent[0] + unlent[1] <= 16 * GB / 100 * 66);
+
+        fixed.set(0);
+        table.set_used(3 * GB);
+        budget.lend_to_connections();
+        assert!(!fixed.try_grow(4 * GB));
+        assert_eq!(budget.unlent_bytes(Part::Table), table.share_bytes());
     }
 
     #[test]

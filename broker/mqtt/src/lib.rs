@@ -4,6 +4,7 @@
 //! - [`codec`]: packets on the wire, MQTT 3.1, 3.1.1 and 5.0.
 //! - [`topic`]: topic names, topic filters and matching.
 //! - [`publication`]: a message on its way through the broker.
+//! - [`questionable`]: text on which some clients close their connection.
 //! - [`fanout`]: one publication, encoded once for many subscribers.
 //! - [`session`]: state that outlives a connection: inflight windows, queues, packet identifiers.
 //! - [`share`]: the choice of a share group's member, and its strategies.
@@ -15,6 +16,7 @@ pub mod budget;
 pub mod codec;
 pub mod fanout;
 pub mod publication;
+pub mod questionable;
 pub mod session;
 pub mod share;
 pub mod stream_filter;

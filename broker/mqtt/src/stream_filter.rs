@@ -23,6 +23,14 @@ pub const GAP_PROPERTY: &str = "stream-gap";
 
 /// A start from this number on is a time in Unix microseconds (September 2001), not a sequence number.
 const MICROSECONDS_MIN: u64 = 1_000_000_000_000_000;
+/// The same for nanoseconds.
+const NANOSECONDS_MIN: u64 = 1_000 * MICROSECONDS_MIN;
+/// The Unix times from September 2001 to the year 2100, in seconds.
+const UNIX_SECONDS: std::ops::Range<u64> = 1_000_000_000..4_102_444_800;
+/// A node that is behind lacks fewer messages than this. A number that is further beyond its end is no sequence number.
+const LAG_MESSAGES_MAX: u64 = 10_000_000;
+/// The clocks of an operator and of the cluster may differ by this much.
+const CLOCK_SLACK_MS: u64 = 5_000;
 
 /// Why a filter or a start is not valid. The texts contain nothing of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -66,12 +74,44 @@ impl Start {
         let start = match (text, number(text), text.strip_prefix('-')) {
             ("earliest", ..) => Some(Start::Earliest),
             ("latest", ..) => Some(Start::Latest),
+            (_, Some(nanos @ NANOSECONDS_MIN..), _) => Some(Start::UnixMs(nanos / 1_000_000)),
             (_, Some(micros @ MICROSECONDS_MIN..), _) => Some(Start::UnixMs(micros / 1_000)),
             (_, Some(sequence), _) => Some(Start::Sequence(sequence)),
             (_, _, Some(duration)) => duration_ms(duration).map(Start::AgoMs),
             _ => time::parse_rfc3339(text).map(Start::UnixMs),
         };
         start.ok_or(StreamFilterError::Start)
+    }
+
+    /// Reads a number far beyond the end of a stream as a Unix time in seconds or milliseconds, if it is one. `next` is
+    /// the number of the stream's next message.
+    #[must_use]
+    pub fn in_stream(self, next: u64) -> Start {
+        match self {
+            Start::Sequence(number) if number > next.saturating_add(LAG_MESSAGES_MAX) => {
+                let as_ms = [number.saturating_mul(1_000), number].into_iter();
+                let mut times = as_ms.filter(|ms| UNIX_SECONDS.contains(&(ms / 1_000)));
+                times.next().map_or(self, Start::UnixMs)
+            }
+            _ => self,
+        }
+    }
+
+    /// Checks the place to which a command moves a position. One beyond the end would skip all waiting messages.
+    ///
+    /// # Errors
+    /// The reason, for the operator.
+    pub fn check_reached(self, next: u64, now_ms: u64) -> Result<(), String> {
+        let why = match self.in_stream(next) {
+            Start::Sequence(number) if number > next => {
+                format!("the stream has not reached message {number}, and its next one is {next}")
+            }
+            Start::UnixMs(at_ms) if at_ms > now_ms.saturating_add(CLOCK_SLACK_MS) => {
+                "that time is in the future".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(why + "; to skip all waiting messages, write latest")
     }
 }
 
@@ -177,6 +217,23 @@ mod tests {
                 filter,
             };
             assert_eq!(StreamFilter::parse(text), Some(Ok(expected)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_unix_time_in_any_unit_is_no_place_behind_the_end() {
+        const AT_MS: u64 = 1_798_135_200_000;
+        for number in [AT_MS / 1_000, AT_MS, AT_MS * 1_000, AT_MS * 1_000_000] {
+            let start = Start::parse(&number.to_string()).unwrap();
+            assert_eq!(start.in_stream(8), Start::UnixMs(AT_MS), "{number}");
+            assert_eq!(start.check_reached(8, AT_MS), Ok(()));
+            assert!(start.check_reached(8, AT_MS - 60_000).is_err());
+        }
+        let reached = Start::Sequence(AT_MS / 1_000);
+        assert_eq!(reached.in_stream(AT_MS / 1_000 - 5), reached);
+        for (number, is_reached) in [(8, true), (9, false), (20_261_224_190_000, false)] {
+            let checked = Start::Sequence(number).check_reached(8, AT_MS);
+            assert_eq!(checked.is_ok(), is_reached, "{number}");
         }
     }
 

@@ -3,6 +3,14 @@
 use raftmq_mqtt::codec::{Connect, PayloadFormat, QoS, Version, Will};
 use raftmq_proto::v1;
 
+const ASSIGNED_PREFIX: &str = "raftmq-";
+
+/// Whether a client identifier has the form of one that the broker assigns by default.
+pub fn looks_assigned(client_id: &str) -> bool {
+    let rest = client_id.strip_prefix(ASSIGNED_PREFIX);
+    rest.is_some_and(|it| uuid::Uuid::try_parse(it).is_ok())
+}
+
 /// Prefix of the client identifiers of the broker's own bridges.
 pub const RESERVED_PREFIX: &str = "$bridge:";
 /// The Subscription Identifier of a QoS 0 message that the node has queued for its own bridge with QoS 1.
@@ -83,7 +91,7 @@ impl ConnectRequest {
         let properties = &connect.properties;
         let is_assigned = connect.client_id.is_empty();
         let client_id = match is_assigned {
-            true => format!("raftmq-{}", uuid::Uuid::new_v4().simple()),
+            true => format!("{ASSIGNED_PREFIX}{}", uuid::Uuid::new_v4().simple()),
             false => connect.client_id.to_owned(),
         };
         ConnectRequest {

@@ -28,7 +28,7 @@ pub const NO_ROOM: &str = "the node has no memory left for a packet of this size
 #[derive(Debug)]
 pub struct ConnectionMemory {
     account: Arc<Account>,
-    /// The fixed costs. They may exceed the share, because idle connections leave the other shares unused.
+    /// The fixed costs. They may exceed the share, as far as the table and the queues leave theirs unused.
     fixed: Arc<Account>,
     /// Packets before CONNACK. Their own limit keeps clients without a login from displacing those with one.
     arriving: Arc<Account>,
@@ -52,9 +52,9 @@ impl ConnectionMemory {
 
     fn for_packets(budget: &Budget, packet_bytes_max: u64) -> ConnectionMemory {
         let account = budget.of(Part::Connections).clone();
-        let arriving = (account.limit_bytes() / 4).max(2 * COPIES * packet_bytes_max);
+        let arriving = (account.share_bytes() / 4).max(2 * COPIES * packet_bytes_max);
         ConnectionMemory {
-            fixed: Arc::new(Account::new(budget.total_bytes() / 3 * 2)),
+            fixed: budget.fixed_of_connections().clone(),
             arriving: Arc::new(Account::new(arriving)),
             account,
             packet_bytes_max,
@@ -64,11 +64,13 @@ impl ConnectionMemory {
 
     /// Reserves the fixed cost of one connection. `None`: the node has no room for it.
     pub fn admit(&self, transport: TransportKind) -> Option<Reservation> {
-        // docs/scaling.md measures the first figure. TLS adds an estimate for the state of rustls. An idle QUIC
+        // docs/scaling.md measures TCP and TLS, each with its socket in the kernel. An idle QUIC
         // connection takes 60 kB. The rest covers its windows and its pair of sockets on a small node.
         let bytes = match transport {
-            TransportKind::Tcp | TransportKind::Unix | TransportKind::WebSocket => 2_400,
-            TransportKind::Tls | TransportKind::SecureWebSocket => 10_000,
+            TransportKind::Tcp | TransportKind::Unix => 6_000,
+            TransportKind::WebSocket => 7_000,
+            TransportKind::Tls => 10_000,
+            TransportKind::SecureWebSocket => 11_000,
             TransportKind::Quic => 130_000,
         };
         self.take(&self.fixed, bytes, 0).or_else(|| self.refuse())
@@ -123,7 +125,7 @@ impl ConnectionMemory {
     /// The bytes in the buffers of established connections, and their limit. The limit is the share without the fixed
     /// costs, but at least half of the share, and enough for the largest packet on its way in and out.
     pub fn buffers(&self) -> (u64, u64) {
-        let (share, fixed) = (self.account.limit_bytes(), self.fixed.used_bytes());
+        let (share, fixed) = (self.account.share_bytes(), self.fixed.used_bytes());
         let others = fixed + self.arriving.used_bytes();
         let limit = share.saturating_sub(fixed).max(share / 2);
         (
@@ -166,7 +168,7 @@ mod tests {
     fn idle_connections_may_exceed_the_share_and_leave_half_of_it_to_buffers() {
         let memory = memory();
         let admitted = Vec::from_iter(std::iter::from_fn(|| memory.admit(TransportKind::Tcp)));
-        assert_eq!(admitted.len(), 71_111);
+        assert_eq!(admitted.len(), 25_600);
         assert_eq!(memory.buffers(), (0, 19_200_000));
     }
 }

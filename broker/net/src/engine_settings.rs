@@ -58,6 +58,10 @@ pub struct EngineSettings {
     pub response_information: Option<String>,
     /// See `mqtt.check_payload_format`.
     pub check_payload_format: bool,
+    /// See `mqtt.refuse_control_characters`.
+    pub refuses_control_characters: bool,
+    /// See `mqtt.closed`.
+    pub is_closed: bool,
     /// See `mqtt.max_client_id_3_1`; characters.
     pub client_id_chars_max_3_1: usize,
     max_topic_levels: usize,
@@ -114,6 +118,8 @@ impl EngineSettings {
             topic_alias_max: mqtt.topic_alias_max,
             response_information: mqtt.response_information.clone(),
             check_payload_format: mqtt.check_payload_format,
+            refuses_control_characters: mqtt.refuse_control_characters,
+            is_closed: mqtt.closed,
             client_id_chars_max_3_1: mqtt.max_client_id_3_1,
             max_topic_levels: mqtt.max_topic_levels,
             max_subscriptions: mqtt.max_subscriptions,
@@ -214,6 +220,13 @@ impl EngineSettings {
     pub fn allows_levels(&self, topic: &str) -> bool {
         !self.limits_levels()
             || topic.bytes().filter(|byte| *byte == b'/').count() < self.max_topic_levels
+    }
+
+    /// Whether `mqtt.refuse_control_characters` refuses a message with this topic and these encoded properties.
+    #[inline]
+    pub fn refuses_text(&self, topic: &str, properties: &[u8]) -> bool {
+        self.refuses_control_characters
+            && raftmq_mqtt::questionable::first_in(topic, properties).is_some()
     }
 
     /// The reason code for a filter that needs a disabled kind of subscription.

@@ -3,7 +3,7 @@
 //!
 //! | seam | in a simulation |
 //! | --- | --- |
-//! | [`clock`] | boot time and wall time of the simulated machine |
+//! | [`clock`] | boot time and wall time of the simulated machine, and the cluster's time in its process |
 //! | [`disk`] | files are real, and the simulation learns what is durable |
 //! | [`disposal`] | no thread: a removed file is freed at once |
 //! | [`worker`], [`spawn_blocking`] | tasks that wait for the simulated disk, in place of threads |
@@ -18,7 +18,13 @@ pub mod disposal;
 pub mod net;
 pub mod worker;
 
-use std::{fs::File, io, ops::Range, sync::OnceLock, time::Duration};
+use std::{
+    fs::File,
+    io,
+    ops::Range,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::task::JoinHandle;
 
 static SIMULATION: OnceLock<Box<dyn Simulation>> = OnceLock::new();
@@ -30,6 +36,9 @@ pub trait Simulation: Send + Sync {
 
     /// The time since 1970.
     fn unix_time(&self) -> Duration;
+
+    /// The place in which the process keeps the time of its cluster.
+    fn cluster_clock(&self) -> Arc<clock::ClusterClock>;
 
     /// Makes a file or directory durable, or only the bytes in `part`.
     ///

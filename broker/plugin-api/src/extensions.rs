@@ -2,7 +2,8 @@
 
 use super::{
     AccessRequest, AccessRules, Accounts, AuthenticationMethod, Authenticator, AutoSubscription,
-    FlappingDetector, LoginStamp, NoticeListeners, P2pMode, Principal, RewriteRules, TopicGuard,
+    FlappingDetector, LoginStamp, NoticeListener, NoticeListeners, P2pMode, Principal,
+    RewriteRules, TopicGuard,
 };
 use parking_lot::RwLock;
 use raftmq_mqtt::share::ShareStrategy;
@@ -128,8 +129,16 @@ impl ExtensionsCell {
 
     /// Publishes new extensions to all threads.
     pub fn replace(&self, extensions: Extensions) {
-        *self.current.write() = Arc::new(extensions);
+        let mut current = self.current.write();
+        extensions.listeners.set_guest(current.listeners.guest());
+        *current = Arc::new(extensions);
+        drop(current);
         self.mark_changed();
+    }
+
+    /// Sets the node's own listener for notices. Unlike new extensions, that makes no shard check its sessions.
+    pub fn set_guest(&self, guest: Option<Arc<dyn NoticeListener>>) {
+        self.current.read().listeners.set_guest(guest);
     }
 
     /// Tells all threads that a value of the current extensions answers differently now.

@@ -5,6 +5,7 @@
 //! plugin wants this kind with this topic ([`Interest`]).
 
 use futures::future::{BoxFuture, JoinAll, join_all};
+use parking_lot::RwLock;
 use raftmq_mqtt::{
     codec::{ReasonCode, Version},
     publication::{Origin, Publication},
@@ -12,7 +13,10 @@ use raftmq_mqtt::{
 };
 use raftmq_proto::v1;
 use raftmq_telemetry::event::EventClient;
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, Ordering::Relaxed},
+};
 
 /// The kinds of notices, under the names that users of RMQTT know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -371,11 +375,13 @@ pub trait NoticeListener: Send + Sync {
     fn flushed(&self) -> BoxFuture<'static, ()>;
 }
 
-/// All plugins that receive notices.
-#[derive(Clone, Default)]
+/// All plugins that receive notices, and a listener of the node itself.
+#[derive(Default)]
 pub struct NoticeListeners {
-    kinds: u32,
+    /// The kinds that the plugins or the guest want.
+    kinds: AtomicU32,
     all: Vec<Arc<dyn NoticeListener>>,
+    guest: RwLock<Option<Arc<dyn NoticeListener>>>,
 }
 
 impl NoticeListeners {
@@ -383,19 +389,38 @@ impl NoticeListeners {
     pub fn add(&mut self, listener: Arc<dyn NoticeListener>) {
         let kinds = listener.interest().kinds;
         if kinds != 0 {
-            self.kinds |= kinds;
+            *self.kinds.get_mut() |= kinds;
             self.all.push(listener);
         }
     }
 
+    pub(super) fn guest(&self) -> Option<Arc<dyn NoticeListener>> {
+        self.guest.read().clone()
+    }
+
+    pub(super) fn set_guest(&self, guest: Option<Arc<dyn NoticeListener>>) {
+        let all = self.all.iter().chain(&guest);
+        let kinds = all.fold(0, |kinds, it| kinds | it.interest().kinds);
+        *self.guest.write() = guest;
+        self.kinds.store(kinds, Relaxed);
+    }
+
     /// Whether any notices of this kind are wanted: one comparison.
+    #[inline(always)]
     pub fn have(&self, kind: NoticeKind) -> bool {
-        self.kinds & bit(kind) != 0
+        self.kinds.load(Relaxed) & bit(kind) != 0
     }
 
     /// Whether a notice of this kind with this topic is wanted.
+    #[inline(always)]
     pub fn want(&self, kind: NoticeKind, topic: Option<&str>) -> bool {
-        self.have(kind) && self.all.iter().any(|l| l.interest().wants(kind, topic))
+        self.have(kind) && self.any_wants(kind, topic)
+    }
+
+    #[inline(never)]
+    fn any_wants(&self, kind: NoticeKind, topic: Option<&str>) -> bool {
+        let wants = |it: &Arc<dyn NoticeListener>| it.interest().wants(kind, topic);
+        self.all.iter().any(wants) || self.guest.read().iter().any(wants)
     }
 
     /// Whether every plugin can queue many more notices.
@@ -414,9 +439,9 @@ impl NoticeListeners {
 
     /// Passes the notices to every plugin.
     pub fn notify(&self, notices: &[Arc<Notice>]) {
-        self.all
-            .iter()
-            .for_each(|listener| listener.receive(notices));
+        let guest = self.guest();
+        let all = self.all.iter().chain(&guest);
+        all.for_each(|listener| listener.receive(notices));
     }
 }
 

@@ -3,6 +3,7 @@
 //! A generated secret has 142 random bits, so nobody can find it by guessing, and its hash needs neither salt nor cost.
 //! Never give [`hash`] a password that a person chose.
 
+use crate::PasswordMark;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use rand::{RngExt, distr::Alphanumeric};
@@ -26,14 +27,19 @@ pub fn generate() -> String {
 
 /// The hash of a generated password, as the table stores it.
 pub fn hash(password: &str) -> String {
-    let digest = encoded_digest(password.as_bytes()).map(char::from);
+    let digest = encoded(sha256(password.as_bytes())).map(char::from);
     PREFIX.chars().chain(digest).collect()
 }
 
 /// Whether `password` is that of `hash`, in constant time and without allocation. `None`: [`hash`] did not make `hash`.
 pub fn verify(hash: &str, password: &[u8]) -> Option<bool> {
+    verify_mark(hash, &PasswordMark::new(password))
+}
+
+/// As [`verify`], for a password that is hashed already.
+pub fn verify_mark(hash: &str, password: &PasswordMark) -> Option<bool> {
     let expected = hash.strip_prefix(PREFIX)?.as_bytes();
-    (expected.len() == DIGEST_CHARACTERS).then(|| encoded_digest(password).ct_eq(expected).into())
+    (expected.len() == DIGEST_CHARACTERS).then(|| encoded(password.0).ct_eq(expected).into())
 }
 
 /// The SHA-256 digest by which the table knows a token of the HTTP API.
@@ -48,8 +54,7 @@ pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     hash
 }
 
-fn encoded_digest(password: &[u8]) -> [u8; DIGEST_CHARACTERS] {
-    let digest = sha256(password);
+fn encoded(digest: [u8; 32]) -> [u8; DIGEST_CHARACTERS] {
     let mut encoded = [0; DIGEST_CHARACTERS];
     let written = URL_SAFE_NO_PAD.encode_slice(&digest[..DIGEST_BYTES], &mut encoded);
     written.expect("the buffer has the length of the encoding");

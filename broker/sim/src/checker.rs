@@ -1,4 +1,4 @@
-//! The guarantees of docs/guarantees.md, for the history of a run that has come to rest.
+//! The promises of docs/promises.md, for the history of a run that has come to rest.
 //!
 //! Clients and operator check G1, G8 and G9 while they run, and `inspection` checks G7. An exception of a guarantee is
 //! named where the checker makes it.
@@ -373,9 +373,10 @@ impl<'a> Checker<'a> {
                     true,
                 ),
             };
-            // Exception: a message that a node has written before the change still arrives.
+            // Exception: a message that a node has buffered under its lease, and before the change, still arrives.
+            let earliest_ms = made_at_ms.max(connection.opened_at_ms);
             let editions =
-                accounts.during(made_at_ms.max(connection.opened_at_ms)..=delivery.at_ms);
+                accounts.during(delivery.unleased_at_ms.unwrap_or(earliest_ms)..=delivery.at_ms);
             let is_allowed = editions.iter().any(|edition| {
                 edition.admits(login)
                     && (is_will

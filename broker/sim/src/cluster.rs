@@ -13,7 +13,7 @@ use raftmq_store::Mode;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use std::{
     ops::RangeInclusive,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
 };
 
@@ -52,6 +52,10 @@ pub struct Node {
     /// A bit has flipped in a file of a stream. The node has to repair that by itself.
     pub has_damaged_stream: bool,
     pub has_lacked_space: bool,
+    /// The disk was replaced, by an empty one or by an older copy.
+    pub has_lost_data: bool,
+    /// The wall clock is ahead by this much, beyond its usual skew.
+    pub clock_error_ms: i64,
     /// The disk is empty, and no command has admitted it.
     is_stranger: bool,
     /// The time that a pause has kept from the process.
@@ -59,7 +63,7 @@ pub struct Node {
     drift_per_mille: i32,
     /// Thousandths of a millisecond that the machine's clock has not shown yet.
     credit: i32,
-    skew: Duration,
+    skew_ms: i64,
     down_ms: u64,
     /// The last command, with its time, and whether it has succeeded.
     command: Option<(u64, Arc<OnceLock<bool>>)>,
@@ -90,16 +94,18 @@ impl Cluster {
             is_damaged: false,
             has_damaged_stream: false,
             has_lacked_space: false,
+            has_lost_data: false,
+            clock_error_ms: 0,
             is_stranger: false,
             missed_ms: 0,
             drift_per_mille: dice.random_range(-1..=1) * DRIFT_PER_MILLE_MAX,
             credit: 0,
-            skew: Duration::from_millis(dice.random_range(0..SKEW_MS_MAX)),
+            skew_ms: dice.random_range(0..SKEW_MS_MAX) as i64,
             down_ms: 0,
             command: None,
         };
         let mut history = History::default();
-        history.has_little_room = setup.has_little_room;
+        (history.nodes, history.has_little_room) = (setup.nodes, setup.has_little_room);
         Cluster {
             nodes: (0..setup.nodes).map(node).collect(),
             network: Network::new(setup.nodes, StdRng::from_rng(&mut dice)),
@@ -188,7 +194,15 @@ impl Cluster {
             process.skip(Duration::from_millis(std::mem::take(&mut node.missed_ms)));
         }
         process.machine.disk.lock().condition = node.condition;
+        let ahead_ms = node.skew_ms + node.clock_error_ms;
+        process.machine.ahead_ms.store(ahead_ms, Ordering::Relaxed);
         (0..steps).for_each(|_| process.step());
+        if node.condition.free_bytes < Condition::GOOD.free_bytes {
+            self.history.is_tight(id);
+        }
+        if !self.history.accounts.0.is_empty() && !process.has_lease() {
+            self.history.lacks_lease(id);
+        }
         let has_lost_power = process.machine.disk.lock().remains.is_some();
         let down_ms = node.down_ms;
         match process.exit().cloned() {
@@ -210,8 +224,9 @@ impl Cluster {
         node.process = Some(Process::start(
             Machine {
                 id,
-                skew: node.skew,
+                ahead_ms: (node.skew_ms + node.clock_error_ms).into(),
                 uptime,
+                cluster_clock: Arc::default(),
                 disk,
             },
             &self.setup,
@@ -293,7 +308,7 @@ impl Cluster {
         // A command for the previous disk may still be under way, and admit this one.
         node.is_stranger |= needs_command && node.job != Some(Job::Join);
         (node.image, node.job, node.command) = (Image::default(), Some(Job::Join), None);
-        node.is_damaged = false;
+        (node.is_damaged, node.has_lost_data) = (false, true);
     }
 
     /// The disk as it is now.

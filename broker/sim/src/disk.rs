@@ -77,6 +77,11 @@ impl Image {
         self
     }
 
+    /// The durable bytes of each file.
+    pub fn durable(&self) -> impl Iterator<Item = &[u8]> {
+        self.entries.values().flatten().map(|it| &it.durable[..])
+    }
+
     fn set_origin(&mut self, text: &[u8]) {
         if let Some(Some(origin)) = self.entries.get_mut(Path::new(ORIGIN)) {
             (origin.cached, origin.durable) = (text.to_vec(), text.to_vec());

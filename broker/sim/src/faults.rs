@@ -1,13 +1,14 @@
 //! Faults that come at random and overlap. No promise depends on how many there are, with one condition: only one
-//! node, the unlucky one, loses data or its membership.
+//! node, the unlucky one, loses data or its membership, and only one has a wrong clock.
 
 use crate::{
     client::STIR_MS,
     cluster::{Cluster, Ending, Job},
     disk::{Condition, FileKind, Image},
     fleet::LOSSY_READER,
-    machine::now_ms,
+    machine::{CLOCK_ERRORS_MS, now_ms},
     network::{CLIENTS, Obstacle},
+    streams::check_copies,
 };
 use rand::{
     RngExt,
@@ -42,6 +43,7 @@ enum Kind {
     Purge,
     Flood,
     FlipStreamBit,
+    WrongClock,
 }
 
 #[rustfmt::skip]
@@ -64,7 +66,10 @@ const STREAM_KINDS: [Kind; 6] = {
 /// Free space at which a node refuses new data, but goes on.
 const TIGHT_BYTES: u64 = 24 << 20;
 /// Streams stop earlier: a node refuses their messages below 64 MiB, and leaves gaps in their files below 48 MiB.
-const TIGHT_FOR_STREAMS_BYTES: [u64; 3] = [TIGHT_BYTES, 40 << 20, 56 << 20];
+/// They drop messages below 80 MiB, but only if that can free enough, so a small stream does it just below.
+const TIGHT_FOR_STREAMS_BYTES: [u64; 4] = [TIGHT_BYTES, 40 << 20, 56 << 20, (80 << 20) - 2048];
+/// How often the disks are searched for the messages of the stream, in a run whose disks can be tight.
+const COPIES_INTERVAL_MS: u64 = 1000;
 
 pub struct Faults {
     /// Each run has only some kinds, so that each of them comes often.
@@ -72,6 +77,10 @@ pub struct Faults {
     interval_ms: u64,
     next_at_ms: u64,
     unlucky: usize,
+    /// The node whose clock can be wrong.
+    mistimed: usize,
+    /// The node whose disk is nearly full during all other faults, with its free bytes.
+    cramped: Option<(usize, u64)>,
     /// An earlier copy of the unlucky node's disk.
     copy: Option<Image>,
     /// Each with its end.
@@ -87,14 +96,54 @@ impl Faults {
         if cluster.history.stream.is_some() {
             kinds.extend(STREAM_KINDS.sample(dice, 2));
         }
-        Faults {
+        if dice.random_ratio(1, 3) {
+            kinds.push(Kind::WrongClock);
+        }
+        // With a majority of tight disks, a stream drops messages that the database has confirmed.
+        if cluster.history.database_goes_back() {
+            for kind in &mut kinds {
+                if matches!(kind, Kind::TightDisks | Kind::FullDisk) {
+                    *kind = Kind::SlowDisk;
+                }
+            }
+        }
+        let is_cramped = cluster.history.stream.is_some() && dice.random_ratio(1, 3);
+        let cramped = is_cramped.then(|| {
+            let free_bytes = TIGHT_FOR_STREAMS_BYTES[[0, 1, 3][dice.random_range(0..3)]];
+            (dice.random_range(ids.clone()), free_bytes)
+        });
+        let (interval_ms, unlucky, any) = (
+            [600, 1500, 3000][dice.random_range(0..3)],
+            dice.random_range(ids.clone()),
+            dice.random_range(ids.clone()),
+        );
+        let is_wrong = |id: &usize| cluster.node(*id).clock_error_ms != 0;
+        let faults = Faults {
             kinds,
-            interval_ms: [600, 1500, 3000][dice.random_range(0..3)],
+            interval_ms,
             next_at_ms: 0,
-            unlucky: dice.random_range(ids),
+            unlucky,
+            mistimed: ids.into_iter().find(is_wrong).unwrap_or(any),
+            cramped,
             copy: None,
             obstacles: Vec::new(),
             bad_disks: Vec::new(),
+        };
+        if let Some((id, free_bytes)) = cramped {
+            tracing::info!("node {id} has {free_bytes} bytes free during all faults");
+            cluster.history.has_lacked_space = true;
+            cluster.node(id).condition = faults.usual_disk(id);
+        }
+        faults
+    }
+
+    fn usual_disk(&self, id: usize) -> Condition {
+        match self.cramped {
+            Some((cramped, free_bytes)) if cramped == id => Condition {
+                free_bytes,
+                ..Condition::GOOD
+            },
+            _ => Condition::GOOD,
         }
     }
 
@@ -109,10 +158,14 @@ impl Faults {
             self.begin(kind, cluster);
         }
         self.end_before(now_ms(), cluster);
+        if cluster.history.has_lacked_space && now_ms().is_multiple_of(COPIES_INTERVAL_MS) {
+            check_copies(cluster);
+        }
     }
 
-    /// Ends all faults, except for the damage that they have done.
+    /// Ends all faults, except for the damage that they have done. A wrong clock stays wrong.
     pub fn heal(mut self, cluster: &mut Cluster) {
+        check_copies(cluster);
         self.end_before(u64::MAX, cluster);
         for id in cluster.ids() {
             let node = cluster.node(id);
@@ -132,11 +185,9 @@ impl Faults {
                 .map(|(_, obstacle)| *obstacle)
                 .collect(),
         );
-        for (_, id) in self
-            .bad_disks
-            .extract_if(.., |(end_ms, _)| *end_ms <= time_ms)
-        {
-            cluster.node(id).condition = Condition::GOOD;
+        let ended = (self.bad_disks).extract_if(.., |(end_ms, _)| *end_ms <= time_ms);
+        for (_, id) in ended.collect::<Vec<_>>() {
+            cluster.node(id).condition = self.usual_disk(id);
         }
     }
 
@@ -153,6 +204,7 @@ impl Faults {
         let (roll, end_ms, unlucky) = (dice.random_range(0..100), now_ms() + ms, self.unlucky);
         tracing::info!(id, other, ms, unlucky, "fault: {kind:?}");
         cluster.history.faults += 1;
+        let usual_disk = self.usual_disk(id);
         let mut obstruct = |obstacle| self.obstacles.push((end_ms, obstacle));
         let mut spoil = |cluster: &mut Cluster, id, condition: Condition| {
             self.bad_disks.push((end_ms + ms, id));
@@ -210,12 +262,12 @@ impl Faults {
                 id,
                 Condition {
                     flush_ms: 20 + roll * roll / 5,
-                    ..Condition::GOOD
+                    ..usual_disk
                 },
             ),
             Kind::TightDisks => {
                 let free_bytes = match cluster.history.stream {
-                    Some(_) => TIGHT_FOR_STREAMS_BYTES[roll as usize % 3],
+                    Some(_) => TIGHT_FOR_STREAMS_BYTES[roll as usize % 4],
                     None => TIGHT_BYTES,
                 };
                 let is_alone = cluster.history.stream.is_some() && roll >= 75;
@@ -255,6 +307,10 @@ impl Faults {
                 1,
             ),
             Kind::FlipStreamBit => flip_bits(cluster, unlucky, &[FileKind::Stream], 1),
+            Kind::WrongClock => {
+                let error_ms = CLOCK_ERRORS_MS.get(roll as usize % 8);
+                cluster.node(self.mistimed).clock_error_ms = error_ms.copied().unwrap_or(0);
+            }
             Kind::Purge => cluster.purge(LOSSY_READER),
             Kind::Flood => cluster.flood(id),
             Kind::Drain => {
@@ -270,7 +326,8 @@ impl Faults {
                 None => self.copy = Some(cluster.image(unlucky).copied()),
                 Some(copy) => {
                     cluster.end(unlucky, Ending::Kill, ms);
-                    cluster.node(unlucky).image = copy;
+                    let node = cluster.node(unlucky);
+                    (node.image, node.has_lost_data) = (copy, true);
                 }
             },
         }

@@ -277,6 +277,12 @@ impl Fleet {
         }
     }
 
+    /// Makes the chosen clients keep their connections for a moment, even if they get no answers.
+    pub fn keep(&mut self, is_chosen: fn(&Role) -> bool) {
+        let chosen = self.clients.iter_mut().filter(|it| is_chosen(&it.role));
+        chosen.for_each(Client::be_patient);
+    }
+
     pub fn stir(&mut self) {
         self.clients.iter_mut().for_each(Client::stir);
     }

@@ -46,6 +46,11 @@ pub fn numbers_of(payload: &[u8]) -> Option<(ClientIndex, u32)> {
     ))
 }
 
+/// The rest of a payload repeats this text. So a search of a disk finds the message even if the log has it in parts.
+pub fn tag_of(client: ClientIndex, number: u32) -> String {
+    format!("<{client} {number}>")
+}
+
 #[derive(Clone, Debug)]
 pub struct Sent {
     /// The time and the connection of the first attempt.
@@ -81,6 +86,8 @@ pub struct Delivery {
     pub item: Item,
     pub connection: u32,
     pub at_ms: u64,
+    /// The time of the node's write, if the node had no lease then.
+    pub unleased_at_ms: Option<u64>,
     pub is_retained: bool,
     pub qos: QoS,
     pub place: Option<Place>,
@@ -182,6 +189,8 @@ pub struct ConnectorHistory {
     pub is_small: bool,
     /// It leaves out the wills of its stream.
     pub is_filtered: bool,
+    /// The database can lose commits. The stream then has all messages, and no rewind comes in between.
+    pub goes_back: bool,
     /// The time at which the command has returned.
     pub added_at_ms: Option<u64>,
     /// In the order of their commits.
@@ -212,6 +221,9 @@ pub struct History {
     pub connector: Option<ConnectorHistory>,
     pub violations: Vec<String>,
     pub faults: u32,
+    pub nodes: usize,
+    /// The time at which all clocks have jumped ahead by [`JUMP_MS`](crate::machine::JUMP_MS).
+    pub jumped_at_ms: Option<u64>,
     /// Nodes may have refused messages.
     pub has_lacked_space: bool,
     /// Any queue may have dropped messages.
@@ -223,6 +235,29 @@ pub struct History {
     /// For each node, the time of sending the latest message that it has acknowledged.
     pub stored_from_ms: BTreeMap<usize, u64>,
     isolations: Vec<(usize, Range<u64>)>,
+    tight_disks: Periods,
+    /// Only in a run with accounts.
+    missing_leases: Periods,
+}
+
+/// The times in which each node was in some state.
+#[derive(Default)]
+struct Periods(BTreeMap<usize, Vec<Range<u64>>>);
+
+impl Periods {
+    fn add(&mut self, node: usize, at_ms: u64) {
+        let periods = self.0.entry(node).or_default();
+        match periods.last_mut().filter(|last| last.end == at_ms) {
+            Some(last) => last.end += 1,
+            None => periods.push(at_ms..at_ms + 1),
+        }
+    }
+
+    fn nodes_during(&self, time_ms: Range<u64>) -> impl Iterator<Item = usize> {
+        let overlaps = move |it: &Range<u64>| it.start < time_ms.end && time_ms.start < it.end;
+        let nodes = self.0.iter();
+        nodes.filter_map(move |(node, all)| all.iter().any(&overlaps).then_some(*node))
+    }
 }
 
 impl History {
@@ -245,6 +280,30 @@ impl History {
     /// The node has no contact with a majority during this time.
     pub fn isolate(&mut self, node: usize, time: Range<u64>) {
         self.isolations.push((node, time));
+    }
+
+    /// The disk of this node is nearly full at present.
+    pub fn is_tight(&mut self, node: usize) {
+        self.tight_disks.add(node, now_ms());
+    }
+
+    /// Whether each disk of a majority was nearly full at some moment of this time.
+    pub fn was_majority_tight(&self, time_ms: Range<u64>) -> bool {
+        self.tight_disks.nodes_during(time_ms).count() > self.nodes / 2
+    }
+
+    pub fn database_goes_back(&self) -> bool {
+        self.connector.as_ref().is_some_and(|it| it.goes_back)
+    }
+
+    /// This node runs, and has no lease at present.
+    pub fn lacks_lease(&mut self, node: usize) {
+        self.missing_leases.add(node, now_ms());
+    }
+
+    pub fn lacked_lease(&self, node: usize, at_ms: u64) -> bool {
+        let mut nodes = self.missing_leases.nodes_during(at_ms..at_ms + 1);
+        nodes.any(|it| it == node)
     }
 
     pub fn end_isolations(&mut self) {

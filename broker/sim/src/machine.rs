@@ -2,13 +2,14 @@
 
 use crate::disk::Disk;
 use parking_lot::Mutex;
+use raftmq_platform::clock::ClusterClock;
 use std::{
     fs::File,
     io,
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -17,6 +18,17 @@ use std::{
 const START: Duration = Duration::from_secs(1_800_000_000);
 /// The wall clock of a machine is ahead of the true time by less than this.
 pub const SKEW_MS_MAX: u64 = 2000;
+/// The jump of all clocks together: 40 days, which is beyond every expiry of a run.
+pub const JUMP_MS: u64 = 40 * 24 * 3_600_000;
+/// The errors of a wrong clock. The last one sets it to 1970.
+pub const CLOCK_ERRORS_MS: [i64; 6] = [
+    30_000,
+    7_200_000,
+    JUMP_MS as i64,
+    -7_200_000,
+    -(JUMP_MS as i64),
+    -(START.as_millis() as i64),
+];
 
 static NOW_MS: AtomicU64 = AtomicU64::new(0);
 static CURRENT: Mutex<Option<Arc<Machine>>> = Mutex::new(None);
@@ -25,9 +37,10 @@ static CURRENT: Mutex<Option<Arc<Machine>>> = Mutex::new(None);
 pub struct Machine {
     pub id: usize,
     /// The wall clock of this machine is ahead by this much.
-    pub skew: Duration,
+    pub ahead_ms: AtomicI64,
     /// The boot time at the start of the process.
     pub uptime: Duration,
+    pub cluster_clock: Arc<ClusterClock>,
     pub disk: Mutex<Disk>,
 }
 
@@ -49,6 +62,14 @@ pub fn now_ms() -> u64 {
 /// The true wall time at a time of the run.
 pub fn unix_ms_at(time_ms: u64) -> u64 {
     START.as_millis() as u64 + time_ms
+}
+
+/// A time stamp as it would be without the jump of all clocks.
+pub fn without_jump(unix_ms: u64) -> u64 {
+    match unix_ms > unix_ms_at(JUMP_MS / 2) {
+        true => unix_ms - JUMP_MS,
+        false => unix_ms,
+    }
 }
 
 pub fn tick() {
@@ -86,7 +107,12 @@ impl raftmq_platform::Simulation for Seams {
     }
 
     fn unix_time(&self) -> Duration {
-        START + Duration::from_millis(now_ms()) + current().skew
+        let ahead_ms = current().ahead_ms.load(Ordering::Relaxed);
+        Duration::from_millis(unix_ms_at(now_ms()).saturating_add_signed(ahead_ms))
+    }
+
+    fn cluster_clock(&self) -> Arc<ClusterClock> {
+        current().cluster_clock.clone()
     }
 
     fn flush(&self, file: &File, part: Option<Range<u64>>) -> io::Result<()> {

@@ -38,7 +38,8 @@ pub enum Obstacle {
 enum Segment {
     Open(usize),
     Opened,
-    Bytes(Vec<u8>),
+    /// With the time of the write.
+    Bytes(Vec<u8>, u64),
     Close,
     Reset,
 }
@@ -49,6 +50,8 @@ struct End {
     host: usize,
     coming: VecDeque<(u64, Segment)>,
     arrived: VecDeque<u8>,
+    /// The time of the write that has brought the oldest bytes since `arrived` was last empty.
+    written_at_ms: u64,
     unread_bytes: usize,
     is_open: bool,
     is_at_end: bool,
@@ -255,7 +258,7 @@ impl State {
         );
         let end = &mut ends[side];
         let (due, segment) = end.coming.front_mut().filter(|(due, _)| *due <= now_ms())?;
-        let is_large = matches!(segment, Segment::Bytes(bytes) if bytes.len() >= MTU_BYTES);
+        let is_large = matches!(segment, Segment::Bytes(bytes, _) if bytes.len() >= MTU_BYTES);
         let is_stopped = self.obstacles.iter().any(|obstacle| match *obstacle {
             Obstacle::Cut(from, to) => (from, to) == route,
             Obstacle::Firewall(from, to) => (from, to) == opened,
@@ -278,7 +281,7 @@ impl State {
     fn arrive(&mut self, id: usize, side: usize, segment: Segment) {
         self.trace
             .update([id as u64, now_ms()].map(u64::to_le_bytes).as_flattened());
-        if let Segment::Bytes(bytes) = &segment {
+        if let Segment::Bytes(bytes, _) = &segment {
             self.trace.update(bytes);
         }
         let end = &mut self.connections[id][side];
@@ -293,10 +296,15 @@ impl State {
                 Segment::Opened
             }
             Segment::Open(_) => Segment::Reset,
-            Segment::Bytes(_) if end.is_dropped => Segment::Reset,
+            Segment::Bytes(..) if end.is_dropped => Segment::Reset,
             // The reset has destroyed earlier bytes, and a stream has no gaps.
-            Segment::Bytes(_) if end.is_reset => return,
-            Segment::Bytes(bytes) => return end.arrived.extend(&bytes),
+            Segment::Bytes(..) if end.is_reset => return,
+            Segment::Bytes(bytes, written_at_ms) => {
+                if end.arrived.is_empty() {
+                    end.written_at_ms = written_at_ms;
+                }
+                return end.arrived.extend(&bytes);
+            }
             Segment::Opened => return end.is_open = true,
             Segment::Close => return end.is_at_end = true,
             Segment::Reset => return end.is_reset = true,
@@ -328,6 +336,11 @@ pub struct Socket {
 }
 
 impl Socket {
+    /// The other end has written the bytes of the last read at this time or later.
+    pub fn written_at_ms(&self) -> u64 {
+        self.network.0.lock().ends(self.id)[self.side].written_at_ms
+    }
+
     /// Ready when the handshake has ended.
     pub fn poll_open(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut state = self.network.0.lock();
@@ -404,7 +417,8 @@ impl net::Socket for Socket {
             0 => return Err(ErrorKind::WouldBlock.into()),
             _ => {
                 other.unread_bytes += count;
-                state.send(self.id, self.side, Segment::Bytes(bytes[..count].to_vec()));
+                let segment = Segment::Bytes(bytes[..count].to_vec(), now_ms());
+                state.send(self.id, self.side, segment);
             }
         }
         Ok(count)

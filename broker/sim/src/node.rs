@@ -205,6 +205,10 @@ impl Process {
         self.ask(|engine| engine.store.readiness() == Readiness::Ready) == Some(true)
     }
 
+    pub fn has_lease(&self) -> bool {
+        self.ask(|engine| engine.lease.is_held()) == Some(true)
+    }
+
     /// Starts work in this process. The cell stays empty if the process ends first.
     pub fn begin<T, F>(&self, work: impl FnOnce(Arc<Engine>) -> F) -> Arc<OnceLock<T>>
     where

@@ -6,9 +6,10 @@ use crate::{
     disk::{Condition, FileKind},
     failover::{self, Loss},
     faults::flip_bits,
-    fleet::Role,
+    fleet::{Role, Work},
     network::Obstacle,
     run::{Run, Stuck},
+    streams::check_copies,
 };
 use rand::{RngExt, seq::IteratorRandom};
 
@@ -32,17 +33,19 @@ enum Outage {
     PublishersOvertakeTheirMessages,
     LinkBreaks,
     OnlyMajorityRestarts,
+    NodeThawsAfterAccountsChange,
+    NodesLagBesideTightDisk,
 }
 
 #[rustfmt::skip]
-const OUTAGES: [Outage; 18] = {
+const OUTAGES: [Outage; 20] = {
     use Outage::*;
     [
         LeaderDies, LeaderHangs, LeaderIsIsolated, LeaderIsDeaf, LeaderDiskHangs, LeaderDiesWhileItIsRemoved,
         LeaderRestartsBesideEmptyNode, LeaderGoesBackInTime, LeaderHasDamagedFiles, LeaderHasDamagedSnapshots,
         LeaderDiesInRemovalOfFollower, LeaderDiesWhileFollowerLags, FollowerIsReplaced, LinkBreaks,
         NodeDiesWhileClientsArrive, OnlyMajorityRestarts, PublishersOvertakeTheirMessages,
-        NodeIsDeclaredDownWhileClientsArrive,
+        NodeIsDeclaredDownWhileClientsArrive, NodeThawsAfterAccountsChange, NodesLagBesideTightDisk,
     ]
 };
 
@@ -53,6 +56,11 @@ const FOR_GOOD_MS: u64 = 1 << 40;
 /// Whether all disks are slow in the outage of this seed.
 pub fn has_slow_commits(seed: u64) -> bool {
     matches!(outage_of(seed), Outage::LeaderRestartsBesideEmptyNode)
+}
+
+/// Whether the outage of this seed is about accounts.
+pub fn needs_accounts(seed: u64) -> bool {
+    matches!(outage_of(seed), Outage::NodeThawsAfterAccountsChange)
 }
 
 fn outage_of(seed: u64) -> Outage {
@@ -138,6 +146,7 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
             // Nothing tells the snapshot of a volume from a crash, so both followers must have all entries.
             run.fleet.is_calm = true;
             run.pass(2000)?;
+            run.until("equal states", RECOVERY_MS, have_applied_alike)?;
             run.cluster
                 .ids()
                 .for_each(|id| run.cluster.end(id, Ending::Kill, 100));
@@ -170,6 +179,8 @@ pub fn survive_one(run: &mut Run, seed: u64) -> Result<(), Stuck> {
         }
         Outage::NodeIsDeclaredDownWhileClientsArrive => outlive_claims(run, leader, follower)?,
         Outage::PublishersOvertakeTheirMessages => overtake_messages(run, leader, follower)?,
+        Outage::NodeThawsAfterAccountsChange => freeze_subscribers(run, follower)?,
+        Outage::NodesLagBesideTightDisk => lag_beside_tight_disk(run, leader, follower)?,
         Outage::LinkBreaks => {
             let other = ids
                 .clone()
@@ -369,4 +380,62 @@ fn outlive_claims(run: &mut Run, leader: usize, follower: usize) -> Result<(), S
         run.pass(700)?;
     }
     Ok(())
+}
+
+/// Messages wait for the node of the users, and the users' rights change before it goes on.
+fn freeze_subscribers(run: &mut Run, node: usize) -> Result<(), Stuck> {
+    let is_user = |role: &Role| matches!(role.work, Work::ReadAs(_));
+    for _ in 0..3 {
+        run.fleet.move_to(node, is_user, &mut run.cluster.history);
+        run.pass(400)?;
+        run.cluster.node(node).paused_until_ms = FOR_GOOD_MS;
+        for _ in 0..25 {
+            run.fleet.stir();
+            run.fleet.keep(is_user);
+            run.pass(100)?;
+        }
+        run.cluster.node(node).paused_until_ms = 0;
+        run.pass(1000)?;
+    }
+    Ok(())
+}
+
+/// The tight node leaves gaps, and is needed for the majority while the reports of the lagging nodes last. Then it
+/// compacts its log.
+fn lag_beside_tight_disk(run: &mut Run, leader: usize, tight: usize) -> Result<(), Stuck> {
+    run.cluster.history.has_lacked_space = true;
+    run.cluster.node(tight).condition.free_bytes = 40 << 20;
+    run.pass(3500)?;
+    run.fleet
+        .move_to(leader, Role::publishes, &mut run.cluster.history);
+    run.pass(300)?;
+    let (ids, minority) = (run.cluster.ids(), run.cluster.setup.nodes / 2);
+    let lagging = ids.clone().filter(|id| ![leader, tight].contains(id));
+    let pairs = lagging
+        .take(minority)
+        .flat_map(|id| ids.clone().map(move |other| (id, other)));
+    let cuts = pairs.flat_map(|(id, other)| [Obstacle::Cut(id, other), Obstacle::Cut(other, id)]);
+    run.cluster.network.set_obstacles(cuts.collect());
+    for _ in 0..60 {
+        run.fleet.stir();
+        run.pass(2 * STIR_MS)?;
+    }
+    for _ in 0..4 {
+        run.cluster.flood(leader);
+        run.pass(600)?;
+        check_copies(&mut run.cluster);
+    }
+    run.cluster.network.set_obstacles(Vec::new());
+    Ok(())
+}
+
+/// Subscribers go on emptying their queues while the publishers are calm.
+fn have_applied_alike(run: &mut Run) -> bool {
+    let applied = |id| {
+        run.cluster.process(id)?.ask(|engine| {
+            let of_table = engine.store.table().read().applied_index();
+            (of_table, engine.store.queues().applied_index())
+        })
+    };
+    run.cluster.ids().all(|id| applied(id) == applied(1))
 }

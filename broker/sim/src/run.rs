@@ -10,7 +10,7 @@ use crate::{
     faults::Faults,
     fleet::Fleet,
     inspection::{self, RetainedWatch},
-    machine::{self, now_ms},
+    machine::{self, CLOCK_ERRORS_MS, JUMP_MS, now_ms},
     outages,
     streams::{self, StreamOperator, StreamWatch},
 };
@@ -114,7 +114,8 @@ pub fn run(seed: u64) -> Report {
 
 impl Run {
     fn phases(&mut self) -> Result<(), Stuck> {
-        let has_accounts = self.cluster.dice.random_ratio(1, 3);
+        let has_accounts =
+            self.cluster.dice.random_ratio(1, 3) || outages::needs_accounts(self.seed);
         self.is_fleet_held = has_accounts;
         self.form()?;
         if has_accounts {
@@ -147,6 +148,9 @@ impl Run {
         self.recover()?;
         self.await_stream()?;
         self.await_connector()?;
+        if self.cluster.dice.random_ratio(1, 6) {
+            self.jump_all_clocks()?;
+        }
         outages::survive_one(self, self.seed)?;
         self.recover()?;
         if self.stream_operator.is_some() {
@@ -156,8 +160,15 @@ impl Run {
         inspection::compare_nodes(self)
     }
 
-    /// The nodes start in any order, and the power can fail meanwhile.
+    /// The nodes start in any order, and the power can fail meanwhile. One clock can be wrong from the start.
     fn form(&mut self) -> Result<(), Stuck> {
+        let (ids, dice) = (self.cluster.ids(), &mut self.cluster.dice);
+        if dice.random_ratio(1, 6) {
+            let error_ms = CLOCK_ERRORS_MS[dice.random_range(0..CLOCK_ERRORS_MS.len())];
+            let id = dice.random_range(ids);
+            tracing::info!("the clock of node {id} is ahead by {error_ms} ms");
+            self.cluster.node(id).clock_error_ms = error_ms;
+        }
         while self.cluster.dice.random_ratio(1, 3) {
             let (ids, dice) = (self.cluster.ids(), &mut self.cluster.dice);
             let (after_ms, id) = (dice.random_range(0..900), dice.random_range(ids));
@@ -165,6 +176,18 @@ impl Run {
             self.cluster.cut_power_in_flush(id, 200);
         }
         self.until("a cluster", RECOVERY_MS, |run| run.cluster.is_healthy())
+    }
+
+    /// As on boards without a clock battery, when they get the time. No session and no message may expire for that.
+    fn jump_all_clocks(&mut self) -> Result<(), Stuck> {
+        tracing::info!("all clocks jump");
+        self.cluster.history.jumped_at_ms = Some(now_ms());
+        for id in self.cluster.ids() {
+            self.cluster.node(id).clock_error_ms = JUMP_MS as i64;
+            let pause_ms = self.cluster.dice.random_range(0..300);
+            self.pass(pause_ms)?;
+        }
+        self.pass(3000)
     }
 
     fn await_stream(&mut self) -> Result<(), Stuck> {

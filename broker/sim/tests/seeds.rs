@@ -26,18 +26,18 @@ fn a_seed_repeats_its_run() {
 
 #[test]
 fn the_guarantees_hold_in_each_outage() {
-    simulated(&["0..18"]);
+    simulated(&["0..20"]);
 }
 
 /// `scripts/test --quick` leaves this test out.
 #[test]
 fn the_guarantees_hold_in_two_more_rounds_of_the_outages() {
-    simulated(&["18..54"]);
+    simulated(&["20..60"]);
 }
 
 mod long {
     #[test]
     fn the_guarantees_hold_in_a_thousand_seeds() {
-        super::simulated(&["54..1000"]);
+        super::simulated(&["60..1000"]);
     }
 }

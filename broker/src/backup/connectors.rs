@@ -33,6 +33,7 @@ pub(super) async fn add(
         is_importing: true,
         generation: 0,
         resend_before: 0,
+        chosen_letters: Vec::new(),
         discard_before: 0,
         ..connector.clone()
     };

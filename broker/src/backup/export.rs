@@ -6,7 +6,7 @@ use raftmq_store::{
     Urgency,
     queues::{Queues, Records},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::backup::{ReadStream, Source};
 use std::io;
 use tokio::sync::{Semaphore, mpsc};
@@ -54,7 +54,7 @@ pub async fn export(
             queues: &queues,
             read_stream: read,
             extent,
-            now_ms: wall_clock_ms(),
+            now_ms: steady_ms(),
         };
         if let Err(error) = source.write(send) {
             tracing::warn!(%error, "an export ended early");

@@ -15,8 +15,8 @@ use raftmq_store::{
     queues::{Claim, Owner, Records},
     table::{Outcome, Refusal, Restored},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
-use raftmq_tools::backup::file;
+use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
+use raftmq_tools::backup::{file, shift_times};
 use std::io::{self, BufReader};
 use std::sync::Arc;
 
@@ -52,7 +52,10 @@ pub async fn import(
     let (mut report, mut items) = (ImportReport::default(), Vec::new());
     let (mut has_more, mut bytes) = (true, 0);
     while has_more {
-        let item = reader.item().map_err(refused)?;
+        let mut item = reader.item().map_err(refused)?;
+        if let Some(item) = &mut item {
+            shift_times(item, -calendar_offset_ms()).map_err(refused)?;
+        }
         has_more = item.is_some();
         items.extend(item);
         bytes += items.last().map_or(0, Kind::encoded_len);
@@ -83,7 +86,7 @@ async fn add_to_table(
     expiry: SessionExpiry,
     report: &mut ImportReport,
 ) -> Result<(), ImportError> {
-    let (now_ms, mut proposals) = (wall_clock_ms(), Vec::new());
+    let (now_ms, mut proposals) = (steady_ms(), Vec::new());
     for saved in items {
         if !matches!(saved, Kind::Queue(_) | Kind::Stream(_) | Kind::Connector(_)) {
             let mut kind = saved.clone();

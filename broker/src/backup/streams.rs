@@ -6,7 +6,10 @@
 use super::{connectors, import::refused};
 use futures::future::join_all;
 use raftmq_api::{ImportError, ImportReport};
-use raftmq_engine::{Engine, streams::StreamError};
+use raftmq_engine::{
+    Engine,
+    streams::{INCOMPLETE, StreamError},
+};
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
     streams::{ReaderKey, Stream, StreamId, connector_of},
@@ -14,9 +17,6 @@ use raftmq_store::{
 };
 use raftmq_tools::backup::file::entries_in;
 use std::sync::Arc;
-
-/// The only topic filter of a stream whose import is not complete.
-const INCOMPLETE: &str = "$SYS/import-in-progress";
 
 pub(super) async fn add_to_streams(
     engine: &Arc<Engine>,
@@ -149,7 +149,18 @@ async fn add_reader(
     }
     let streams = engine.streams();
     let restoring = streams.restore_reader(id, key, reader.next, &reader.start);
-    match restoring.await {
+    let mut restored = restoring.await;
+    if restored.is_ok() && (reader.deliveries_max > 0 || !reader.dead_letters.is_empty()) {
+        restored = streams
+            .limit(
+                &saved.name,
+                key,
+                reader.deliveries_max,
+                &reader.dead_letters,
+            )
+            .await;
+    }
+    match restored {
         Ok(()) => Ok(Restored::Added),
         Err(StreamError::NoReader) => Ok(Restored::Expired),
         Err(error) => Err(error),

@@ -45,6 +45,13 @@ impl TableDirectory {
                 "the first change of accounts needs every node up and upgraded, but {obstacle}"
             )));
         }
+        let needed = raftmq_proto::versions::needed_for_accounts(&change.changes);
+        if let Err(obstacle) = self.0.store.use_protocol(needed).await {
+            self.serves()?;
+            return Err(ChangeError::OlderMembers(format!(
+                "these limits need every node up and upgraded, but {obstacle}"
+            )));
+        }
         let audit = change.audit.clone().unwrap_or_default();
         let is_only_entry = change.changes.is_empty();
         let kind = Some(v1::op::Kind::ChangeAccounts(change));

@@ -5,6 +5,15 @@ use raftmq_engine::Engine;
 use raftmq_proto::v1;
 use raftmq_store::table::{Ban, BanOf, Outcome, Refusal};
 
+/// The table has the steady time, and the API the calendar.
+pub(super) fn with_times(ban: Ban, convert: fn(u64) -> u64) -> Ban {
+    Ban {
+        at_ms: convert(ban.at_ms),
+        until_ms: ban.until_ms.map(convert),
+        ..ban
+    }
+}
+
 pub(super) async fn set(engine: &Engine, ban: Ban) -> Result<(), BanRefusal> {
     match engine.propose(ban.order()).await {
         Ok(Outcome::BanSet) => Ok(()),

@@ -10,10 +10,13 @@ const RELIEF_PERCENT: u64 = 70;
 /// Buffers fill and empty within seconds, so a lower threshold alone would not bound the number of lines.
 const CALM: Duration = Duration::from_secs(60);
 
-/// The budget, with the account of the queues up to date.
+/// The budget, with the accounts of the queues and the readers and the limit of the connections up to date.
 pub(super) fn measured(engine: &Engine) -> &Budget {
     let queues = engine.budget.of(Part::Queues);
     queues.set_used(engine.store.queues().bytes());
+    let readers = engine.budget.of(Part::Readers);
+    readers.set_used(engine.store.queues().fed_bytes());
+    engine.budget.lend_to_connections();
     &engine.budget
 }
 
@@ -67,8 +70,9 @@ impl BudgetWatch {
 
     fn changes(&mut self, budget: &Budget, now: Instant) -> Vec<(Part, Change)> {
         let mut changes = Vec::new();
-        // Caches are meant to be full.
-        for part in Part::ALL.into_iter().filter(|part| *part != Part::Caches) {
+        // Caches are meant to be full, and connectors take turns in their share.
+        let is_watched = |part: &Part| !matches!(part, Part::Caches | Part::Connectors);
+        for part in Part::ALL.into_iter().filter(is_watched) {
             let (account, high_at) = (budget.of(part), &mut self.0[part as usize]);
             let is_high = account.used_bytes() > account.limit_bytes() / 100 * RELIEF_PERCENT;
             match *high_at {

@@ -38,7 +38,7 @@ pub(super) fn state(listener: &str, file: &Path, validity: Validity) -> Certific
         subject: validity.subject,
         not_before_ms: validity.not_before_ms,
         not_after_ms: validity.not_after_ms,
-        now_ms: raftmq_telemetry::clock::wall_clock_ms(),
+        now_ms: raftmq_telemetry::clock::machine_clock_ms(),
         listener: listener.to_owned(),
     }
 }

@@ -5,6 +5,7 @@ use raftmq_engine::{Engine, PurgeError};
 use raftmq_mqtt::publication::Publication;
 use raftmq_proto::{v1, versions::WITH_BUDGETS};
 use raftmq_store::table::Outcome;
+use raftmq_telemetry::clock::on_calendar;
 
 /// Memory of a message in the answer, beside its frame.
 const ITEM_BYTES: usize = 256;
@@ -57,7 +58,7 @@ pub(super) fn queue_after(
         let mut known = KnownQueued {
             number,
             qos,
-            queued_at_ms: message.at_ms,
+            queued_at_ms: on_calendar(message.at_ms),
             in_flight: at < in_flight,
             ..KnownQueued::default()
         };

@@ -11,6 +11,7 @@ use raftmq_engine::{Engine, LiveSession};
 use raftmq_plugin_api::worded;
 use raftmq_proto::v1;
 use raftmq_store::table::Session;
+use raftmq_telemetry::clock::on_calendar;
 
 /// The row of a session as far as the table knows it; queue lengths are unknown and 0.
 pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> ClientRow {
@@ -24,15 +25,15 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
         protocol_version: attributes.protocol_version,
         peer_address: attributes.peer_address,
         connected: session.connected,
-        connected_at_ms: attributes.connected_at_ms,
-        disconnected_at_ms: session.disconnected_at_ms,
+        connected_at_ms: on_calendar(attributes.connected_at_ms),
+        disconnected_at_ms: on_calendar(session.disconnected_at_ms),
         disconnected_reason: worded(&session.disconnected_reason, settings.compatibility)
             .to_owned(),
         keep_alive_seconds: attributes.keep_alive_seconds,
         clean_start: session.clean_start,
         session_present: session.session_present,
         expiry_seconds: expiry_left(session, now_ms),
-        created_at_ms: session.created_at_ms,
+        created_at_ms: on_calendar(session.created_at_ms),
         subscriptions: session.subscription_count() as u64,
         subscriptions_max: settings.max_subscriptions as u64,
         inflight: 0,
@@ -45,6 +46,8 @@ pub(super) fn from_table(session: &Session, engine: &Engine, now_ms: u64) -> Cli
         dropped_recently: 0,
         queue_is_replicated: false,
         queue_bytes: 0,
+        queue_grows: settings.outbound_limits.grows,
+        traffic: None,
     }
 }
 

@@ -9,22 +9,15 @@ use raftmq_api::{
     },
     node::ConnectorRun,
 };
-use raftmq_connector_api::{Definition, Failure, Setup, Target};
-use raftmq_connector_runner::{
-    ConnectorError, DeadLetter, Known, State, Status, secrets, timeout_of,
-};
+use raftmq_connector_api::{Definition, Failure, Message, Target};
+use raftmq_connector_runner::{ConnectorError, DeadLetter, Known, State, Status};
 use raftmq_engine::Engine;
 use raftmq_store::{ReadLimits, StoredEntry};
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
-/// An operator waits for a test, so it gets less time than a batch.
-const PROBE_TIME_MAX: Duration = Duration::from_secs(15);
 /// The author of a change that no file has made.
 const OPERATOR: &str = "";
 
@@ -56,8 +49,10 @@ impl NodeConnectorsView {
             defined_by: connector.defined_by,
             created_at_ms: connector.created_at_ms,
             is_paused: connector.is_paused,
+            is_unstarted_import: connector.generation > 0 && progress.sent == 0,
             node: connector.node,
-            next: progress.next,
+            epoch: connector.epoch,
+            next: connector.stream.map_or(1, |_| progress.next),
             lag: known.lag,
             lag_bytes: known.lag_bytes,
             stream_max_bytes: known.stream_max_bytes,
@@ -83,8 +78,8 @@ impl NodeConnectorsView {
             ConnectorChange::Pause => cluster.pause(name).await?,
             ConnectorChange::Resume => cluster.resume(name).await?,
             ConnectorChange::Rewind(start) => return cluster.rewind(name, start).await,
-            ConnectorChange::Resend => return cluster.resend(name).await,
-            ConnectorChange::Discard => return cluster.discard(name).await,
+            ConnectorChange::Resend(numbers) => return cluster.resend(name, &numbers).await,
+            ConnectorChange::Discard(numbers) => return cluster.discard(name, &numbers).await,
         }
         Ok(0)
     }
@@ -110,21 +105,6 @@ impl NodeConnectorsView {
             )),
             false => Ok(()),
         }
-    }
-
-    async fn test(&self, definition: &Definition) -> Result<Vec<String>, Failure> {
-        let cluster = &self.connectors.cluster;
-        let target = cluster
-            .target(definition)
-            .map_err(|error| Failure::Misconfigured(error.to_string()))?;
-        let copy = definition.clone();
-        let reading = tokio::task::spawn_blocking(move || secrets::resolve(&copy)).await;
-        let setup = Setup {
-            secrets: reading.map_err(|_| Failure::Unavailable("this node stops".to_owned()))??,
-            timeout: timeout_of(definition).min(PROBE_TIME_MAX),
-            ..cluster.setup_for_probe(definition)
-        };
-        self.connectors.probe(target, setup).await
     }
 }
 
@@ -162,11 +142,12 @@ impl ConnectorsView for NodeConnectorsView {
         self.connectors.cluster.check(definition).map_err(refusal)
     }
 
-    fn probe<'a>(
+    fn dry_run<'a>(
         &'a self,
         definition: &'a Definition,
-    ) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
-        Box::pin(self.test(definition))
+        message: Message<'a>,
+    ) -> BoxFuture<'a, Result<Option<Vec<serde_json::Value>>, Failure>> {
+        Box::pin(self.connectors.dry_run(definition, message))
     }
 
     fn change<'a>(
@@ -243,6 +224,8 @@ pub(super) fn run(status: Status) -> ConnectorRun {
         errors: counts.errors,
         forgotten: counts.forgotten,
         starts: counts.starts,
+        skipped: counts.skipped,
+        is_throttled: status.is_throttled,
     }
 }
 

@@ -10,13 +10,18 @@ use raftmq_api::{
         LiveSubscriber,
     },
 };
-use raftmq_engine::{Account, DryRun, Explained, Explanation, ReceiverState, shard_of};
+use raftmq_engine::{Account, DryRun, Engine, Explained, Explanation, ReceiverState, shard_of};
 use raftmq_mqtt::{
     session::{OutboundLimits, QueueDrop, QueuedQos0},
     topic::DelayedName,
 };
 use raftmq_plugin_api::{Extensions, Judgement};
+use raftmq_proto::v1::ExplainedReader;
+use raftmq_store::{streams::StreamId, table::Table};
 use std::{collections::BTreeMap, sync::Arc};
+
+/// The most clients that are listed as readers of one stream.
+const READERS_MAX: usize = 20;
 
 impl LocalNode {
     pub(super) async fn explanation(
@@ -80,6 +85,7 @@ impl LocalNode {
                     .stream(id)
                     .is_some_and(|it| it.refuses(topic.len() as u64)),
                 lacks_disk_space: log.lacks_disk_space_for_streams(),
+                readers: readers_of(&self.engine, &table, id, topic),
             })
         });
         let mut streams: Vec<_> = explained.collect();
@@ -187,6 +193,36 @@ impl LocalNode {
             .map(|reception| live(reception, limits, extensions))
             .collect()
     }
+}
+
+/// The connectors of a stream, and the first clients whose filters match the topic.
+fn readers_of(
+    engine: &Engine,
+    table: &Table,
+    stream: StreamId,
+    topic: &str,
+) -> Vec<ExplainedReader> {
+    let name = table.stream_by_id(stream).map_or("", |it| &it.name);
+    let connectors = table.connectors_reading(stream).map(|name| {
+        let definition = table.connector(name).and_then(|it| it.connector.as_ref());
+        ExplainedReader {
+            name: name.to_owned(),
+            is_connector: true,
+            is_active: definition.is_some_and(|it| !it.is_paused),
+            ..ExplainedReader::default()
+        }
+    });
+    let clients = table
+        .stream_subscribers(name, topic, READERS_MAX)
+        .into_iter();
+    let clients = clients.map(|(name, group)| ExplainedReader {
+        is_connector: false,
+        is_active: table.session(&name).is_some_and(|it| it.connected),
+        is_denied: !Account::admits_member(engine, table, (&name, topic), Some(topic)),
+        name,
+        group,
+    });
+    connectors.chain(clients).collect()
 }
 
 fn live(

@@ -34,6 +34,8 @@ use tokio::sync::{Semaphore, watch};
 const LISTENER_QUEUE_EVENTS: usize = 1_024;
 /// Maximum total size of one listener's queued events.
 const LISTENER_QUEUE_BYTES: usize = 1 << 20;
+/// On a small node, a listener has at most this part of the memory for HTTP.
+const LISTENER_PARTS: usize = 64;
 /// The rate limit of this node's events for one listener. The API also limits the sum over all nodes.
 const LISTENER_EVENTS_PER_SECOND: u32 = 1_000;
 
@@ -47,6 +49,7 @@ pub(super) struct LocalNode {
     started_at_ms: u64,
     phase: watch::Receiver<Phase>,
     pub(super) sampler: Arc<Sampler>,
+    pub(super) progress: super::progress::Progress,
     history: Mutex<History>,
     pub(super) connectors: NodeConnectors,
     /// One permit for each watcher of the messages.
@@ -69,10 +72,11 @@ impl LocalNode {
             data_dir: config.node.data_dir.clone(),
             posture: Posture::new(config, http),
             started: Instant::now(),
-            started_at_ms: raftmq_telemetry::clock::wall_clock_ms(),
+            started_at_ms: raftmq_telemetry::clock::machine_clock_ms(),
             phase,
             sampler,
             connectors,
+            progress: super::progress::Progress::default(),
             history: Mutex::default(),
             watchers: Arc::new(Semaphore::new(watching::WATCHERS_MAX)),
         }
@@ -146,7 +150,7 @@ impl Node for LocalNode {
                 description: "RaftMQ Broker".to_owned(),
                 version: format!("raftmq/{}", env!("CARGO_PKG_VERSION")),
                 uptime_seconds: self.started.elapsed().as_secs(),
-                now_ms: raftmq_telemetry::clock::wall_clock_ms(),
+                now_ms: raftmq_telemetry::clock::machine_clock_ms(),
                 rustc_version: RUSTC_VERSION.to_owned(),
             })
         })
@@ -253,12 +257,20 @@ impl Node for LocalNode {
     }
 
     fn events(&self, filter: EventFilter) -> Answer<'_, EventFeed> {
+        let http_bytes = self
+            .engine
+            .budget
+            .of(raftmq_mqtt::budget::Part::Http)
+            .share_bytes();
         let terms = Terms {
             filter,
             queue_events_max: LISTENER_QUEUE_EVENTS,
-            queue_bytes_max: LISTENER_QUEUE_BYTES,
+            queue_bytes_max: LISTENER_QUEUE_BYTES.min(http_bytes as usize / LISTENER_PARTS),
             per_second_max: Some(LISTENER_EVENTS_PER_SECOND),
         };
+        if terms.filter.is_trace() {
+            return Box::pin(watching::trace(&self.engine, &self.watchers, terms));
+        }
         let subscribed = self.engine.events.subscribe(terms);
         Box::pin(async {
             let events = subscribed.map_err(|full| NodeError::NotServing(full.to_string()))?;
@@ -302,6 +314,14 @@ impl Node for LocalNode {
         Box::pin(self.explanation(question))
     }
 
+    fn test_connector(
+        &self,
+        definition: raftmq_connector_api::Definition,
+        claim: Option<raftmq_api::node::ClaimConnector>,
+    ) -> Answer<'_, raftmq_api::node::ConnectorTestReply> {
+        Box::pin(async move { Ok(self.connectors.test(&definition, claim).await) })
+    }
+
     fn connectors(&self) -> Answer<'_, Vec<ConnectorRun>> {
         let runs = self
             .connectors
@@ -330,13 +350,17 @@ impl Node for LocalNode {
     fn vitals(&self) -> Answer<'_, VitalsReply> {
         Box::pin(async {
             let phase = *self.phase.borrow();
-            Ok(vitals::vitals(
-                &self.engine,
-                &self.sampler,
-                phase,
-                self.started.elapsed(),
-                self.started_at_ms,
-            ))
+            let uptime = self.started.elapsed();
+            Ok(VitalsReply {
+                stalls: Some(self.progress.stalls()),
+                ..vitals::vitals(
+                    &self.engine,
+                    &self.sampler,
+                    phase,
+                    uptime,
+                    self.started_at_ms,
+                )
+            })
         })
     }
 

@@ -23,7 +23,7 @@ pub(super) async fn of_share_members(engine: &Engine) -> Vec<ShareMemberState> {
     let mut told = Vec::new();
     // Each group's size is computed once, however many of its members are reported.
     let mut sizes: HashMap<(String, String), u64> = HashMap::new();
-    let now_ms = raftmq_telemetry::clock::wall_clock_ms();
+    let now_ms = raftmq_telemetry::clock::steady_ms();
     let table = engine.store.table().read();
     for live in sessions {
         let Some(session) = table.session(&live.client_id) else {

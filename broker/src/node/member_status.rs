@@ -27,6 +27,9 @@ const TAKEOVERS_TOLD: usize = 32;
 /// Maximum number of reported clients that lose messages. The doctor names fewer.
 const LOSSES_TOLD: usize = 32;
 
+/// Maximum number of reported clients with denied messages, for each shard and action.
+const DENIALS_TOLD: usize = 8;
+
 /// The parts of the configuration that other nodes compare or check. No secret is reported.
 pub(super) struct Posture {
     shared_settings: BTreeMap<String, String>,
@@ -109,6 +112,11 @@ impl LocalNode {
             memory: Some(budget_watch::state(engine)),
             backlog: Some(self.sampler.backlog()),
             arrivals: Some(self.sampler.arrivals()),
+            clock: engine.store.clock(),
+            stalls: Some(self.progress.stalls()),
+            denials: mostly_denied(engine).await,
+            questionable_retained: Some(self.progress.questionable_retained()),
+            is_closed: engine.settings.is_closed,
             delayed_messages: delayed_messages(engine),
             delayed_messages_max: engine.settings.delayed_messages_max,
         }
@@ -250,6 +258,17 @@ fn client_losses(engine: &Engine) -> Vec<ClientLoss> {
             reason: loss.reason.name().to_owned(),
             count: loss.messages,
         })
+        .collect()
+}
+
+async fn mostly_denied(engine: &Engine) -> Vec<raftmq_proto::v1::ClientDenial> {
+    let mailboxes = engine.mailboxes.iter();
+    let asked = mailboxes.map(|it| it.ask(|shard| shard.inspector().mostly_denied(DENIALS_TOLD)));
+    futures::future::join_all(asked)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
         .collect()
 }
 

@@ -30,6 +30,7 @@ mod offline_subscriptions;
 mod plugins;
 mod preparation;
 pub(crate) mod private_files;
+mod progress;
 mod query_threads;
 mod queue_view;
 mod reload;
@@ -43,6 +44,7 @@ mod streams;
 mod vitals;
 mod watching;
 
+pub use memory::suit_allocator_to_budget;
 use raftmq_api::Phase;
 use raftmq_engine::{Engine, Runner};
 use raftmq_plugins::PluginRegistry;

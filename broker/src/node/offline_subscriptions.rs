@@ -130,7 +130,7 @@ impl Absent<'_> {
             client_id: self.client_id.to_owned(),
             epoch: self.epoch,
             subscriptions: granted.into_iter().flatten().collect(),
-            now_ms: raftmq_telemetry::clock::wall_clock_ms(),
+            now_ms: raftmq_telemetry::clock::steady_ms(),
             subscriptions_max: u32::try_from(self.settings.max_subscriptions).unwrap_or(u32::MAX),
         };
         (Kind::Subscribe(subscribe), is_proposed)

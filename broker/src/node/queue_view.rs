@@ -3,10 +3,10 @@
 use raftmq_api::node::{ClientRow, LiveSubscriber, QueuesState};
 use raftmq_engine::Engine;
 use raftmq_store::{
-    queues::{DropPolicy, Queue, Queues},
+    queues::{DropPolicy, Growth, Queue, Queues},
     table::{Session, Table},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 
 /// Sessions read per lock, so that neither log waits for long.
 const PIECE_SESSIONS: usize = 1_024;
@@ -55,13 +55,14 @@ pub(super) fn complete_rows<'r>(
             row.queue_is_replicated = true;
             row.queue_bytes = queue.bytes();
             row.queue_max = queue.limits().waiting_max.into();
+            row.queue_grows = queue.limits().growth == Growth::Auto;
         }
     }
 }
 
 /// Fills in the limits of persistent sessions, and the counts of those that are offline.
 pub(super) fn complete_subscribers(engine: &Engine, subscribers: &mut [LiveSubscriber]) {
-    let now_ms = wall_clock_ms();
+    let now_ms = steady_ms();
     for piece in subscribers.chunks_mut(PIECE_SESSIONS) {
         let queues = engine.store.queues().read();
         let table = engine.store.table().read();

@@ -19,6 +19,7 @@ use raftmq_store::{
     MembershipChange, MembershipError, Mode,
     table::{Ban, BanOf, Direction, Lists, Outcome, Session},
 };
+use raftmq_telemetry::clock::{from_calendar, on_calendar};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
@@ -60,7 +61,7 @@ impl TableView {
             row: client_row::from_table(
                 session,
                 &self.engine,
-                raftmq_telemetry::clock::wall_clock_ms(),
+                raftmq_telemetry::clock::steady_ms(),
             ),
             local_address: session.attributes().local_address,
             epoch: session.epoch.into(),
@@ -213,7 +214,7 @@ impl ReplicatedView for TableView {
     fn end_session(&self, client_id: &str) -> BoxFuture<'_, Result<(), ReplicationError>> {
         let end = v1::EndSession {
             client_id: client_id.to_owned(),
-            now_ms: raftmq_telemetry::clock::wall_clock_ms(),
+            now_ms: raftmq_telemetry::clock::steady_ms(),
             offline_epoch: None,
         };
         let op = v1::Op {
@@ -245,11 +246,12 @@ impl ReplicatedView for TableView {
         table
             .bans_behind(direction, after)
             .take(count)
-            .cloned()
+            .map(|ban| Arc::new(bans::with_times(Ban::clone(ban), on_calendar)))
             .collect()
     }
 
     fn set_ban(&self, ban: Ban) -> BoxFuture<'_, Result<(), BanRefusal>> {
+        let ban = bans::with_times(ban, from_calendar);
         Box::pin(bans::set(&self.engine, ban))
     }
 
@@ -313,7 +315,7 @@ impl ReplicatedView for TableView {
     ) -> BoxFuture<'_, Result<bool, ReplicationError>> {
         let end = v1::EndSession {
             client_id: client_id.to_owned(),
-            now_ms: raftmq_telemetry::clock::wall_clock_ms(),
+            now_ms: raftmq_telemetry::clock::steady_ms(),
             offline_epoch: Some(epoch),
         };
         let op = v1::Op {
@@ -345,10 +347,11 @@ impl ReplicatedView for TableView {
 
     fn delayed_after(&self, after: Option<(u64, u64)>, count: usize) -> Vec<KnownDelayed> {
         let table = self.engine.store.table().read();
+        let after = after.map(|(due_ms, id)| (from_calendar(due_ms), id));
         let waiting = table.delayed_waiting(after).take(count);
         let known = waiting.map(|delayed| KnownDelayed {
             id: delayed.id,
-            due_ms: delayed.due_ms,
+            due_ms: on_calendar(delayed.due_ms),
             topic: delayed.message.topic.clone(),
             payload: delayed.message.payload.clone(),
             qos: delayed.message.qos,
@@ -359,7 +362,7 @@ impl ReplicatedView for TableView {
     }
 
     fn delete_retained(&self, topic: &str) -> BoxFuture<'_, Result<(), ReplicationError>> {
-        let op = retained::deletion(topic, raftmq_telemetry::clock::wall_clock_ms());
+        let op = retained::deletion(topic, raftmq_telemetry::clock::steady_ms());
         Box::pin(async move {
             match self.engine.propose(op).await {
                 Ok(Outcome::Retained) => Ok(()),

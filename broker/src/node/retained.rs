@@ -7,6 +7,7 @@ use raftmq_api::{
 use raftmq_mqtt::codec::{self, PayloadFormat, Property};
 use raftmq_proto::v1;
 use raftmq_store::table::{Direction, Table};
+use raftmq_telemetry::clock::on_calendar;
 use std::sync::Arc;
 
 /// A piece ends when it has copied this much. Payloads are shared, not copied.
@@ -45,7 +46,7 @@ pub(super) fn known(message: &Arc<v1::Message>) -> KnownRetained {
             ..properties(&message.properties)
         },
         client_id: message.client_id.clone(),
-        received_at_ms: message.received_at_ms,
+        received_at_ms: on_calendar(message.received_at_ms),
     }
 }
 

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use raftmq_api::node::{Arrivals, Backlog};
 use raftmq_engine::{BacklogScan, PIECES_PER_SECOND};
 use raftmq_engine::{Engine, count_loss};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use raftmq_telemetry::counters::{LossReason, Metric, Stat, Stats};
 use std::{
     sync::{
@@ -24,6 +24,7 @@ pub(super) struct Sampler {
     engine: Arc<Engine>,
     handshakes: Mutex<Handshakes>,
     backlog: Mutex<Backlog>,
+    waiting_sessions: Mutex<Vec<Arc<str>>>,
     /// The messages that the links have given up, as far as they are reported.
     given_up: AtomicU64,
 }
@@ -48,6 +49,7 @@ impl Sampler {
             engine,
             handshakes: Mutex::new(handshakes),
             backlog: Mutex::default(),
+            waiting_sessions: Mutex::default(),
             given_up: 0.into(),
         }
     }
@@ -81,6 +83,11 @@ impl Sampler {
         self.backlog.lock().clone()
     }
 
+    /// See [`BacklogScan::take_waiting`].
+    pub fn waiting_sessions(&self) -> Vec<Arc<str>> {
+        self.waiting_sessions.lock().clone()
+    }
+
     /// The clients that are on their way into the node.
     pub fn arrivals(&self) -> Arrivals {
         let handshakes = self.engine.gates.counts();
@@ -96,13 +103,10 @@ impl Sampler {
     async fn scan_queues(&self, scan: &mut BacklogScan) {
         let store = &self.engine.store;
         for _ in 0..PIECES_PER_SECOND {
-            let found = scan.advance(
-                &store.queues().read(),
-                &store.table().read(),
-                wall_clock_ms(),
-            );
+            let found = scan.advance(&store.queues().read(), &store.table().read(), steady_ms());
             if let Some(backlog) = found {
                 *self.backlog.lock() = backlog;
+                *self.waiting_sessions.lock() = scan.take_waiting();
                 return;
             }
             tokio::task::yield_now().await;

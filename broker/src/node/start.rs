@@ -22,6 +22,9 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, runtime::Handle, sync::watch, task::JoinHandle};
 use tonic::service::Routes;
 
+/// Password hashes take at most the memory budget divided by this.
+const HASHES_SHARE: u64 = 6;
+
 impl Node {
     /// Checks everything, opens ports and disk and starts all parts. Does not wait for other nodes.
     ///
@@ -62,6 +65,7 @@ impl Node {
         };
         let mut runner = Runner::open(config, parts).await?;
         let engine = runner.engine().clone();
+        raftmq_plugins::passwords::limit_memory(engine.budget.total_bytes() / HASHES_SHARE);
         plugins.forget_overruled().map_err(StartError::Plugins)?;
         let journal = upgrade::load(&config.node.data_dir, engine.store.identity()).await?;
         let plugins = Arc::new(plugins);
@@ -246,6 +250,10 @@ fn servers(
         (
             "free memory",
             super::memory::give_back(engine.ended.clone()).boxed(),
+        ),
+        (
+            "the watch of the consumers",
+            super::progress::run(node.clone(), config.node.stall_after).boxed(),
         ),
         (
             "the history",

@@ -55,15 +55,33 @@ impl NodeStreams {
                 .await
                 .map(drop),
             StreamChange::Empty => streams.empty(name).await,
+            StreamChange::RepairTimes => streams.repair_times().await,
             StreamChange::Delete => streams.delete(name).await,
             StreamChange::Seek(choice, start) => {
                 let stream = self.current(name).await?;
                 let (session, filter) = self.chosen(stream, &choice)?;
+                let end = self
+                    .0
+                    .store
+                    .queues()
+                    .read()
+                    .stream(stream)
+                    .map(Stream::next);
+                let reached = start.check_reached(end.unwrap_or(1), wall_clock_ms());
+                reached.map_err(StreamError::Invalid)?;
                 let next = self.resolve(stream, start).await;
                 let next = next.map_err(|error| StreamError::Full(error.to_string()))?;
                 streams
                     .seek(name, key(&choice, session, &filter), next)
                     .await
+            }
+            StreamChange::Limit(group, deliveries_max) => {
+                streams
+                    .limit(name, group_key(&group), deliveries_max, &[])
+                    .await
+            }
+            StreamChange::Letters(group, order) => {
+                streams.order_letters(name, group_key(&group), order).await
             }
             StreamChange::Forget(choice) => {
                 let (session, filter) = self.chosen(self.current(name).await?, &choice)?;
@@ -131,6 +149,10 @@ fn key<'a>(choice: &'a ReaderChoice, session: Option<SessionId>, filter: &'a str
     }
 }
 
+fn group_key(group: &ReaderChoice) -> ReaderKey<'_> {
+    key(group, None, group.filter.as_deref().unwrap_or_default())
+}
+
 fn filter_of(key: ReaderKey<'_>) -> &str {
     let (ReaderKey::Session { filter, .. } | ReaderKey::Group { filter, .. }) = key;
     filter
@@ -153,6 +175,15 @@ fn subscribed_filters(table: &Table, stream: StreamId) -> Vec<(Arc<str>, String)
         Some((whole.clone(), parts.filter.unwrap_or_default().to_owned()))
     });
     of_stream.collect()
+}
+
+/// A test whether a member of the group with this name and filter is connected.
+pub(super) fn connected_groups(table: &Table, stream: StreamId) -> impl Fn(&str, &str) -> bool {
+    let subscribed = subscribed_filters(table, stream);
+    move |name, filter| {
+        let mut filters = subscribed.iter().filter(|(_, part)| part == filter);
+        filters.any(|(whole, _)| table.share_candidates(whole, name) > 0)
+    }
 }
 
 /// `None`: the session has ended meanwhile.
@@ -179,9 +210,12 @@ fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownRe
         name,
         filter: filter_of(reader.key()).to_owned(),
         backlog: Backlog::behind(state, reader.position()),
+        user: reader.members().map_or("", |it| it.user()).to_owned(),
         missed: reader.missed_in(state),
         in_flight,
         is_connected,
+        deliveries_max: reader.deliveries_max(),
+        dead_letters: reader.dead_letters(state).len() as u64,
     })
 }
 
@@ -239,22 +273,36 @@ impl StreamsView for NodeStreams {
         }
         if found.iter().any(|reader| reader.kind == ReaderKind::Group) {
             let table = self.0.store.table().read();
-            let subscribed = subscribed_filters(&table, stream);
+            let is_connected = connected_groups(&table, stream);
             for group in found
                 .iter_mut()
                 .filter(|reader| reader.kind == ReaderKind::Group)
             {
-                let mut filters = subscribed.iter().filter(|(_, part)| *part == group.filter);
-                group.is_connected =
-                    filters.any(|(whole, _)| table.share_candidates(whole, &group.name) > 0);
+                group.is_connected = is_connected(&group.name, &group.filter);
             }
         }
         found
     }
 
+    fn dead_letters(&self, stream: StreamId, group: &ReaderChoice) -> Option<Vec<u64>> {
+        let queues = self.0.store.queues().read();
+        let state = queues.stream(stream)?;
+        Some(state.reader(group_key(group))?.dead_letters(state).to_vec())
+    }
+
     fn storage(&self) -> StreamStorage {
         let log = self.0.store.queues();
+        let latest_times_ms = {
+            let (queues, table) = (log.read(), self.0.store.table().read());
+            let time_of = |id| queues.stream(id).map_or(0, Stream::last_ms);
+            Vec::from_iter(
+                table
+                    .streams()
+                    .map(|(id, it)| (it.name.clone(), time_of(id))),
+            )
+        };
         StreamStorage {
+            latest_times_ms,
             disk: log.streams().disk_space(),
             lacks_space: log.lacks_disk_space_for_streams(),
             copies: log.stream_copies(),
@@ -332,6 +380,10 @@ impl UserLogin for Login {
     ) -> Result<Box<dyn UserRights>, LoginRefusal> {
         let rights = self.0.rights(stream, filter).map_err(login_refusal)?;
         Ok(Box::new(Rights(rights)))
+    }
+
+    fn user(&self) -> (&str, u32) {
+        self.0.user()
     }
 }
 

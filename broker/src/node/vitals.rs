@@ -42,6 +42,8 @@ pub(super) fn vitals(
         links: links.collect(),
         tls_usages: certificates::usages(),
         started_at_ms,
+        clock: engine.store.clock(),
+        stalls: None,
         queues: Some(queue_view::state(engine)),
         memory: Some(budget_watch::state(engine)),
         backlog: Some(sampler.backlog()),

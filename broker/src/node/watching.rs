@@ -53,3 +53,23 @@ fn row(message: Watched) -> WatchedMessage {
         replaced: message.replaced,
     }
 }
+
+/// The events of one trace. It takes the place of a watcher, because it costs as much.
+pub(super) async fn trace(
+    engine: &Arc<Engine>,
+    watchers: &Arc<Semaphore>,
+    terms: raftmq_engine::Terms,
+) -> Result<raftmq_api::node::EventFeed, NodeError> {
+    let full = |_| {
+        NodeError::NotServing(format!(
+            "{WATCHERS_MAX} watch or trace on this node already"
+        ))
+    };
+    let place = watchers.clone().try_acquire_owned().map_err(full)?;
+    let begun = raftmq_engine::Trace::begin(engine, terms).await;
+    let trace = begun.map_err(|full| NodeError::NotServing(full.to_string()))?;
+    Ok(Box::pin(futures::stream::unfold(
+        (trace, place),
+        async |(mut trace, place)| Some((Ok(trace.next().await?), (trace, place))),
+    )))
+}

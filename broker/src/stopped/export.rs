@@ -5,7 +5,7 @@ use clap::Args;
 use raftmq_api::BackupExtent;
 use raftmq_engine::{carry_all, upgrade::JOURNAL_DIR};
 use raftmq_store::{StoppedDir, StoppedNode};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::{
     backup::{Contents, Partial, ReadStream, Source, folder_of},
     ctl::{
@@ -101,7 +101,7 @@ impl Export {
                 true => BackupExtent::WithMessages,
                 false => BackupExtent::WithoutMessages,
             },
-            now_ms: wall_clock_ms(),
+            now_ms: steady_ms(),
         };
         let contents = source.write(|bytes| out.write_all(&bytes))?;
         out.flush()?;
@@ -110,7 +110,7 @@ impl Export {
 }
 
 fn summary(node: &StoppedNode, contents: &Contents) -> String {
-    let (mut sentences, now_ms) = (report::gaps(node), wall_clock_ms());
+    let (mut sentences, now_ms) = (report::gaps(node), steady_ms());
     let sessions = node.table().sessions_from(None);
     let ends = sessions.filter_map(|session| session.expires_at_ms());
     if let expired @ 1.. = ends.filter(|at_ms| *at_ms <= now_ms).count() {

@@ -4,7 +4,7 @@ use super::{failed, report};
 use clap::Args;
 use raftmq_engine::upgrade::JOURNAL_DIR;
 use raftmq_store::{RecoverableDir, Recovered, StoppedDir, StoppedNode};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use raftmq_tools::{
     backup::Contents,
     ctl::{
@@ -69,7 +69,7 @@ impl Recover {
     fn forecast(&self, node: &StoppedNode) -> String {
         let (id, mut contents) = (node.identity().node_id, Contents::default());
         let table = node.table().freeze();
-        let items = table.backup(node.queues(), wall_clock_ms());
+        let items = table.backup(node.queues(), steady_ms());
         items.for_each(|item| contents.add(&item));
         contents.connectors = table.connectors().len() as u64;
         for (stream, definition) in table.streams() {

@@ -1,12 +1,12 @@
 //! Tells the operator how recent the data of a stopped node is.
 
 use raftmq_store::{LogEnd, StoppedNode};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::machine_clock_ms;
 use raftmq_tools::ctl::output::{count, list, printable, shown_ms};
 
 /// The node, the end of each of its logs, and the known losses.
 pub(super) fn recency(node: &StoppedNode) -> String {
-    let (identity, now_ms) = (node.identity(), wall_clock_ms());
+    let (identity, now_ms) = (node.identity(), machine_clock_ms());
     let mut text = format!(
         "node: {} of cluster {}\nmembers: {}\n",
         identity.node_id,

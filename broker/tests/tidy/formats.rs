@@ -12,7 +12,12 @@ use crate::tree::{read, root};
 const LAST_WITHOUT_RULE: &str = "127ce49f";
 
 /// The key of each format, the source file that defines its version, and the pattern that precedes the number.
-const FORMATS: [(&str, &str, &str); 11] = [
+const FORMATS: [(&str, &str, &str); 12] = [
+    (
+        "clock",
+        "raft-store/src/time/file.rs",
+        r"const FORMAT_VERSION: u32 = ",
+    ),
     (
         "protocol",
         "proto/src/versions.rs",

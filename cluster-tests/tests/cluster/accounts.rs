@@ -13,6 +13,7 @@ mod promise;
 mod rights;
 mod secrets;
 mod tokens;
+mod without_lease;
 
 use raftmq_cluster_tests::{Answer, Cluster, Connect, SOON, eventually};
 use serde_json::{Value, json};

@@ -10,9 +10,12 @@ mod postgres;
 mod replication;
 mod rmqtt_files;
 mod runner;
+mod runner_damage;
 mod runner_inbound;
 mod runner_memory;
 mod runner_nodes;
+mod runner_trying;
+mod secrets;
 
 use raftmq_cluster_tests::{Cluster, HookServer, NumberedStream, START, eventually};
 use serde_json::Value;

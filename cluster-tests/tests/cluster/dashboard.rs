@@ -10,6 +10,7 @@ mod clients;
 mod connectors;
 mod non_member;
 mod outage;
+mod stalls;
 mod streams;
 mod topics;
 

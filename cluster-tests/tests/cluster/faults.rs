@@ -1,5 +1,6 @@
-//! Killed and suspended nodes, partitions and bad links.
+//! Killed and suspended nodes, partitions, bad links and wrong clocks.
 
+mod clocks;
 mod dead_node;
 mod fatal;
 mod kill;

@@ -2,14 +2,19 @@
 
 mod abandoned_sessions;
 mod backup;
+mod borrowing;
 mod connections;
 mod http;
 mod idle;
+mod loads;
+mod mixed;
+mod password_hashes;
 mod routes;
 mod table;
 mod transports;
+mod upgrade;
 
-use raftmq_cluster_tests::{Cluster, Setup};
+use raftmq_cluster_tests::{Cluster, Node, Setup};
 
 const CAP_BYTES: u64 = 256_000_000;
 
@@ -25,6 +30,22 @@ async fn start_capped(mut cluster: Cluster) -> Option<Cluster> {
     cluster.start_all();
     cluster.all_ready().await;
     Some(cluster)
+}
+
+/// One of a node's metrics `raftmq_memory_...` for a part of its budget.
+async fn of_part(node: &Node, name: &str, part: &str) -> u64 {
+    let path = format!("/api/v1/metrics/prometheus/{}", node.id());
+    let (text, label) = (
+        node.http().get(&path).await.body,
+        format!("part=\"{part}\""),
+    );
+    let is_it =
+        |line: &&str| line.starts_with(&format!("raftmq_memory_{name}{{")) && line.contains(&label);
+    let value = text
+        .lines()
+        .find(is_it)
+        .and_then(|it| it.rsplit(' ').next()?.parse().ok());
+    value.unwrap_or_else(|| panic!("no {name} of {part}: {text}"))
 }
 
 /// Checks that no node was killed. Then kills them all, and waits until they serve again under the same cap.

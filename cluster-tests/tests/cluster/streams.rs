@@ -3,13 +3,17 @@
 mod access;
 mod backup;
 mod capture;
+mod changes;
 mod ctl;
+mod dead_letters;
 mod durability;
 mod files;
 mod http;
 mod message_storage;
 mod raw_reader;
 mod reading;
+mod tenants;
+mod tight_disk;
 mod workers;
 
 use std::ops::RangeInclusive;

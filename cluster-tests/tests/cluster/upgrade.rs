@@ -9,6 +9,6 @@ mod commands;
 mod directories;
 mod features;
 mod import;
-mod long;
+pub(crate) mod long;
 mod reference;
 mod settings;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_platform::clock::steady_ms;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 
-use crate::clock::unix_ms;
 use crate::commands::batcher::ProposalQueue;
 use crate::liveness::live_nodes::{Life, LivesView};
 use crate::membership::local::LocalNode;
@@ -90,7 +90,7 @@ impl LifeCycle {
                 name: local.name.clone(),
                 rpc_address: local.address.clone(),
                 version: local.version.clone(),
-                now_ms: unix_ms(),
+                now_ms: steady_ms(),
                 server_reference: local.server_reference.clone(),
                 raft_id: local.raft_id,
             })),

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use raftmq_platform::clock::steady_ms;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 
-use crate::clock::{Moment, unix_ms};
+use crate::clock::Moment;
 use crate::commands::batcher::{Proposal, ProposalQueue};
 use crate::commands::fence::Fence;
 use crate::commands::progress::Progress;
@@ -20,6 +21,7 @@ use crate::network::process_exits::ProcessExits;
 use crate::raft::leader::{LeaderLink, LeaderSeen};
 use crate::storage::log::LogStore;
 use crate::table::{Outcome, SharedTable};
+use crate::time::Timekeeper;
 
 /// The longest interval between two checks for due work.
 const LOOK: Duration = Duration::from_millis(50);
@@ -47,6 +49,7 @@ pub(crate) struct LeaderDuties {
     pub(crate) table: Arc<SharedTable>,
     pub(crate) lives: LivesView,
     pub(crate) timing: Timing,
+    pub(crate) time: Arc<Timekeeper>,
     pub(crate) started: Moment,
     /// Whether the log held a vote or an entry at the start.
     pub(crate) is_restart: bool,
@@ -65,6 +68,9 @@ impl LeaderDuties {
         let members = self.leader.membership();
         if !members.nodes().any(|(_, member)| member.node_id == life.0) {
             return Err("the node is not a member".into());
+        }
+        if !self.time.is_trusted() {
+            return Err("no majority has confirmed the leader's time yet".into());
         }
         // Lock first, because the grantor forgets a life that is down.
         let mut grantor = self.grantor.lock();
@@ -153,6 +159,20 @@ impl LeaderDuties {
         others.max(self.started).max(own.unwrap_or(self.started))
     }
 
+    /// Takes a member's report of its clocks, and returns the time for that member.
+    pub(crate) fn tell_time(
+        &self,
+        raft_id: u64,
+        report: Option<proto::ClockReport>,
+    ) -> proto::ClusterTime {
+        let Some(leadership) = self.leader.leadership() else {
+            return proto::ClusterTime::default();
+        };
+        self.time.note(raft_id, report);
+        self.time.lead(self.local.raft_id, &leadership);
+        self.time.answer()
+    }
+
     /// Records the applied index that a node reported.
     pub(crate) fn heard(&self, node_id: u64, applied: u64) {
         if self.progress.set_peer(node_id, applied) {
@@ -182,6 +202,8 @@ impl LeaderDuties {
         };
         let (own, voters) = (self.local.raft_id, &leadership.voters);
         let quorum = self.contact.last(own, leadership.term, voters, now);
+        // Both duties end sessions, and stamp their commands with the time.
+        let has_time = self.time.lead(own, &leadership);
         let silence = {
             let mut slot = self.grantor.lock();
             let known = slot
@@ -199,7 +221,8 @@ impl LeaderDuties {
             let has_ended = |(node_id, _): LifeId| self.process_exits.has_ended(node_id);
             let up = self.lives.up();
             grantor.forget_all_but(&up);
-            grantor.give_up_silent(up, has_ended, now, &self.timing)
+            let judged = up.into_iter().filter(|_| has_time);
+            grantor.give_up_silent(judged, has_ended, now, &self.timing)
         };
         for life in silence.over {
             // Debug level only: the proposal has no effect without a majority, and nodes log it when they apply it.
@@ -210,7 +233,7 @@ impl LeaderDuties {
             );
             self.command(node_down(life), leadership.term);
         }
-        let next_slice = self.propose_tick().then(|| now + LOOK_IN_BACKLOG);
+        let next_slice = (has_time && self.propose_tick()).then(|| now + LOOK_IN_BACKLOG);
         silence.next.into_iter().chain(next_slice).min()
     }
 
@@ -218,7 +241,7 @@ impl LeaderDuties {
     /// faster than they are committed, and hold up all other commands. Returns whether there is a backlog. Each slice of
     /// it waits for the fence, and so for the slowest node.
     fn propose_tick(&self) -> bool {
-        let now_ms = unix_ms();
+        let now_ms = steady_ms();
         let Some(due_ms) = self.table.next_due_ms().filter(|due| *due <= now_ms) else {
             return false;
         };
@@ -257,7 +280,7 @@ fn node_down((node_id, incarnation): LifeId) -> Op {
             node_id,
             incarnation,
             reason,
-            now_ms: unix_ms(),
+            now_ms: steady_ms(),
         })),
     }
 }

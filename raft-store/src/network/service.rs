@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use openraft::LogIdOptionExt;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use raftmq_platform::clock::steady_ms;
 use raftmq_proto::v1 as proto;
 use tonic::{Status, Streaming};
 
 use super::admission::Admission;
 use super::snapshot_stream;
-use crate::clock::{Moment, millis, unix_ms};
+use crate::clock::{Moment, millis};
 use crate::commands::batcher::EncodedBatch;
 use crate::commands::batcher::merger::SubmitError;
 use crate::commands::progress::Progress;
@@ -271,6 +272,7 @@ impl ServiceParts {
                 .note(header.from, request.flush_us.map(Duration::from_micros));
         }
         self.stream_copy.note(request.node_id, request.copy);
+        let time = self.leases.tell_time(header.from, request.clock);
         let granted = self.leases.grant(
             (request.node_id, request.incarnation),
             request.applied_index,
@@ -299,6 +301,7 @@ impl ServiceParts {
             progress,
             queues,
             copies: self.stream_copy.all_progress(),
+            time: Some(time),
         })
     }
 
@@ -376,7 +379,7 @@ impl ServiceParts {
                 node_id,
                 incarnation,
                 reason: "removed".into(),
-                now_ms: unix_ms(),
+                now_ms: steady_ms(),
             })),
         };
         let said = self.leases.queue.propose(farewell, incarnation);

@@ -163,9 +163,26 @@ impl Health {
             .store(margin / (2 * voters as i64), Ordering::Relaxed);
         // Trimming begins one reserve before the refusals, so that it usually prevents them.
         let wanted = margin.saturating_add(space.margin_bytes() / 2);
-        let shortfall = majority_bytes.map_or(0, |spare| wanted.saturating_sub(spare));
+        let reported_bytes = match voters {
+            1 => Some(own_bytes),
+            _ => at_most_of_majority(self.spare_bytes_of_voters(reports), voters),
+        };
+        let shortfall = reported_bytes.map_or(0, |spare| wanted.saturating_sub(spare));
         self.stream_shortfall_bytes
             .store(shortfall, Ordering::Relaxed);
+    }
+
+    /// On the leader: the recent reports of the voters.
+    fn spare_bytes_of_voters(&self, reports: &Reports) -> Vec<i64> {
+        let (membership, now) = (self.group.leader.membership(), Moment::now());
+        let votes = |node_id: u64| {
+            let mut members = membership.nodes();
+            members
+                .any(|(id, it)| it.node_id == node_id && membership.voter_ids().any(|it| it == *id))
+        };
+        let all = reports.spare_bytes.iter();
+        let recent = all.filter(|(node, (at, _))| now.since(*at) <= self.age_max && votes(**node));
+        recent.map(|(_, (_, bytes))| *bytes).collect()
     }
 
     pub(super) fn stream_shortfall_bytes(&self) -> u64 {
@@ -181,8 +198,8 @@ impl Health {
     /// This node's memory for the table and the queues.
     pub(crate) fn shares(&self) -> MemoryShares {
         MemoryShares {
-            table_bytes: self.budget.of(Part::Table).share_bytes(),
-            queues_bytes: self.budget.of(Part::Queues).share_bytes(),
+            table_bytes: self.budget.unlent_bytes(Part::Table),
+            queues_bytes: self.budget.unlent_bytes(Part::Queues),
         }
     }
 
@@ -263,6 +280,11 @@ impl Health {
         self.budget
             .of(Part::Queues)
             .follow_cluster(smallest.queues_bytes);
+        const PARTS: u64 = crate::queues::QUEUES_PER_READERS;
+        const _: () = assert!(PARTS == raftmq_mqtt::budget::QUEUES_PER_READERS);
+        self.budget
+            .of(Part::Readers)
+            .follow_cluster(smallest.queues_bytes / PARTS);
         self.leader_has_applied(report.applied_index);
     }
 
@@ -295,9 +317,23 @@ fn of_majority(mut spare_bytes: Vec<i64>, voters: usize) -> i64 {
     best.min().unwrap_or(0)
 }
 
+/// A majority of the voters has reported this many bytes or fewer. A missing report is no evidence of a full disk.
+fn at_most_of_majority(mut spare_bytes: Vec<i64>, voters: usize) -> Option<i64> {
+    spare_bytes.sort_unstable();
+    spare_bytes.get(voters / 2).copied()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_reports_of_a_majority_prove_a_lack_of_space() {
+        assert_eq!(at_most_of_majority(vec![9, -1, -2], 3), Some(-1));
+        assert_eq!(at_most_of_majority(vec![9, -1], 3), Some(9));
+        assert_eq!(at_most_of_majority(vec![-1], 3), None);
+        assert_eq!(at_most_of_majority(vec![-1, -2, 9, 8], 5), Some(8));
+    }
 
     #[test]
     fn a_full_disk_counts_when_the_majority_needs_it() {

@@ -143,6 +143,16 @@ impl QueueLog {
         all.into_iter().map(Into::into).collect()
     }
 
+    /// If no member has the segment of this message intact: the sequence number behind that segment.
+    pub fn lost_until(&self, stream: crate::streams::StreamId, sequence: u64) -> Option<u64> {
+        let segment = *self.read().stream(stream)?.segment_of(sequence)?;
+        let first = segment.first;
+        let is_lost = self
+            .copy
+            .is_lost(crate::stream_files::SegmentKey { stream, first });
+        is_lost.then(|| segment.end())
+    }
+
     /// The damage to the files of streams on this node.
     pub fn stream_repairs(&self) -> StreamRepairs {
         self.copy.repairs()
@@ -163,6 +173,13 @@ impl QueueLog {
     /// [`Queues::bytes`], without the lock.
     pub fn bytes(&self) -> u64 {
         self.replica.bytes()
+    }
+
+    /// [`Queues::fed_bytes`], without the lock.
+    pub fn fed_bytes(&self) -> u64 {
+        self.replica
+            .fed_bytes
+            .load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// [`Queues::may_refuse`], without the lock.

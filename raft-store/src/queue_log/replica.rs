@@ -53,6 +53,7 @@ pub(crate) struct Replica {
     pending: Mutex<PendingEffects>,
     applied: watch::Sender<u64>,
     bytes: AtomicU64,
+    pub(super) fed_bytes: AtomicU64,
     sessions: AtomicU64,
     pub(super) may_refuse: AtomicBool,
     frozen_bytes: AtomicU64,
@@ -71,6 +72,7 @@ impl Replica {
             pending: Mutex::default(),
             applied: watch::Sender::new(0),
             bytes: AtomicU64::new(0),
+            fed_bytes: AtomicU64::new(0),
             sessions: AtomicU64::new(0),
             may_refuse: AtomicBool::new(false),
             frozen_bytes: AtomicU64::new(0),
@@ -92,7 +94,8 @@ impl Replica {
 
     /// A generous estimate of the size of a snapshot.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
-        self.bytes() + QUEUE_BYTES * self.sessions.load(Ordering::Relaxed)
+        let fed_bytes = self.fed_bytes.load(Ordering::Relaxed);
+        self.bytes() + fed_bytes + QUEUE_BYTES * self.sessions.load(Ordering::Relaxed)
     }
 
     /// [`Replica::snapshot_bytes`] at the last snapshot.
@@ -112,6 +115,7 @@ impl Replica {
 
     fn measure(&self, queues: &Queues) {
         self.bytes.store(queues.bytes(), Ordering::Relaxed);
+        self.fed_bytes.store(queues.fed_bytes(), Ordering::Relaxed);
         self.may_refuse
             .store(queues.may_refuse(), Ordering::Relaxed);
         self.sessions

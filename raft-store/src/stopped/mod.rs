@@ -124,6 +124,7 @@ impl StoppedDir {
         if identity.cluster_id.is_none() {
             return Err(StoppedError::Unused(path.clone()));
         }
+        crate::time::follow_directory(path).map_err(io_error(path))?;
         let replayed = replay::run(path, &identity)?;
         Ok(StoppedNode { identity, replayed })
     }

@@ -10,12 +10,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use openraft::CommittedLeaderId;
+use raftmq_platform::clock::steady_ms;
 use rustix::fs::FlockOperation;
 
 use super::replay::{LogEnd, Replayed, SNAPSHOT_DIR};
 use super::{StoppedDir, StoppedError, StoppedNode};
 use super::{check_is_data_dir, exchange, io_error, is_interrupted, locked};
-use crate::clock::unix_ms;
 use crate::commands::applied::Followers;
 use crate::queue_log::offline::State;
 use crate::queue_log::replica::Replica;
@@ -134,7 +134,7 @@ fn write(dir: &Path, node: StoppedNode) -> io::Result<()> {
     let table_end = behind(replayed.table_end, replayed.table_end.index.max(known));
     table.recover(&Recovery {
         index: table_end.index,
-        now_ms: unix_ms(),
+        now_ms: steady_ms(),
         node: identity.node_id.into(),
         raft_id: own,
         members: replayed.membership.nodes().map(|(id, _)| *id).collect(),

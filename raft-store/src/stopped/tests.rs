@@ -230,7 +230,7 @@ fn no_session_expires_because_of_the_outage() -> TestResult {
         Ok(node.table().session("a").and_then(|a| a.expires_at_ms()))
     };
     assert_eq!(expiry(dir.path())?, Some(61_000));
-    let now_ms = crate::clock::unix_ms();
+    let now_ms = raftmq_platform::clock::steady_ms();
     recover(dir.path())?;
     assert!(expiry(dir.path())? >= Some(now_ms + 60_000));
     Ok(())

@@ -317,11 +317,16 @@ fn check_unused(path: &Path) -> Result<(), IdentityError> {
 
 pub(crate) fn write(path: &Path, identity: &Identity) -> io::Result<()> {
     let text = serde_json::to_vec_pretty(identity).map_err(io::Error::other)?;
-    let new = path.join("identity.new");
+    replace_file(path, "identity", &text)
+}
+
+/// Durably replaces a small file of the directory `path`. A crash leaves the old content or the new one.
+pub(crate) fn replace_file(path: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let new = path.join(format!("{name}.new"));
     let mut file = File::create(&new)?;
-    file.write_all(&text)?;
+    file.write_all(content)?;
     raftmq_platform::disk::sync_all(&file)?;
-    fs::rename(&new, path.join("identity"))?;
+    fs::rename(&new, path.join(name))?;
     raftmq_platform::disk::sync_all(&File::open(path)?)
 }
 

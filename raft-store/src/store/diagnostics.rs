@@ -10,6 +10,11 @@ use crate::storage::log::FlushTimes;
 use crate::table::Outcome;
 
 impl Store {
+    /// The clock of this machine. `None`: the node does not have the cluster's time.
+    pub fn clock(&self) -> Option<raftmq_proto::v1::ClockState> {
+        self.inner.service.leases.time.state()
+    }
+
     /// Writes an entry at which all nodes hash their tables, and returns its index when every node
     /// that is up has applied it.
     ///

@@ -33,6 +33,7 @@ use crate::storage::segments::Owner;
 use crate::storage::snapshot::DurableSnapshot;
 use crate::stream_files::StreamFiles;
 use crate::table::SharedTable;
+use crate::time::Timekeeper;
 
 /// A data directory, opened and checked.
 pub(super) struct Opened {
@@ -40,6 +41,7 @@ pub(super) struct Opened {
     pub(super) table: Storage<Followers>,
     pub(super) queues: Storage<Replica>,
     pub(super) failure: Failure,
+    pub(super) time: Arc<Timekeeper>,
     /// See [`Forming::is_reachable`](crate::membership::formation::Forming::is_reachable).
     pub(super) is_reachable: bool,
 }
@@ -113,6 +115,10 @@ fn with_peers(mut config: StoreConfig) -> Result<StoreConfig, OpenError> {
 
 fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened, OpenError> {
     let mut dir = DataDir::open(&config.data_dir, config.node_id, &config.node_name)?;
+    let time = Timekeeper::open(config).map_err(|source| OpenError::Io {
+        path: config.data_dir.clone(),
+        source,
+    })?;
     let failure = Failure::new();
     let reserve = reserve(config);
     reserve.check().map_err(OpenError::DiskFull)?;
@@ -159,6 +165,7 @@ fn open_dir(config: &StoreConfig, observer: Box<dyn Observer>) -> Result<Opened,
         table,
         queues,
         failure,
+        time: Arc::new(time),
         is_reachable: true,
     })
 }

@@ -6,7 +6,10 @@ use super::Store;
 use crate::table::Outcome;
 
 impl Store {
-    /// Makes the cluster use this version for good. Call it before proposing a command of that version.
+    /// Makes the cluster use at least this version for good. Call it before proposing a command of that version.
+    ///
+    /// It takes the highest version that all members speak. If a node failed between two steps, a new cluster would run
+    /// without the later rules until that node returns.
     ///
     /// # Errors
     /// A member is older, or is down: it could return with any version. Or the command was not committed.
@@ -28,6 +31,8 @@ impl Store {
                 obstacles.join(", ")
             ));
         }
+        let spoken = self.members().into_keys().map(|node| self.spoken_by(node));
+        let version = spoken.min().flatten().unwrap_or(0).max(version);
         let kind = Some(Kind::UseProtocol(UseProtocol { version }));
         match self.propose(Op { kind }).await {
             Ok(Outcome::ProtocolInUse) => Ok(()),
@@ -36,15 +41,18 @@ impl Store {
         }
     }
 
+    fn spoken_by(&self, node: u64) -> Option<u32> {
+        match node == self.inner.local.node_id {
+            true => Some(self.peer_versions().own().newest_version),
+            false => self.peer_versions().common(node),
+        }
+    }
+
     fn holds_back(&self, node: u64, version: u32) -> Option<String> {
         if !self.table().read().is_node_up(node.into()) {
             return Some(format!("node {node} is down"));
         }
-        let spoken = match node == self.inner.local.node_id {
-            true => Some(self.peer_versions().own().newest_version),
-            false => self.peer_versions().common(node),
-        };
-        match spoken {
+        match self.spoken_by(node) {
             Some(spoken) if spoken >= version => None,
             Some(spoken) => Some(format!("node {node} speaks version {spoken}")),
             None => Some(format!("node {node} has not named its version")),

@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use openraft::ServerState;
+use raftmq_platform::clock::steady_ms;
 use raftmq_proto::v1::{self as proto, Op, op::Kind};
 
 use super::Store;
-use crate::clock::unix_ms;
 use crate::error::ProposeError;
 
 impl Store {
@@ -60,7 +60,7 @@ impl Store {
                 node_id,
                 incarnation,
                 reason: "left".into(),
-                now_ms: unix_ms(),
+                now_ms: steady_ms(),
             })),
         }
     }

@@ -46,6 +46,7 @@ use crate::rollback::review::Review;
 use crate::storage::compaction::Compaction;
 use crate::storage::failure::Failure;
 use crate::stream_copy::{Copier, scan};
+use crate::time::Timekeeper;
 
 /// Interval between checks for timed-out proposals.
 const EXPIRE: Duration = Duration::from_millis(100);
@@ -71,6 +72,7 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
         table,
         queues,
         failure,
+        time,
         is_reachable,
     } = opened;
     // Neither state reads the other while no life is up. Both replays end before an error releases the directory.
@@ -86,6 +88,7 @@ pub(super) async fn start(config: StoreConfig, opened: Opened) -> Result<Store, 
         local,
         followers,
         failure,
+        time,
         process_exits,
         table,
         queues,
@@ -101,6 +104,7 @@ struct Parts {
     local: Arc<LocalNode>,
     followers: Arc<Followers>,
     failure: Failure,
+    time: Arc<Timekeeper>,
     process_exits: ProcessExits,
     table: Group,
     queues: QueueLog,
@@ -136,6 +140,7 @@ impl Parts {
             tokio::spawn(self.renewal(leases).run()),
             tokio::spawn(self.forming(formation).run()),
             tokio::spawn(copier.run()),
+            tokio::spawn(Arc::clone(&self.time).run()),
             tokio::spawn(scan::run(self.queues.clone())),
         ];
         tasks.extend(self.life_tasks(&queue, formed.clone()));
@@ -194,6 +199,7 @@ impl Parts {
             table: Arc::clone(&self.followers.table),
             lives: self.followers.lives.clone(),
             timing: self.config.timing.clone(),
+            time: Arc::clone(&self.time),
             started: Moment::now(),
             is_restart: !self.table.log.is_pristine(),
             grantor: Mutex::new(None),
@@ -319,8 +325,11 @@ impl Parts {
             settled: Arc::clone(&self.followers.settled),
             fence: Arc::clone(&self.followers.fence),
         });
+        let time = Arc::clone(&self.time);
         let formed = async move {
             let _ = formed.wait_for(|state| *state == Formation::Formed).await;
+            // The announcement ends the connections of the earlier life, whose expiry counts from its time.
+            time.known().await;
         };
         let catch_up = CatchUp {
             table: self.table.clone(),

@@ -17,6 +17,8 @@ use crate::stream_files::SegmentKey;
 
 /// The interval of the search for damaged segments, and the pause after an obstacle.
 const LOOK: Duration = Duration::from_millis(500);
+/// The same while gaps hold up a snapshot. The peers write their backlogs this often.
+const LOOK_AT_GAPS: Duration = Duration::from_millis(100);
 /// The time between two log lines about an obstacle.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -87,6 +89,7 @@ impl Copier {
                 self.install(order).await;
                 continue;
             }
+            self.secure_gaps().await;
             // Before that, the node does not know which segments it lacks, and which staged files it needs.
             let has_caught_up = self.table.local.is_up() && !self.table.local.has_given_up();
             if self.repair().await.is_ok() && has_caught_up {
@@ -121,7 +124,11 @@ impl Copier {
     pub(super) async fn pause(&mut self) {
         if self.next_order.is_none() {
             // The channel stays open, because `copy` owns its sender.
-            let order = tokio::time::timeout(LOOK, self.orders.recv()).await;
+            let pause = match self.staging.files.unsecured_gaps().is_empty() {
+                true => LOOK,
+                false => LOOK_AT_GAPS,
+            };
+            let order = tokio::time::timeout(pause, self.orders.recv()).await;
             self.next_order = order.ok().flatten();
         }
     }

@@ -3,7 +3,7 @@
 //! The sources take turns: the staged file of an earlier process, this node's own file, and each peer. Each supplies
 //! entries until it has a damaged one. So copies that are damaged at different places give one intact segment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -49,6 +49,20 @@ pub(super) struct Pass {
     pub(super) peers: Vec<Peer>,
     /// The node ids of the peers that have failed to answer, by Raft id. The pass does not ask them again.
     pub(super) silent: BTreeMap<u64, u64>,
+}
+
+impl Pass {
+    /// The nodes that may still have an entry. A lost directory stays a member until its successor votes, and never
+    /// answers. So a node is silent only if all its directories are.
+    pub(super) fn silent_nodes(&self) -> BTreeSet<u64> {
+        let mut nodes: BTreeSet<u64> = self.silent.values().copied().collect();
+        for peer in &self.peers {
+            if !self.silent.contains_key(&peer.raft_id) {
+                nodes.remove(&peer.member.node_id);
+            }
+        }
+        nodes
+    }
 }
 
 #[derive(Clone, Copy)]

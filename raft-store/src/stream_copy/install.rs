@@ -3,11 +3,12 @@
 //! The leader keeps no log for the copy. If it has purged the entries behind the snapshot meanwhile, it sends a later
 //! one, which needs only the new messages. Each such round is shorter than the one before, until the log suffices.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use super::copier::{Copier, Halt};
 use super::fetch::{Outcome, Pace, Pass, Wanted};
+use super::peers::put_silent_last;
 use super::staging::Staging;
 use super::{Order, blocking};
 use crate::queues::Queues;
@@ -114,6 +115,7 @@ impl Copier {
         let done_bytes = plan.total_bytes - plan.missing.iter().map(lacking).sum::<u64>();
         self.copy.findings.lock().snapshot = Some((done_bytes, plan.total_bytes));
         let mut pass = self.begin_pass();
+        put_silent_last(&mut pass.peers, &self.table).await;
         for (key, bytes) in plan.missing.clone().into_iter().rev() {
             let is_history = self.history.as_ref().is_some_and(|all| all.contains(&key));
             let pace = if is_history {
@@ -147,9 +149,34 @@ fn obstacle(pass: &Pass, leader: u64) -> Option<String> {
     if !pass.peers.iter().any(|peer| peer.raft_id == leader) {
         return Some("it does not know all members yet".into());
     }
-    let silent: BTreeSet<u64> = pass.silent.values().copied().collect();
+    let silent = pass.silent_nodes();
     let named: Vec<_> = silent.iter().map(|id| format!("node {id}")).collect();
     let named = named.join(" and ");
     (!silent.is_empty())
-        .then(|| format!("no node that answers has all segments intact. Start {named}, or remove a node that is lost"))
+        .then(|| format!("no node that answers has all segments intact. Start {named}, or replace a disk that is lost: raftmq ctl join"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::peers::Peer;
+    use super::*;
+    use crate::raft::types::Member;
+
+    #[test]
+    fn a_copy_does_not_wait_for_a_directory_whose_successor_answers() {
+        let peer = |(raft_id, node_id)| Peer {
+            raft_id,
+            member: Member {
+                node_id,
+                ..Member::default()
+            },
+        };
+        let pass = |members: &[(u64, u64)]| Pass {
+            peers: members.iter().copied().map(peer).collect(),
+            silent: BTreeMap::from([(10, 1)]),
+        };
+        let waiting = obstacle(&pass(&[(10, 1), (30, 3)]), 30);
+        assert!(waiting.is_some_and(|text| text.contains("Start node 1")));
+        assert_eq!(obstacle(&pass(&[(10, 1), (11, 1), (30, 3)]), 30), None);
+    }
 }

@@ -9,12 +9,14 @@
 //! | --- | --- |
 //! | `copier` | the task that fetches: for a snapshot (`install`), or else for damaged segments (`repair`) |
 //! | `fetch`, `staging` | one segment from all its sources; the folder for verified parts |
+//! | `gaps` | whether the others have the messages that this node had no space for |
 //! | `peers` | both ends of the request `FetchSegment` |
 //! | `scan` | finds damage in segments that no reader reads |
 //! | `progress` | the progress of this node, and the reports of the others |
 
 mod copier;
 mod fetch;
+mod gaps;
 mod install;
 mod peers;
 mod progress;

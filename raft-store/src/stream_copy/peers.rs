@@ -16,6 +16,8 @@ use crate::streams::StreamId;
 pub(super) const PART_BYTES_MAX: u64 = 1 << 20;
 /// A link of 1 Mbit/s carries an answer in this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that does not answer a probe in this time is asked for segments last.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Another member.
 pub(super) struct Peer {
@@ -37,6 +39,16 @@ pub(super) fn peers(table: &LeaderLink) -> Vec<Peer> {
         .collect();
     peers.sort_by_key(|peer| peer.raft_id == leader);
     peers
+}
+
+/// A request to a node that hangs takes [`ANSWER_TIMEOUT`]. All commits wait that long, because they need this node.
+pub(super) async fn put_silent_last(peers: &mut [Peer], table: &LeaderLink) {
+    let probes = peers
+        .iter()
+        .map(|peer| table.probe(table.group, peer.raft_id, &peer.member, PROBE_TIMEOUT));
+    let answers = futures::future::join_all(probes).await;
+    let answering = Vec::from_iter(answers.into_iter().flatten().map(|(id, _)| id));
+    peers.sort_by_key(|peer| !answering.contains(&peer.raft_id));
 }
 
 impl Peer {
@@ -90,9 +102,13 @@ impl StreamCopy {
                 is_dropped: true,
                 ..FetchSegmentReply::default()
             },
-            _ => FetchSegmentReply {
+            held => FetchSegmentReply {
                 is_dropped: false,
                 bytes: bytes.into(),
+                intact_bytes: match held {
+                    Held::Bytes(written) => written,
+                    Held::Dropped | Held::Damaged => 0,
+                },
             },
         })
     }

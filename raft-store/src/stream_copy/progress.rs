@@ -101,6 +101,10 @@ impl StreamCopy {
         reports.by_node.values().map(|(_, it)| *it).collect()
     }
 
+    pub(crate) fn is_lost(&self, key: SegmentKey) -> bool {
+        self.findings.lock().lost.contains(&key)
+    }
+
     pub(crate) fn is_incomplete(&self, node_id: u64) -> bool {
         self.all_progress().iter().any(|it| it.node_id == node_id)
     }

@@ -71,8 +71,15 @@ impl Copier {
                 findings.lost.remove(&key);
                 tracing::info!(file, "a segment of a stream is repaired");
             }
-            Outcome::Lacking if age >= LOST_AFTER && !pass.silent.is_empty() => {
+            Outcome::Lacking if age >= LOST_AFTER && !pass.silent_nodes().is_empty() => {
                 self.warn(&format!("no node that answers has {file} intact"));
+            }
+            Outcome::Lacking
+                if age >= LOST_AFTER && self.staging.files.unsecured_gaps().contains_key(&key) =>
+            {
+                self.warn(&format!(
+                    "only the log has the messages of {file}; free some space, and restart this node"
+                ));
             }
             Outcome::Lacking if age >= LOST_AFTER => {
                 let is_news = self.copy.findings.lock().lost.insert(key);

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::SegmentKey;
 use super::memory::Memory;
 use crate::queues::{Effects, Loss, Message, Options, Queue, SessionId, Target};
-use crate::streams::{Entry, StreamId};
+use crate::streams::{ReaderKey, StreamId};
 
 pub(crate) struct Capture<'a> {
     pub(super) memory: &'a Mutex<Memory>,
@@ -29,14 +29,10 @@ impl Effects for Capture<'_> {
         user: &str,
         message: &Message,
     ) {
-        let entry = Entry {
-            sequence,
-            at_ms: message.at_ms,
-            user,
-            frame: &message.frame,
-        };
         let key = SegmentKey { stream, first };
-        self.memory.lock().append(key, offset, entry);
+        self.memory
+            .lock()
+            .append(key, offset, sequence, user, message);
         self.has_news.store(true, Ordering::Relaxed);
         self.next
             .stream_appended(stream, first, offset, sequence, user, message);
@@ -46,6 +42,11 @@ impl Effects for Capture<'_> {
         self.memory.lock().drop_before(stream, before);
         self.has_news.store(true, Ordering::Relaxed);
         self.next.stream_dropped(stream, before);
+    }
+
+    fn stream_retimed(&mut self, stream: StreamId, latest_ms: u64) {
+        self.memory.lock().retime(stream, latest_ms);
+        self.next.stream_retimed(stream, latest_ms);
     }
 
     fn created(&mut self, session: SessionId) {
@@ -72,6 +73,10 @@ impl Effects for Capture<'_> {
         self.next.passed(target, message);
     }
 
+    fn struck(&mut self, pair: u64, at_ms: u64) {
+        self.next.struck(pair, at_ms);
+    }
+
     fn orphaned(&mut self) {
         self.next.orphaned();
     }
@@ -80,7 +85,7 @@ impl Effects for Capture<'_> {
         self.next.broadcast_begun();
     }
 
-    fn group_changed(&mut self, stream: StreamId) {
-        self.next.group_changed(stream);
+    fn reader_changed(&mut self, stream: StreamId, reader: ReaderKey<'_>) {
+        self.next.reader_changed(stream, reader);
     }
 }

@@ -1,10 +1,12 @@
 //! Consecutive entries of one segment in memory, encoded as in the file.
 
+use std::borrow::Cow;
 use std::ops::{Deref, Range};
 
 use bytes::Bytes;
 
 use super::{ReadLimits, SegmentKey};
+use crate::queues::Message;
 use crate::streams::{Entry, Malformed};
 
 /// The usual size of one write and of one read. A chunk with a large message is larger.
@@ -41,6 +43,14 @@ impl Deref for UserName {
 impl From<&str> for UserName {
     fn from(name: &str) -> Self {
         Self(Bytes::copy_from_slice(name.as_bytes()))
+    }
+}
+
+impl StoredEntry {
+    /// Moves the message out of the allocation that it shares.
+    pub fn detach(&mut self) {
+        self.user = UserName::from(&*self.user);
+        self.frame = Bytes::copy_from_slice(&self.frame);
     }
 }
 
@@ -85,8 +95,11 @@ pub(super) struct Chunk<B = Bytes> {
     pub(super) key: SegmentKey,
     pub(super) start: Mark,
     pub(super) end: Mark,
+    /// The first entries, and usually all.
     pub(super) bytes: B,
-    /// Where each entry ends in `bytes`.
+    /// The other entries, each with its user name. They are encoded when they are written or read.
+    shared: Vec<(Box<str>, Message)>,
+    /// Where each entry ends, from the start of the chunk.
     ends: Vec<u32>,
 }
 
@@ -97,11 +110,21 @@ impl Chunk<Vec<u8>> {
             start,
             end: start,
             bytes,
+            shared: Vec::new(),
             ends: Vec::new(),
         }
     }
 
-    /// Counts the next `size` bytes of `bytes` as an entry.
+    pub(super) fn has_shared(&self) -> bool {
+        !self.shared.is_empty()
+    }
+
+    /// Adds an entry without copying its frame. All later entries must be added so, too.
+    pub(super) fn share(&mut self, user: &str, message: &Message) {
+        self.shared.push((user.into(), message.clone()));
+    }
+
+    /// Counts the next `size` bytes as an entry.
     pub(super) fn accept(&mut self, size: u64, at_ms: u64) {
         self.end = Mark {
             sequence: self.end.sequence + 1,
@@ -119,6 +142,7 @@ impl Chunk<Vec<u8>> {
             start: self.start,
             end: self.end,
             bytes: self.bytes.into_boxed_slice().into(),
+            shared: self.shared,
             ends: self.ends,
         }
     }
@@ -138,22 +162,64 @@ impl<B: Deref<Target = [u8]>> Chunk<B> {
         self.start.leads_to(wanted) && !self.end.leads_to(wanted)
     }
 
-    /// The part of `bytes` that begins with the wanted entry, which the chunk must contain. It has as many entries as
-    /// the limits allow, and at least one.
-    pub(super) fn part(&self, wanted: Wanted, limits: ReadLimits) -> Range<usize> {
+    /// All entries, as in the file.
+    pub(super) fn encoded(&self) -> Cow<'_, [u8]> {
+        match self.shared.is_empty() {
+            true => Cow::Borrowed(&self.bytes),
+            false => Cow::Owned(self.encode(0..self.ends.len())),
+        }
+    }
+
+    /// A copy of the entries that [`Chunk::slice`] returns.
+    pub(super) fn copy(&self, wanted: Wanted, limits: ReadLimits) -> Bytes {
+        self.encode(self.part(wanted, limits)).into()
+    }
+
+    fn encode(&self, indexes: Range<usize>) -> Vec<u8> {
+        let (begin, end) = (self.begin_of(indexes.start), self.begin_of(indexes.end));
+        let mut bytes = Vec::with_capacity(end - begin);
+        bytes.extend_from_slice(
+            self.bytes
+                .get(begin..end.min(self.bytes.len()))
+                .unwrap_or_default(),
+        );
+        for index in indexes.start.max(self.first_shared())..indexes.end {
+            let (user, message) = &self.shared[index - self.first_shared()];
+            let entry = Entry {
+                sequence: self.start.sequence + index as u64,
+                at_ms: message.at_ms,
+                user,
+                frame: &message.frame,
+            };
+            entry.append_to(self.key.stream, &mut bytes);
+        }
+        bytes
+    }
+
+    /// The indexes of the entries from the wanted one on: as many as the limits allow, and at least one.
+    fn part(&self, wanted: Wanted, limits: ReadLimits) -> Range<usize> {
         let skipped = match wanted {
             Wanted::Sequence(sequence) => (sequence - self.start.sequence) as usize,
             Wanted::Time(at_ms) => {
-                let is_earlier = |index: &usize| {
-                    let entry = &self.bytes[self.begin_of(*index)..self.ends[*index] as usize];
-                    Entry::of_verified(entry).is_ok_and(|entry| entry.at_ms < at_ms)
-                };
+                let is_earlier = |index: &usize| self.time_of(*index).is_some_and(|it| it < at_ms);
                 (0..self.ends.len() - 1).take_while(is_earlier).count()
             }
         };
         let (begin, ends) = (self.begin_of(skipped), &self.ends[skipped..]);
         let fitting = ends.partition_point(|end| *end as usize - begin <= limits.bytes);
-        begin..ends[fitting.min(limits.messages).max(1) - 1] as usize
+        skipped..skipped + fitting.min(limits.messages).max(1)
+    }
+
+    fn time_of(&self, index: usize) -> Option<u64> {
+        if let Some(at) = index.checked_sub(self.first_shared()) {
+            return Some(self.shared[at].1.at_ms);
+        }
+        let entry = &self.bytes[self.begin_of(index)..self.ends[index] as usize];
+        Some(Entry::of_verified(entry).ok()?.at_ms)
+    }
+
+    fn first_shared(&self) -> usize {
+        self.ends.len() - self.shared.len()
     }
 
     fn begin_of(&self, index: usize) -> usize {
@@ -162,8 +228,14 @@ impl<B: Deref<Target = [u8]>> Chunk<B> {
 }
 
 impl Chunk {
+    /// The entries from the wanted one on, which the chunk must contain: as many as the limits allow, and at least one.
     pub(super) fn slice(&self, wanted: Wanted, limits: ReadLimits) -> Bytes {
-        self.bytes.slice(self.part(wanted, limits))
+        match self.part(wanted, limits) {
+            part if part.end > self.first_shared() => self.encode(part).into(),
+            part => self
+                .bytes
+                .slice(self.begin_of(part.start)..self.begin_of(part.end)),
+        }
     }
 }
 

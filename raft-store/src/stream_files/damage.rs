@@ -26,8 +26,10 @@ struct Damage {
     bytes: u64,
     reason: String,
     is_reported: bool,
-    /// Whether the missing messages may be in no node's files. No snapshot may then replace the log.
-    needs_log: bool,
+    /// The end of the last gap that the writer has left. This node has those messages only in its log.
+    gap_end: u64,
+    /// A majority without this node has this many bytes of the segment.
+    secured_bytes: u64,
 }
 
 impl Damages {
@@ -36,7 +38,8 @@ impl Damages {
             bytes,
             reason: reason.to_owned(),
             is_reported: false,
-            needs_log: false,
+            gap_end: 0,
+            secured_bytes: 0,
         });
         damage.bytes = damage.bytes.max(bytes);
         if self.is_settled {
@@ -44,17 +47,29 @@ impl Damages {
         }
     }
 
-    /// Keeps the log for a segment that is noted.
-    pub(super) fn keep_log_for(&mut self, key: SegmentKey) {
-        self.all.entry(key).and_modify(|it| it.needs_log = true);
+    /// Notes that the writer has left out the bytes of a segment before `end`.
+    pub(super) fn note_gap(&mut self, key: SegmentKey, end: u64) {
+        self.all.entry(key).and_modify(|it| it.gap_end = end);
     }
 
-    pub(super) fn release_log(&mut self) {
-        self.all.values_mut().for_each(|it| it.needs_log = false);
+    pub(super) fn secure(&mut self, key: SegmentKey, bytes: u64) {
+        let raise = |it: &mut Damage| it.secured_bytes = it.secured_bytes.max(bytes);
+        self.all.entry(key).and_modify(raise);
     }
 
-    pub(super) fn needs_log(&self) -> bool {
-        self.all.values().any(|it| it.needs_log)
+    /// The ends of the gaps for which this node must keep its log.
+    pub(super) fn unsecured(&self) -> Sizes {
+        let open = self
+            .all
+            .iter()
+            .filter(|(_, it)| it.secured_bytes < it.gap_end);
+        open.map(|(key, it)| (*key, it.gap_end)).collect()
+    }
+
+    /// Whether this gap is secured, repaired or dropped.
+    pub(super) fn is_settled_up_to(&self, key: SegmentKey, end: u64) -> bool {
+        let damage = self.all.get(&key);
+        damage.is_none_or(|it| it.secured_bytes >= end.min(it.gap_end))
     }
 
     pub(super) fn forget(&mut self, key: SegmentKey) {
@@ -77,7 +92,7 @@ impl Damages {
     /// A snapshot with these segments replaces the state and the log.
     pub(super) fn reset(&mut self, named: &Sizes) {
         self.all.retain(|key, _| named.contains_key(key));
-        self.release_log();
+        self.all.values_mut().for_each(|it| it.gap_end = 0);
         self.is_settled = false;
     }
 

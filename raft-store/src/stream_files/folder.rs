@@ -29,7 +29,7 @@ pub(crate) struct SegmentKey {
 }
 
 /// The sizes of the segments that a snapshot names.
-pub(super) type Sizes = BTreeMap<SegmentKey, u64>;
+pub(crate) type Sizes = BTreeMap<SegmentKey, u64>;
 
 impl SegmentKey {
     pub(crate) fn file_name(self) -> String {

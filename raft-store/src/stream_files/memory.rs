@@ -14,7 +14,7 @@ use super::damage::Damages;
 use super::folder::Sizes;
 use super::writer::Job;
 use super::{ReadLimits, SegmentKey, StreamReadError};
-use crate::queues::Queues;
+use crate::queues::{Message, Queues};
 use crate::streams::{Entry, Segment, StreamId};
 
 /// A backlog of this size is written at once. A smaller one waits for the writer's timer.
@@ -106,22 +106,31 @@ impl Stream {
             stream: id,
             first: segment.first,
         };
-        let sealed = self.tail.partition_point(|it| it.end.leads_to(wanted));
+        // After a repair of the times, the entries ascend in time only within a segment.
+        let is_before =
+            |it: &Arc<Chunk>| it.key < key || (it.key == key && it.end.leads_to(wanted));
+        let sealed = self.tail.partition_point(is_before);
         let sealed = self.tail.get(sealed).filter(|it| it.key == key);
         let open = self.open.as_ref().filter(|it| it.key == key);
         Some(match (sealed, open) {
             (Some(chunk), _) if chunk.contains(wanted) => {
                 Place::Memory(chunk.slice(wanted, limits))
             }
-            (_, Some(open)) if open.contains(wanted) => Place::Memory(Bytes::copy_from_slice(
-                &open.bytes[open.part(wanted, limits)],
-            )),
+            (_, Some(open)) if open.contains(wanted) => Place::Memory(open.copy(wanted, limits)),
             _ => {
                 let in_memory = sealed.map(|it| it.start).or(open.map(|it| it.start));
                 let bytes = in_memory.map_or(segment.bytes, |start| start.offset);
                 Place::File { key, bytes }
             }
         })
+    }
+
+    /// The time of the last message in the segment of this message.
+    pub(super) fn latest_ms_at(&self, sequence: u64) -> u64 {
+        let found = self
+            .segments
+            .get(self.segments.partition_point(|it| it.end() <= sequence));
+        found.map_or(u64::MAX, |it| it.last_ms)
     }
 
     fn segment(&self, first: u64) -> Option<&Segment> {
@@ -134,7 +143,7 @@ impl Stream {
         let Some(chunk) = self.open.take().map(|open| Arc::new(open.seal())) else {
             return 0;
         };
-        let fitting = chunk.bytes.len().next_power_of_two();
+        let fitting = (chunk.size() as usize).next_power_of_two();
         self.chunk_bytes = fitting.max(self.chunk_bytes / 2).min(CHUNK_BYTES);
         self.tail.push_back(Arc::clone(&chunk));
         let overhead = chunk.memory_bytes() - chunk.size();
@@ -239,7 +248,24 @@ impl Memory {
         }
     }
 
-    pub(super) fn append(&mut self, key: SegmentKey, offset: u64, entry: Entry<'_>) {
+    /// Applying pauses only between two log entries, and one of them can fill hundreds of streams. So beyond the limit of
+    /// the backlog, the streams share the message instead of copying it.
+    pub(super) fn append(
+        &mut self,
+        key: SegmentKey,
+        offset: u64,
+        sequence: u64,
+        user: &str,
+        message: &Message,
+    ) {
+        let entry = Entry {
+            sequence,
+            at_ms: message.at_ms,
+            user,
+            frame: &message.frame,
+        };
+        // No account has the spare capacity of the open chunks.
+        let capacity_max = self.backlog_bytes_max as usize / self.streams.len().max(1);
         let stream = self.streams.entry(key.stream).or_default();
         let size = entry.encoded_bytes();
         if let Some(open) = &stream.open
@@ -263,6 +289,8 @@ impl Memory {
                 bytes: size,
                 first_ms: entry.at_ms,
                 last_ms: entry.at_ms,
+                // Only the state judges ages.
+                offset_ms: 0,
             }),
         }
         let start = Mark {
@@ -270,10 +298,17 @@ impl Memory {
             offset,
             previous_ms,
         };
-        let capacity = stream.chunk_bytes.max(size as usize);
+        let is_shared = self.backlog_bytes + size > self.backlog_bytes_max;
+        let capacity = match is_shared {
+            true => 0,
+            false => stream.chunk_bytes.min(capacity_max).max(size as usize),
+        };
         let new = || Chunk::new(key, start, Vec::with_capacity(capacity));
         let open = stream.open.get_or_insert_with(new);
-        entry.append_to(key.stream, &mut open.bytes);
+        match is_shared || open.has_shared() {
+            true => open.share(user, message),
+            false => entry.append_to(key.stream, &mut open.bytes),
+        }
         open.accept(size, entry.at_ms);
         stream.next = entry.sequence + 1;
         self.backlog_bytes += size;
@@ -303,6 +338,19 @@ impl Memory {
         if before == u64::MAX {
             self.streams.remove(&id);
             self.ended.push(id);
+        }
+    }
+
+    /// See [`Effects::stream_retimed`](crate::queues::Effects::stream_retimed).
+    pub(super) fn retime(&mut self, id: StreamId, latest_ms: u64) {
+        for segment in self
+            .streams
+            .get_mut(&id)
+            .into_iter()
+            .flat_map(|it| &mut it.segments)
+        {
+            segment.first_ms = segment.first_ms.min(latest_ms);
+            segment.last_ms = segment.last_ms.min(latest_ms);
         }
     }
 

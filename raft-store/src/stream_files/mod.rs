@@ -32,6 +32,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use raftmq_mqtt::budget::Budget;
@@ -54,6 +55,7 @@ pub(crate) use self::repair::Held;
 pub use self::space::DiskSpace;
 pub(crate) use self::space::{MajoritySpace, Space};
 use self::writer::{Job, Writer};
+use crate::clock::Moment;
 use crate::queues::{Effects, Queues};
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
@@ -66,6 +68,10 @@ const TAIL_BYTES_MAX: u64 = 16 << 20;
 const LOADED_BYTES_MAX: u64 = 16 << 20;
 /// Readers have no more requests in the disk's queue than this, so a flush of the log finds it short.
 const DISK_READS_MAX: usize = 2;
+/// How often a snapshot that waits for gaps looks at them.
+const GAP_POLL: Duration = Duration::from_millis(20);
+/// Nodes that are up confirm a gap within a fraction of this time.
+const GAP_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The streams of this node. Clones are handles to the same files.
 #[derive(Clone)]
@@ -204,7 +210,8 @@ impl StreamFiles {
 
     /// Makes all applied messages durable in the files, except those of the segments that are noted as damaged.
     ///
-    /// Waits while the disk has no space for messages that only the log holds. Never returns after
+    /// The snapshot that follows lets the node purge its log, which is its only copy of the messages in a gap. So this
+    /// waits until each gap is repaired or dropped, or a majority without this node has it. Never returns after
     /// [`StreamFiles::close`]. An error means that the disk has failed.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         if !self.is_used() {
@@ -213,9 +220,29 @@ impl StreamFiles {
         let (reply, flushed) = oneshot::channel();
         let _ = self.writer.send(Job::Flush(reply));
         match flushed.await {
-            Ok(result) => result,
+            Ok(result) => result?,
             Err(_) => std::future::pending().await,
         }
+        self.await_gaps().await;
+        Ok(())
+    }
+
+    /// Gaps that the writer leaves meanwhile are behind the snapshot, and do not count.
+    async fn await_gaps(&self) {
+        let (Shared { memory, space, .. }, since) = (&*self.shared, Moment::now());
+        let mut gaps = memory.lock().damages.unsecured();
+        while !gaps.is_empty() {
+            if Moment::now().since(since) > GAP_PATIENCE && space.set_log_pinned(true) {
+                tracing::warn!(
+                    "the disk had no space for messages of streams, and too few other nodes have them, so this node keeps \
+                     them in its log and refuses further ones; start all nodes, and free some space"
+                );
+            }
+            tokio::time::sleep(GAP_POLL).await;
+            let memory = memory.lock();
+            gaps.retain(|key, end| !memory.damages.is_settled_up_to(*key, *end));
+        }
+        space.set_log_pinned(false);
     }
 
     /// Writes the backlog and ends the writer. Blocks.

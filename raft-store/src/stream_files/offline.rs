@@ -107,7 +107,7 @@ impl OfflineStreams {
         for segment in chunks.chunk_by(|one, next| one.key == next.key) {
             let file = self.folder.open_to_write(segment[0].key)?;
             for chunk in segment {
-                file.write_all_at(&chunk.bytes, chunk.start.offset)?;
+                file.write_all_at(&chunk.encoded(), chunk.start.offset)?;
             }
             raftmq_platform::disk::sync_data(&file)?;
         }

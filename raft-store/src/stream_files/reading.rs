@@ -55,6 +55,8 @@ pub(super) struct Reading {
     pub(super) batch: Batch,
     /// The limits, less the entries of the batch.
     pub(super) left: ReadLimits,
+    /// No entry of the next part counts as later. Only a repair of the times leaves later ones in a file.
+    latest_ms: u64,
 }
 
 impl Reading {
@@ -66,6 +68,7 @@ impl Reading {
         Self {
             batch,
             left: limits,
+            latest_ms: u64::MAX,
         }
     }
 
@@ -84,6 +87,7 @@ impl Reading {
             return Ok(None);
         }
         batch.at_end = batch.next >= stream.next;
+        self.latest_ms = stream.latest_ms_at(batch.next);
         Ok(stream.find(id, self.wanted(), self.left))
     }
 
@@ -96,6 +100,9 @@ impl Reading {
         if had == 0 || part.len() <= self.left.bytes {
             decode_part(part, &mut self.batch.entries)?;
         }
+        let late = self.batch.entries[had..].iter_mut().rev();
+        late.take_while(|it| it.at_ms > self.latest_ms)
+            .for_each(|it| it.at_ms = self.latest_ms);
         let count = self.batch.entries.len() - had;
         self.batch.next += count as u64;
         self.left.messages = self.left.messages.saturating_sub(count);
@@ -133,7 +140,13 @@ impl StreamFiles {
                 Some(Place::Memory(part)) => part,
                 Some(Place::File { key, bytes }) => {
                     match self.block(key, bytes, reading.wanted()).await {
-                        Ok(Some(block)) => block.slice(reading.wanted(), reading.left),
+                        Ok(Some(block)) => {
+                            // The segment may have grown meanwhile, and another reader may have loaded that much.
+                            let mut memory = self.shared.memory.lock();
+                            let grown = memory.stream(stream)?.latest_ms_at(reading.batch.next);
+                            reading.latest_ms = grown;
+                            block.slice(reading.wanted(), reading.left)
+                        }
                         Ok(None) => continue,
                         Err(error) if reading.batch.entries.is_empty() => return Err(error),
                         // The next read begins at the fault, and reports it.
@@ -160,7 +173,7 @@ impl StreamFiles {
             let (wanted, place) = {
                 let mut memory = self.shared.memory.lock();
                 let known = memory.stream(stream)?;
-                let at_ms = match start {
+                let at_ms = match start.in_stream(known.next) {
                     Start::Earliest => return Ok(known.first()),
                     Start::Latest => return Ok(known.next),
                     Start::Sequence(sequence) => return Ok(sequence.clamp(1, known.next)),

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use super::blocks::{is_damage, verify};
-use super::folder::if_found;
+use super::folder::{Sizes, if_found};
 use super::{DamagedSegment, SegmentKey, Shared, StreamFiles};
 use crate::queues::Queues;
 
@@ -140,6 +140,16 @@ impl StreamFiles {
     /// [`StreamFiles::settle`], because the log may still drop it.
     pub(crate) fn damaged(&self) -> Vec<DamagedSegment> {
         self.shared.memory.lock().damages.reported()
+    }
+
+    /// The ends of the gaps whose messages this node has in its log, and a majority without it is not known to have.
+    pub(crate) fn unsecured_gaps(&self) -> Sizes {
+        self.shared.memory.lock().damages.unsecured()
+    }
+
+    /// Notes that a majority without this node has the first `bytes` of a segment.
+    pub(crate) fn secure(&self, key: SegmentKey, bytes: u64) {
+        self.shared.memory.lock().damages.secure(key, bytes);
     }
 
     /// The number of segments that this process has found damaged.

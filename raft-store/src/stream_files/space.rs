@@ -45,6 +45,8 @@ pub(crate) struct Space {
     reserve: Reserve,
     findings: Mutex<Findings>,
     is_writer_stuck: AtomicBool,
+    /// A snapshot has long been waiting for gaps, so further messages would only lengthen the log.
+    is_log_pinned: AtomicBool,
     /// The writer's finding between two calls of [`Space::judge`]. A message for several streams takes more of the disk
     /// than its proposer counts.
     is_short: AtomicBool,
@@ -70,6 +72,7 @@ impl Space {
             reserve,
             findings: Mutex::default(),
             is_writer_stuck: AtomicBool::new(false),
+            is_log_pinned: AtomicBool::new(false),
             is_short: AtomicBool::new(false),
             cut_bytes: AtomicU64::new(0),
         }
@@ -99,7 +102,7 @@ impl Space {
         };
     }
 
-    /// Whether a majority without this node stores the messages, so that this node can fetch them later.
+    /// Whether a majority without this node has space for the messages, so that this node can fetch them later.
     pub(super) fn may_leave_gaps(&self) -> bool {
         self.findings.lock().is_confirmed
     }
@@ -135,7 +138,14 @@ impl Space {
 
     /// Whether this node's own disk or writer calls for refusing messages.
     pub(crate) fn refuses(&self) -> bool {
-        self.is_short.load(Ordering::Relaxed) || self.is_writer_stuck()
+        self.is_short.load(Ordering::Relaxed)
+            || self.is_writer_stuck()
+            || self.is_log_pinned.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the value has changed.
+    pub(super) fn set_log_pinned(&self, is_pinned: bool) -> bool {
+        self.is_log_pinned.swap(is_pinned, Ordering::Relaxed) != is_pinned
     }
 
     pub(crate) fn is_writer_stuck(&self) -> bool {

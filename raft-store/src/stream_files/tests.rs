@@ -550,6 +550,34 @@ async fn a_node_that_alone_lacks_space_takes_snapshots_and_remembers_its_gaps() 
     node.expect_no_flush().await;
 
     node.files.space().judge(0, -1, majority(i64::MAX, 0));
+    let files = node.files.clone();
+    eventually("two gaps", || files.unsecured_gaps().len() == 2).await;
+    let waited = tokio::time::timeout(Duration::from_millis(500), files.flush()).await;
+    assert!(waited.is_err(), "no other node is known to have the gaps");
+    for key in files.unsecured_gaps().into_keys() {
+        files.secure(key, u64::MAX);
+    }
+    drop(files);
     node.take_snapshot().await;
     assert_eq!(node.restart(0).await.damaged(), [1, 513]);
+}
+
+#[tokio::test]
+async fn messages_beyond_the_backlog_are_shared_and_read_and_written_like_others() {
+    let mut node = Node::with_stream(0).await;
+    let (mut targets, mut records) = (Vec::new(), Records::default());
+    Target::stream(ID, USER).append_to(&mut targets);
+    for number in 1..=2_000 {
+        let (source, at_ms, frame) = (Source::Unchecked, time_of(number), &frame(number));
+        records.push(&Record::Published {
+            source,
+            at_ms,
+            frame,
+            targets: &targets,
+        });
+    }
+    node.apply_at_once(records.as_bytes().to_vec());
+    node.expect_from(1).await;
+    node.take_snapshot().await;
+    node.restart(0).await.expect_from(1).await;
 }

@@ -1,7 +1,8 @@
 //! The thread that writes the backlog, flushes the files before a snapshot, and removes the files of dropped segments.
 //!
-//! A chunk that finds no space stays in the backlog. It becomes a gap in its file if the other nodes store it, or if the
-//! backlog is full: applying must go on, so that an operator can delete a stream.
+//! A chunk that finds no space stays in the backlog. It becomes a gap in its file if the other nodes have space, or if the
+//! backlog is full: applying must go on, so that an operator can delete a stream. The log then keeps its messages, see
+//! [`StreamFiles::flush`](super::StreamFiles::flush).
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -219,7 +220,7 @@ impl Writer {
             Some((key, file)) if key == chunk.key => file,
             _ => self.shared.folder.open_to_write(chunk.key)?,
         };
-        file.write_all_at(&chunk.bytes, chunk.start.offset)?;
+        file.write_all_at(&chunk.encoded(), chunk.start.offset)?;
         *open = Some((chunk.key, file));
         self.unflushed.insert(chunk.key);
         self.unflushed_bytes += chunk.size();
@@ -229,15 +230,13 @@ impl Writer {
 
     /// Gives up a chunk that could not be written, or returns the error so that it stays in the backlog.
     fn leave_gap(&self, chunk: &Chunk, error: io::Error) -> io::Result<()> {
-        let is_elsewhere = self.shared.space.may_leave_gaps();
+        let may_leave_gaps = self.shared.space.may_leave_gaps();
         let mut memory = self.shared.memory.lock();
-        if !is_full(&error) || !(is_elsewhere || memory.is_backlog_full()) {
+        if !is_full(&error) || !(may_leave_gaps || memory.is_backlog_full()) {
             return Err(error);
         }
         memory.note_damage(chunk.key, chunk.end.offset, "the disk had no space for it");
-        if !is_elsewhere {
-            memory.damages.keep_log_for(chunk.key);
-        }
+        memory.damages.note_gap(chunk.key, chunk.end.offset);
         Ok(())
     }
 
@@ -264,22 +263,9 @@ impl Writer {
     /// Follows a complete write of the backlog.
     fn answer_flushes(&mut self) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
-        if self.flushes.is_empty() {
+        if self.flushes.is_empty() || shared.memory.lock().unchecked.is_some() {
             return Ok(());
         }
-        let is_elsewhere = shared.space.may_leave_gaps();
-        let mut memory = shared.memory.lock();
-        if is_elsewhere {
-            memory.damages.release_log();
-        }
-        if memory.unchecked.is_some() {
-            return Ok(());
-        }
-        if memory.damages.needs_log() {
-            let text = "the disk had no space for messages that are now only in the log; free some space, and restart this node";
-            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
-        }
-        drop(memory);
         self.flush_files()?;
         let damaged = shared.memory.lock().damages.keys();
         damaged

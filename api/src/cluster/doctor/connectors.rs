@@ -1,5 +1,7 @@
 //! Connectors that fail, fall behind or have dead letters.
 
+use raftmq_connector_api::Direction;
+
 use super::{Evidence, Finding, Severity};
 use crate::cluster::connectors::{Report, State};
 
@@ -17,6 +19,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
             of_room(report),
             of_dead_letters(report),
             of_losses(report),
+            of_skips(report),
         ];
         found.map(|finding| Some(with_figures(finding?, report)))
     };
@@ -42,11 +45,10 @@ fn of_state(report: &Report) -> Option<Finding> {
         report.lag_seconds,
     );
     let waiting = format!("Waiting messages: {lag}, the oldest for {age} s.");
-    let error = report.public(
-        report
-            .last_error()
-            .map_or("", |(text, _)| text.trim_end_matches('.')),
-    );
+    let whole = report
+        .last_error()
+        .map_or("", |(text, _)| text.trim_end_matches('.'));
+    let error = report.public(crate::http::access::visible_error(whole));
     let lasted_ms = report
         .run()
         .map_or(0, |run| report.now_ms.saturating_sub(run.since_ms));
@@ -61,7 +63,12 @@ fn of_state(report: &Report) -> Option<Finding> {
             Severity::Critical,
             "connector_held",
             format!("The connector {name} is held: {error}. {waiting}"),
-            format!("'raftmq ctl connector dead-letters {name}' shows the reasons. Correct them, then use 'resend'."),
+            match whole.strip_prefix("no node has ").and_then(|it| it.split_once("intact; ")) {
+                Some((_, remedy)) => format!("The messages cannot be recovered. So, {remedy}"),
+                None if whole.contains("has taken no other yet") => "Correct the target or the mapping. If the message \
+                    is at fault, it becomes a dead letter when the target has taken a later one.".to_owned(),
+                None => format!("'raftmq ctl connector dead-letters {name}' shows the reasons. Correct them, then use 'resend'."),
+            },
         ),
         State::Retrying if lasted_ms >= OUTAGE_MS => (
             Severity::Warning,
@@ -128,12 +135,38 @@ fn of_dead_letters(report: &Report) -> Option<Finding> {
         .then(|| finding.shown_by("dead_letters", count).fixed_by(fix))
 }
 
+fn of_skips(report: &Report) -> Option<Finding> {
+    let (name, skipped, sent) = (
+        &report.known.definition.name,
+        report.skipped(),
+        report.known.sent,
+    );
+    let message = format!(
+        "The mapping of the connector {name} has made no row of {skipped} of its {sent} messages."
+    );
+    let fix = format!(
+        "If that is not intended, check its 'when' and 'each': raftmq ctl connector test {name}"
+    );
+    let finding = Finding::new(Severity::Notice, "connector_skips", message);
+    (skipped > 0 && 2 * skipped >= sent).then(|| finding.shown_by("skipped", skipped).fixed_by(fix))
+}
+
 fn of_losses(report: &Report) -> Option<Finding> {
     let (name, missed) = (&report.known.definition.name, report.known.missed);
-    let message = format!(
-        "The stream has dropped messages before the connector {name} had sent them: {missed}."
-    );
-    let fix = "Raise the limits of the stream, or let it refuse publishers: --when-full refuse.";
+    let (message, fix) = match report.known.definition.direction {
+        Direction::Out => (
+            format!(
+                "The stream has dropped messages before the connector {name} had sent them: {missed}."
+            ),
+            "Raise the limits of the stream, or let it refuse publishers: --when-full refuse.",
+        ),
+        Direction::In => (
+            format!(
+                "The target has deleted messages before the connector {name} had read them: {missed}."
+            ),
+            "Let the target keep its messages for longer than a pause or an outage of the connector.",
+        ),
+    };
     let finding = Finding::new(Severity::Notice, "connector_missed", message);
     (missed > 0).then(|| finding.shown_by("missed", missed).fixed_by(fix))
 }

@@ -13,7 +13,7 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     of_parts.chain(delayed(evidence)).collect()
 }
 
-/// The content of a part, and the remedy. Caches are meant to be full, and the rule `queues` reports the queues.
+/// The content of a part, and the remedy. Caches and connectors may fill their shares, and the rule `queues` reports the queues.
 fn explained(part: Part) -> Option<(&'static str, &'static str)> {
     Some(match part {
         Part::Table => (
@@ -39,7 +39,12 @@ fn explained(part: Part) -> Option<(&'static str, &'static str)> {
             "HTTP requests and answers",
             "Send fewer large requests at once, ask for smaller pages, or raise node.max_memory.",
         ),
-        Part::Queues | Part::Caches => return None,
+        Part::Readers => (
+            "Messages that persistent sessions have taken from streams",
+            "raftmq ctl stream readers NAME shows the readers with messages in flight. Make them acknowledge, end their \
+             sessions, or raise node.max_memory.",
+        ),
+        Part::Queues | Part::Caches | Part::Connectors => return None,
     })
 }
 

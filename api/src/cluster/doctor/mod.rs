@@ -11,6 +11,7 @@ mod clocks;
 mod cluster_port;
 mod connections;
 mod connectors;
+mod denials;
 mod disks;
 mod exposure;
 mod flushes;
@@ -31,6 +32,7 @@ mod queues;
 mod quorum;
 mod settings;
 mod share_groups;
+mod stalls;
 mod storms;
 mod streams;
 mod table_hashes;
@@ -166,10 +168,12 @@ const OF_MEMBERS: [Rule; 14] = [
 ];
 
 /// Rules about single nodes and their clients.
-const OF_NODES: [Rule; 13] = [
+const OF_NODES: [Rule; 15] = [
     flushes::findings,
     plugin_notices::findings,
     takeovers::findings,
+    stalls::findings,
+    denials::findings,
     losses::findings,
     disks::findings,
     queues::findings,

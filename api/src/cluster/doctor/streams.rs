@@ -1,10 +1,16 @@
 //! Streams that lose or refuse messages, or soon will; nodes that copy them.
 
+use raftmq_mqtt::budget::WARNING_PERCENT;
+use raftmq_store::streams::GROUPS_MAX;
+
 use super::{Evidence, Finding, Severity};
 use crate::api::Api;
 use crate::cluster::evidence::answered;
 use crate::streams::{KnownStream, StreamStorage, growth_bytes};
 use crate::time;
+
+/// A stream whose time is less far ahead soon has the true time again.
+const AHEAD_MS_MIN: u64 = 60_000;
 
 /// The streams as the asked node has them.
 #[derive(Debug, Clone)]
@@ -17,10 +23,11 @@ pub(crate) struct Streams {
 impl Streams {
     pub(crate) fn of(api: &Api) -> Option<Streams> {
         let view = api.replicated().streams();
-        let all = Some(view.all()).filter(|all| !all.is_empty())?;
-        Some(Streams {
+        let (all, storage) = (view.all(), view.storage());
+        let is_used = !all.is_empty() || !storage.latest_times_ms.is_empty();
+        is_used.then(|| Streams {
             all,
-            storage: view.storage(),
+            storage,
             now_ms: time::now_ms(),
         })
     }
@@ -37,7 +44,68 @@ pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
     let of_disks = of_space(evidence, streams)
         .into_iter()
         .chain(of_files(&streams.storage));
-    of_disks.chain(of_each).collect()
+    let of_groups = streams.all.iter().filter_map(of_dead_letters);
+    of_disks
+        .chain(of_times(streams))
+        .chain(of_each)
+        .chain(of_groups)
+        .chain(streams.all.iter().filter_map(of_many_groups))
+        .collect()
+}
+
+fn of_dead_letters(stream: &KnownStream) -> Option<Finding> {
+    let (name, count) = (&stream.definition.name, stream.dead_letters);
+    let message = format!("The groups of the stream {name} have dead letters: {count}.");
+    let fix = format!(
+        "'raftmq ctl stream readers {name}' names the groups, and 'raftmq ctl stream dead-letters' shows the jobs. Then \
+         use 'resend' or 'discard'."
+    );
+    let finding = Finding::new(Severity::Warning, "stream_dead_letters", message)
+        .shown_by("stream", name.as_str())
+        .shown_by("dead_letters", count);
+    (count > 0).then(|| finding.fixed_by(fix))
+}
+
+fn of_many_groups(stream: &KnownStream) -> Option<Finding> {
+    let (name, groups, most) = (&stream.definition.name, stream.groups, GROUPS_MAX as u64);
+    if groups * 100 < most * WARNING_PERCENT {
+        return None;
+    }
+    let mut message = format!("The stream {name} has {groups} groups, and its limit is {most}.");
+    if let Some((user, count)) = stream
+        .most_groups
+        .as_ref()
+        .filter(|(user, _)| !user.is_empty())
+    {
+        message += &format!(" The user {user:?} has added {count} of them.");
+    }
+    let fix = format!(
+        "'raftmq ctl stream readers {name}' shows the groups without a connected member, and 'raftmq ctl stream forget' \
+         removes one. 'raftmq ctl role set ROLE --stream-groups NUMBER' limits each user."
+    );
+    let finding = Finding::new(Severity::Warning, "stream_groups", message)
+        .shown_by("stream", name.as_str())
+        .shown_by("groups", groups);
+    Some(finding.fixed_by(fix))
+}
+
+fn of_times(streams: &Streams) -> Option<Finding> {
+    let all = streams.storage.latest_times_ms.iter();
+    let ahead = all.map(|(name, at_ms)| (at_ms.saturating_sub(streams.now_ms), name));
+    let ahead = Vec::from_iter(ahead.filter(|(ahead_ms, _)| *ahead_ms >= AHEAD_MS_MIN));
+    let (ahead_ms, name) = ahead.iter().max()?;
+    let message = format!(
+        "The time of the stream {name} is {} in the future, so all its new messages get that time.",
+        super::clocks::span(*ahead_ms)
+    );
+    let finding = Finding::new(Severity::Critical, "stream_time_ahead", message)
+        .shown_by("stream", name.as_str())
+        .shown_by("ahead_ms", *ahead_ms)
+        .shown_by("streams", ahead.len() as u64);
+    Some(
+        finding
+            .fixed_by("Check that the clocks are right now. Then: raftmq ctl stream repair-times"),
+    )
 }
 
 fn of_stream(stream: &KnownStream, now_ms: u64) -> Option<Finding> {
@@ -133,6 +201,7 @@ mod tests {
         };
         let mut stream = KnownStream::new(StreamId(1), definition, &Stream::default());
         let mut storage = StreamStorage {
+            latest_times_ms: vec![("s".to_owned(), 159_999)],
             disk: DiskSpace {
                 total_bytes: 0,
                 free_bytes: 0,
@@ -175,6 +244,12 @@ mod tests {
     }
 
     #[test]
+    fn a_stream_that_has_nearly_all_its_groups_is_found() {
+        assert_eq!(found(|it, _| it.groups = 819), [""; 0]);
+        assert_eq!(found(|it, _| it.groups = 820), ["stream_groups"]);
+    }
+
+    #[test]
     fn disks_and_files_are_judged() {
         assert_eq!(
             found(|it, _| it.definition.max_bytes = 51 << 30),
@@ -194,5 +269,11 @@ mod tests {
             total_bytes: 2,
         };
         assert_eq!(found(|_, files| files.copies.push(copy)), ["stream_copy"]);
+    }
+
+    #[test]
+    fn a_stream_whose_time_is_a_minute_ahead_is_found() {
+        let ahead = found(|_, it| it.latest_times_ms[0].1 += 1);
+        assert_eq!(ahead, ["stream_time_ahead"]);
     }
 }

@@ -56,12 +56,17 @@ pub(in crate::resources) async fn note_change(
     kind: &str,
     action: String,
 ) {
+    note(api, caller, &format!("changed a {kind}"), action).await;
+}
+
+/// The same for any `deed`, which completes "an administrator".
+pub(in crate::resources) async fn note(api: &Api, caller: Caller, deed: &str, action: String) {
     let (by, from, action) = (
         caller.author.by,
         caller.author.from,
         shortened(action, ACTION_BYTES_MAX),
     );
-    tracing::info!(by, from, action, "an administrator changed a {kind}");
+    tracing::info!(by, from, action, "an administrator {deed}");
     let entry = AuditEntry {
         number: 0,
         at_ms: time::now_ms(),
@@ -74,7 +79,7 @@ pub(in crate::resources) async fn note_change(
         audit: Some(entry),
     };
     if let Err(error) = api.replicated().directory().change(only_entry).await {
-        tracing::warn!(%error, "the audit trail may lack the change of a {kind}");
+        tracing::warn!(%error, "the audit trail may lack that an administrator {deed}");
     }
 }
 

@@ -15,7 +15,7 @@ mod roles;
 mod tokens;
 mod users;
 
-pub(super) use change::{described, note_change};
+pub(super) use change::{described, note, note_change};
 
 use crate::http::code::Code;
 use crate::openapi::{Header, Operation, query};

@@ -169,6 +169,16 @@ struct Limits {
     retained_bytes: Option<u64>,
     /// Put before each topic of the user, and removed from each delivery. %u stands for the user name.
     topic_prefix: Option<String>,
+    /// Subscriptions of each session.
+    subscriptions: Option<u32>,
+    /// With this many sessions offline, the user gets no new persistent session.
+    offline_sessions: Option<u32>,
+    /// Delayed messages that wait.
+    delayed_messages: Option<u32>,
+    /// Groups that the user has added to streams.
+    stream_groups: Option<u32>,
+    /// True: the user only joins the groups that a stream has.
+    adds_no_groups: Option<bool>,
 }
 
 impl Limits {
@@ -179,6 +189,11 @@ impl Limits {
             queue_bytes: if_set(limits.queue_bytes),
             retained_bytes: if_set(limits.retained_bytes),
             topic_prefix: if_set(limits.topic_prefix),
+            subscriptions: if_set(limits.subscriptions),
+            offline_sessions: if_set(limits.offline_sessions),
+            delayed_messages: if_set(limits.delayed_messages),
+            stream_groups: if_set(limits.stream_groups),
+            adds_no_groups: if_set(limits.adds_no_groups),
         }
     }
 }
@@ -218,6 +233,36 @@ struct LimitsChange {
         skip_serializing_if = "Option::is_none"
     )]
     topic_prefix: Option<String>,
+    #[serde(
+        default,
+        deserialize_with = "clearable",
+        skip_serializing_if = "Option::is_none"
+    )]
+    subscriptions: Option<u32>,
+    #[serde(
+        default,
+        deserialize_with = "clearable",
+        skip_serializing_if = "Option::is_none"
+    )]
+    offline_sessions: Option<u32>,
+    #[serde(
+        default,
+        deserialize_with = "clearable",
+        skip_serializing_if = "Option::is_none"
+    )]
+    delayed_messages: Option<u32>,
+    #[serde(
+        default,
+        deserialize_with = "clearable",
+        skip_serializing_if = "Option::is_none"
+    )]
+    stream_groups: Option<u32>,
+    #[serde(
+        default,
+        deserialize_with = "clearable",
+        skip_serializing_if = "Option::is_none"
+    )]
+    adds_no_groups: Option<bool>,
 }
 
 impl LimitsChange {
@@ -227,6 +272,11 @@ impl LimitsChange {
         assign(&mut limits.queue_bytes, &self.queue_bytes);
         assign(&mut limits.retained_bytes, &self.retained_bytes);
         assign(&mut limits.topic_prefix, &self.topic_prefix);
+        assign(&mut limits.subscriptions, &self.subscriptions);
+        assign(&mut limits.offline_sessions, &self.offline_sessions);
+        assign(&mut limits.delayed_messages, &self.delayed_messages);
+        assign(&mut limits.stream_groups, &self.stream_groups);
+        assign(&mut limits.adds_no_groups, &self.adds_no_groups);
     }
 }
 

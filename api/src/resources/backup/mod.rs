@@ -134,18 +134,31 @@ async fn export(
         Some(true) => BackupExtent::WithMessages,
         _ => BackupExtent::WithoutMessages,
     };
+    // The export takes the table of a moment between the two checks.
+    may_export(&api, &caller)?;
     let file = api.replicated().export(extent).await;
     let file = file.map_err(|error| ApiError::new(Code::NoLeader, error.0))?;
-    if !api.replicated().accounts().is_empty() {
-        caller.may_manage_accounts(&api)?;
-    }
-    if !api.replicated().connectors().all().is_empty() {
-        caller.may_manage_connectors(&api)?;
-    }
+    may_export(&api, &caller)?;
+    let deed = "exported a backup";
+    let action = match extent {
+        BackupExtent::WithMessages => format!("{deed} with the messages of the streams"),
+        BackupExtent::WithoutMessages => deed.to_owned(),
+    };
+    super::accounts::note(&api, caller, deed, action).await;
     Ok(reply::typed(
         "application/octet-stream",
         Body::from_stream(file),
     ))
+}
+
+fn may_export(api: &Api, caller: &Caller) -> Result<(), ApiError> {
+    if !api.replicated().accounts().is_empty() {
+        caller.may_manage_accounts(api)?;
+    }
+    if !api.replicated().connectors().all().is_empty() {
+        caller.may_manage_connectors(api)?;
+    }
+    Ok(())
 }
 
 async fn import(

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::operator::{FAILURES, Operator};
 use super::row::{Row, shown};
-use crate::connectors::ConnectorChange;
+use crate::connectors::{ConnectorChange, KnownConnector};
 use crate::http::{body::JsonBody, code::Code, error::ApiError, segment::Segment};
 use crate::openapi::{Header, Operation};
 use crate::resources::streams::place;
@@ -48,7 +48,7 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "ConnectorRewind")]
 struct Rewind {
-    /// The next message to send: `earliest`, `latest`, a sequence number, an RFC 3339 time, or a time ago (`-2h`).
+    /// The next message to send: `earliest`, `latest`, a sequence number, an RFC 3339 or Unix time, or a time ago (`-2h`).
     to: String,
 }
 
@@ -63,7 +63,24 @@ async fn pause(operator: Operator, Segment(name): Segment) -> Result<Response, A
     shown(&operator.api, &name, Vec::new()).await
 }
 
+/// The gaps and repeats that a connector is about to cause.
+fn warnings(known: &KnownConnector) -> Vec<String> {
+    let repeats = "It has not sent from this cluster yet. After an import, the target gets the messages again that the old \
+        cluster sent after the export, and lacks those that it had not sent by its end.";
+    let gap = format!(
+        "The target lacks {} messages that the stream dropped, or the backup did not have.",
+        known.missed
+    );
+    let repeats = known.is_unstarted_import.then(|| repeats.to_owned());
+    repeats
+        .into_iter()
+        .chain((known.missed > 0).then_some(gap))
+        .collect()
+}
+
 async fn resume(operator: Operator, Segment(name): Segment) -> Result<Response, ApiError> {
+    let before = operator.api.replicated().connectors().named(&name);
+    let remarks = before.filter(|it| it.is_paused).as_ref().map(warnings);
     operator
         .make(
             &name,
@@ -71,7 +88,7 @@ async fn resume(operator: Operator, Segment(name): Segment) -> Result<Response, 
             format!("resumed connector {name:?}"),
         )
         .await?;
-    shown(&operator.api, &name, Vec::new()).await
+    shown(&operator.api, &name, remarks.unwrap_or_default()).await
 }
 
 async fn rewind(

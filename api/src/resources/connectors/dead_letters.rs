@@ -3,12 +3,14 @@
 use axum::response::Response;
 use raftmq_store::ReadLimits;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::find;
 use super::operator::{FAILURES, Operator};
 use crate::connectors::{ConnectorChange, ConnectorFault, KnownDeadLetter};
-use crate::http::{code::Code, error::ApiError, parameters::Parameters, reply, segment::Segment};
+use crate::http::{
+    body::JsonBody, code::Code, error::ApiError, parameters::Parameters, reply, segment::Segment,
+};
 use crate::openapi::{Operation, query};
 use crate::resources::streams::{Message, freshen, precise_time};
 use crate::router::Endpoints;
@@ -21,6 +23,8 @@ const NARROWING: [&str; 5] = ["dry_run", "from", "until", "limit", "number"];
 const PAGING: &str = "Pass `next` as `from` until `at_end` is true.";
 const RESENDING: &str = "They are sent beside the new messages, with the present definition. One that fails again \
     becomes a new dead letter.";
+const MOVING: &str =
+    "The other dead letters with lower numbers move to the end, and get new numbers.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let paging = Operation::json::<Page<'static>>(
@@ -55,7 +59,31 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         "discard_dead_letters",
         "Delete all dead letters of a connector",
     );
+    let of_some = |id, summary| {
+        Operation::json::<Count>(id, summary)
+            .body::<Chosen>()
+            .fails(FAILURES)
+    };
+    let resending_some = of_some(
+        "resend_chosen_dead_letters",
+        "Send some dead letters of a connector again",
+    )
+    .detail(MOVING);
+    let discarding_some = of_some(
+        "discard_chosen_dead_letters",
+        "Delete some dead letters of a connector",
+    );
     endpoints
+        .post(
+            "/connectors/{name}/dead-letters/resend-chosen",
+            resend_chosen,
+            resending_some,
+        )
+        .post(
+            "/connectors/{name}/dead-letters/discard-chosen",
+            discard_chosen,
+            discarding_some,
+        )
         .get("/connectors/{name}/dead-letters", read, paging)
         .delete("/connectors/{name}/dead-letters", discard, discarding)
         .post("/connectors/{name}/dead-letters/resend", resend, resending)
@@ -93,6 +121,25 @@ struct Letter<'a> {
 struct Count {
     /// The number of dead letters concerned.
     count: u64,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "DeadLetterChoice")]
+struct Chosen {
+    /// The numbers of dead letters that wait.
+    #[schemars(length(min = 1))]
+    numbers: Vec<u64>,
+}
+
+impl Chosen {
+    /// Without numbers, the change would concern all dead letters.
+    fn numbers(self) -> Result<Vec<u64>, ApiError> {
+        let none = || super::invalid("name at least one dead letter in 'numbers'");
+        Some(self.numbers)
+            .filter(|it| !it.is_empty())
+            .ok_or_else(none)
+    }
 }
 
 async fn read(
@@ -155,10 +202,13 @@ async fn resend(
 ) -> Result<Response, ApiError> {
     refuse_narrowing(&parameters)?;
     let action = format!("sent the dead letters of connector {name:?} again");
-    let count = operator
-        .make(&name, ConnectorChange::Resend, action)
-        .await?;
-    Ok(reply::json(&Count { count }))
+    order(
+        &operator,
+        &name,
+        ConnectorChange::Resend(Vec::new()),
+        action,
+    )
+    .await
 }
 
 async fn discard(
@@ -168,9 +218,48 @@ async fn discard(
 ) -> Result<Response, ApiError> {
     refuse_narrowing(&parameters)?;
     let action = format!("discarded the dead letters of connector {name:?}");
-    let count = operator
-        .make(&name, ConnectorChange::Discard, action)
-        .await?;
+    order(
+        &operator,
+        &name,
+        ConnectorChange::Discard(Vec::new()),
+        action,
+    )
+    .await
+}
+
+async fn resend_chosen(
+    operator: Operator,
+    Segment(name): Segment,
+    JsonBody(chosen): JsonBody<Chosen>,
+) -> Result<Response, ApiError> {
+    let numbers = chosen.numbers()?;
+    let action = format!(
+        "sent {} dead letters of connector {name:?} again",
+        numbers.len()
+    );
+    order(&operator, &name, ConnectorChange::Resend(numbers), action).await
+}
+
+async fn discard_chosen(
+    operator: Operator,
+    Segment(name): Segment,
+    JsonBody(chosen): JsonBody<Chosen>,
+) -> Result<Response, ApiError> {
+    let numbers = chosen.numbers()?;
+    let action = format!(
+        "discarded {} dead letters of connector {name:?}",
+        numbers.len()
+    );
+    order(&operator, &name, ConnectorChange::Discard(numbers), action).await
+}
+
+async fn order(
+    operator: &Operator,
+    name: &str,
+    change: ConnectorChange,
+    action: String,
+) -> Result<Response, ApiError> {
+    let count = operator.make(name, change, action).await?;
     Ok(reply::json(&Count { count }))
 }
 

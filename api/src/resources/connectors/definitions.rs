@@ -17,14 +17,14 @@ use crate::connectors::ConnectorChange;
 use crate::http::page::Consistency;
 use crate::http::reply::{self, Qualifiers};
 use crate::http::{
-    body::JsonBody, code::Code, error::ApiError, parameters::Parameters, segment::Segment,
+    body::JsonTree, code::Code, error::ApiError, parameters::Parameters, segment::Segment,
 };
 use crate::openapi::{Header, Operation, Text, query};
 use crate::resources::streams::{freshen, place};
 use crate::router::Endpoints;
 
 const ADDING: &str =
-    "The node first tests the target. The first connector needs every node up and upgraded.";
+    "Every node first tests the target. The first connector needs every node up and upgraded.";
 const REPLACING: &str = "A secret that is left out or `(hidden)` stays, if server and TLS settings are the same. \
     Otherwise the change is refused.";
 const CHANGING: &str = "Fields, settings and secrets that are left out stay, and null removes one. A secret stays only \
@@ -121,7 +121,7 @@ async fn show(
 async fn add(
     operator: Operator,
     parameters: Parameters,
-    JsonBody(body): JsonBody<Value>,
+    JsonTree(body): JsonTree<Value>,
 ) -> Result<Response, ApiError> {
     let api = &operator.api;
     let start = parameters
@@ -139,7 +139,7 @@ async fn add(
         let message = format!("Nothing was changed: the connector {name:?} exists already.");
         return Err(ApiError::new(Code::ConnectorExists, message));
     }
-    let remarks = tested(api, &parameters, &definition).await?;
+    let remarks = tested(&operator, &parameters, &definition).await?;
     let way = match definition.direction {
         Direction::Out => "to",
         Direction::In => "from",
@@ -169,7 +169,7 @@ async fn replace(
     operator: Operator,
     Segment(name): Segment,
     parameters: Parameters,
-    JsonBody(body): JsonBody<Value>,
+    JsonTree(body): JsonTree<Value>,
 ) -> Result<Response, ApiError> {
     let old = current(&operator.api, &name).await?;
     let new = Edit::parse(body)?.replace(&operator.api, &old)?;
@@ -180,7 +180,7 @@ async fn amend(
     operator: Operator,
     Segment(name): Segment,
     parameters: Parameters,
-    JsonBody(body): JsonBody<Value>,
+    JsonTree(body): JsonTree<Value>,
 ) -> Result<Response, ApiError> {
     let old = current(&operator.api, &name).await?;
     let new = Edit::parse(body)?.amend(&operator.api, &old)?;
@@ -213,7 +213,7 @@ async fn change(
     };
     let remarks = match changed.iter().all(is_of_broker) {
         true => Vec::new(),
-        false => tested(&operator.api, parameters, &new).await?,
+        false => tested(operator, parameters, &new).await?,
     };
     if !changed.is_empty() {
         let action = format!(
@@ -231,14 +231,14 @@ async fn change(
 }
 
 async fn tested(
-    api: &Api,
+    operator: &Operator,
     parameters: &Parameters,
     definition: &Definition,
 ) -> Result<Vec<String>, ApiError> {
     if parameters.boolean("test")? == Some(false) {
         return Ok(Vec::new());
     }
-    trial::probe(api, definition).await.map_err(|mut error| {
+    trial::probe(operator, definition).await.map_err(|mut error| {
         error.message +=
             " Nothing was changed. The test can be left out (--no-test; test=false in the API).";
         error

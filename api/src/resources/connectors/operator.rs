@@ -6,7 +6,7 @@ use axum::http::request::Parts;
 use crate::api::Api;
 use crate::connectors::{ConnectorChange, ConnectorFault, ConnectorRefusal};
 use crate::http::{caller::Caller, code::Code, error::ApiError};
-use crate::resources::accounts::note_change;
+use crate::resources::accounts::{note, note_change};
 
 /// The errors of every change.
 pub(super) const FAILURES: [Code; 4] = [
@@ -37,6 +37,11 @@ impl FromRequestParts<Api> for Operator {
 }
 
 impl Operator {
+    /// Notes an action that changes nothing.
+    pub(super) async fn note(&self, action: String) {
+        note(&self.api, self.caller.clone(), "tested a connector", action).await;
+    }
+
     /// Makes the change that `action` describes. It has its own task, so a caller that hangs up cannot avoid the entry.
     pub(super) async fn make(
         &self,

@@ -35,6 +35,8 @@ pub(super) struct Row {
     next_sequence: u64,
     /// The messages that have reached their destination since it was added, with those that a rewind repeated.
     sent: u64,
+    /// Those of them of which a condition of the mapping has left no row, since the start of the nodes.
+    skipped: u64,
     /// RFC 3339; null if the nodes have sent nothing since their start.
     last_sent_at: Option<String>,
     /// The messages that the stream dropped before they were sent.
@@ -76,6 +78,7 @@ impl Row {
             is_full: known.is_full,
             next_sequence: known.next,
             sent: known.sent,
+            skipped: report.skipped(),
             last_sent_at: last_sent_ms.filter(|at_ms| *at_ms > 0).map(precise_time),
             missed: known.missed,
             dead_letters: known.dead_letters,

@@ -1,12 +1,8 @@
 //! Keeps the secrets of a connector out of answers, and away from other servers.
 
 use raftmq_connector_api::{Definition, Secret, SecretSource};
+pub(super) use raftmq_connector_api::{HIDDEN, shown_url};
 
-/// Stands for a secret in answers. In a change, it keeps the secret.
-pub(super) const HIDDEN: &str = "(hidden)";
-
-/// A parameter of a URL with one of these in its name counts as a secret.
-const SECRET_PARAMETERS: [&str; 7] = ["pass", "pwd", "token", "secret", "key", "sig", "auth"];
 /// A setting with one of these in its name can send a secret to another server, or send it less safely.
 const ROUTING_SETTINGS: [&str; 9] = [
     "host", "server", "broker", "url", "proxy", "tls", "ssl", "sasl", "security",
@@ -26,18 +22,6 @@ pub(super) fn shown(mut definition: Definition) -> Definition {
     definition
 }
 
-/// A stored URL without its secret parameters. Its password is among the secrets already.
-pub(super) fn shown_url(url: &str) -> String {
-    let Some((before, query)) = url.split_once('?') else {
-        return url.to_owned();
-    };
-    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
-        Some((name, _)) if mentions(name, &SECRET_PARAMETERS) => format!("{name}={HIDDEN}"),
-        _ => pair.to_owned(),
-    });
-    format!("{before}?{}", pairs.collect::<Vec<_>>().join("&"))
-}
-
 /// The scheme, hosts and ports of a URL, for readers with fewer rights. A path can be a secret.
 pub(super) fn server(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
@@ -46,6 +30,19 @@ pub(super) fn server(url: &str) -> String {
         .rsplit_once('@')
         .map_or(authority, |(_, hosts)| hosts);
     format!("{scheme}://{hosts}")
+}
+
+/// The files and variables that a connection reads, for the audit trail.
+pub(super) fn sources(definition: &Definition) -> String {
+    let named = definition.secrets.values().map(|source| match source {
+        SecretSource::File(path) => format!(", with the file {path:?}"),
+        SecretSource::Variable(name) => format!(", with the variable {name:?}"),
+        SecretSource::Value(_) => String::new(),
+    });
+    let files = definition.settings.iter();
+    let files = files.filter(|(name, _)| name.ends_with("_file"));
+    let files = files.map(|(_, path)| format!(", with the file {path:?}"));
+    named.chain(files).collect()
 }
 
 /// Whether the secrets of `old` would go to the same server under `new`, and as safely.
@@ -82,9 +79,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_shown_without_its_secrets() {
+    fn the_server_of_a_url_has_no_user_and_no_path() {
         let url = "https://ada@h:1/hook?db=a&api_KEY=s3cret";
-        assert_eq!(shown_url(url), "https://ada@h:1/hook?db=a&api_KEY=(hidden)");
         assert_eq!(server(url), "https://h:1");
     }
 

@@ -131,6 +131,11 @@ fn tell_counts(exposition: &mut Exposition, labels: &Labels, run: &ConnectorRun)
             run.errors,
         ),
         (
+            "skipped",
+            "Messages that count as sent, but of which a condition has left nothing for the target.",
+            run.skipped,
+        ),
+        (
             "forgotten",
             "Messages that the target had confirmed and then lost.",
             run.forgotten,
@@ -179,7 +184,7 @@ fn tell_state(
     }
     if state.is_failing() {
         let error = report
-            .public(&run.last_error)
+            .public(crate::http::access::own_words(&run.last_error))
             .chars()
             .take(ERROR_CHARS_MAX)
             .collect();

@@ -1,10 +1,9 @@
 //! `/connector-targets`, and the tests that change nothing: the connection, and the dry run for a sample message.
 
-use std::time::Duration;
-
 use axum::extract::State;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures::future::join_all;
 use raftmq_connector_api::{Definition, Direction, Message, Setting};
 use raftmq_mqtt::topic;
 use schemars::JsonSchema;
@@ -16,16 +15,15 @@ use super::edit::Edit;
 use super::operator::Operator;
 use super::{invalid, secrets};
 use crate::api::Api;
-use crate::http::{body::JsonBody, code::Code, error::ApiError, reply, segment::Segment};
+use crate::cluster::reach;
+use crate::http::{body::JsonTree, code::Code, error::ApiError, reply, segment::Segment};
+use crate::node::ConnectorTestReply;
 use crate::openapi::Operation;
 use crate::router::Endpoints;
 use crate::time;
 
-/// The longest test of a connection. Its result must arrive within the time limit of the request.
-const PROBE_TIME_MAX: Duration = Duration::from_secs(20);
-
 const TRYING: &str =
-    "Nothing is stored or sent. The asked node connects, and reads its own files and variables.";
+    "Nothing is stored or sent. Each node connects, and reads its own files and variables.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let failures = [
@@ -73,7 +71,7 @@ struct Trial {
     definition: Value,
     /// A sample for an outbound connector.
     message: Option<Sample>,
-    /// Whether the node connects to the target; true if left out.
+    /// Whether the nodes connect to the target; true if left out.
     connect: Option<bool>,
 }
 
@@ -103,7 +101,7 @@ enum Encoding {
 #[derive(Default, Serialize, JsonSchema)]
 #[schemars(rename = "ConnectorTestResult")]
 struct Outcome {
-    /// Whether the node has connected to the target.
+    /// Whether the nodes have connected to the target.
     connected: bool,
     /// Sentences for the operator, such as about a table that the connector will create.
     remarks: Vec<String>,
@@ -158,24 +156,62 @@ async fn targets(State(api): State<Api>) -> Response {
     reply::json(&all.collect::<Vec<_>>())
 }
 
-/// Tests connection, login, permissions and mapping. Returns the target's remarks.
-pub(super) async fn probe(api: &Api, definition: &Definition) -> Result<Vec<String>, ApiError> {
-    let limit = PROBE_TIME_MAX.min(api.config().request_timeout);
-    let why = match tokio::time::timeout(limit, api.replicated().connectors().probe(definition))
-        .await
-    {
-        Ok(Ok(remarks)) => return Ok(remarks.iter().map(|remark| sentence(remark)).collect()),
-        Ok(Err(failure)) => failure.to_string(),
-        Err(_) => format!(
-            "no answer in {limit:?}. Check host and port, and whether a firewall drops the packets"
-        ),
+/// Tests connection, login, permissions and mapping from every node. Returns the target's remarks.
+///
+/// The entry in the audit trail comes first, because the server gets the secrets even if the caller hangs up.
+pub(super) async fn probe(
+    operator: &Operator,
+    definition: &Definition,
+) -> Result<Vec<String>, ApiError> {
+    let (api, server) = (&operator.api, secrets::server(&definition.url));
+    let sources = secrets::sources(definition);
+    operator
+        .note(format!("tested a connection to {server:?}{sources}"))
+        .await;
+    let mut members = api.members();
+    members.sort_by_key(|member| member.id != api.own_id());
+    let tests = members
+        .iter()
+        .map(|it| reach::test(api, it, definition, None));
+    let (mut remarks, mut failures) = (Vec::new(), Vec::new());
+    for (member, tested) in members.iter().zip(join_all(tests).await) {
+        let reply = tested.unwrap_or_else(|error| ConnectorTestReply {
+            failure: None,
+            remarks: vec![format!("node {} was not tested: {error}", member.id)],
+        });
+        failures.extend(reply.failure.map(|why| (member.id, why)));
+        // Counts of waiting messages can differ from one moment to the next.
+        let is_new = |remark: &String| {
+            !remarks
+                .iter()
+                .any(|it: &String| words(it).eq(words(remark)))
+        };
+        let new = Vec::from_iter(reply.remarks.iter().map(|it| sentence(it)).filter(is_new));
+        remarks.extend(new);
+    }
+    let Some((node, why)) = failures.first() else {
+        return Ok(remarks);
     };
-    let (node, server) = (api.own_id(), secrets::server(&definition.url));
-    let message = format!(
+    let mut message = format!(
         "The test of {server} from node {node} has failed: {}.",
         why.trim_end_matches('.')
     );
+    if failures.len() < members.len() {
+        let nodes = Vec::from_iter(failures.iter().map(|(node, _)| node.to_string()));
+        message += &format!(
+            " Each node must be able to run the connector; it fails on {}.",
+            nodes.join(" and ")
+        );
+    }
     Err(ApiError::new(Code::TargetFailed, message))
+}
+
+/// The words of a remark that are no counts.
+fn words(remark: &str) -> impl Iterator<Item = &str> {
+    let is_of_node = remark.starts_with("Node ");
+    remark
+        .split(' ')
+        .filter(move |word| is_of_node || word.parse::<u64>().is_err())
 }
 
 fn sentence(remark: &str) -> String {
@@ -187,11 +223,8 @@ fn sentence(remark: &str) -> String {
     )
 }
 
-async fn test(
-    Operator { api, .. }: Operator,
-    Segment(name): Segment,
-) -> Result<Response, ApiError> {
-    let remarks = probe(&api, &current(&api, &name).await?).await?;
+async fn test(operator: Operator, Segment(name): Segment) -> Result<Response, ApiError> {
+    let remarks = probe(&operator, &current(&operator.api, &name).await?).await?;
     Ok(reply::json(&Outcome {
         connected: true,
         remarks,
@@ -200,9 +233,10 @@ async fn test(
 }
 
 async fn try_out(
-    Operator { api, .. }: Operator,
-    JsonBody(trial): JsonBody<Trial>,
+    operator: Operator,
+    JsonTree(trial): JsonTree<Trial>,
 ) -> Result<Response, ApiError> {
+    let api = operator.api.clone();
     let edit = Edit::parse(trial.definition)?;
     let definition = match &trial.name {
         Some(name) => edit.amend(&api, &current(&api, name).await?)?,
@@ -213,19 +247,29 @@ async fn try_out(
     {
         return Err(invalid(format!("there is no stream {stream:?}")));
     }
-    let mut outcome = match &trial.message {
-        Some(sample) => dry_run(&api, &definition, sample)?,
+    let payload = trial
+        .message
+        .as_ref()
+        .map(|it| payload_of(&api, it))
+        .transpose()?;
+    let message = trial
+        .message
+        .as_ref()
+        .zip(payload.as_deref())
+        .map(message_of);
+    let mut outcome = match &message {
+        Some(message) => preview(&api, &definition, message)?,
         None => Outcome::default(),
     };
+    let mut is_checked = false;
     if trial.connect != Some(false) {
-        outcome.remarks.extend(probe(&api, &definition).await?);
+        outcome.remarks.extend(probe(&operator, &definition).await?);
         outcome.connected = true;
+        if let Some(message) = message.filter(|_| outcome.output.is_some()) {
+            is_checked = rehearse(&api, &definition, message, &mut outcome).await?;
+        }
     }
-    if outcome
-        .output
-        .as_ref()
-        .is_some_and(|output| !output.is_empty())
-    {
+    if !is_checked && outcome.output.as_ref().is_some_and(|it| !it.is_empty()) {
         outcome
             .remarks
             .push("The sample was not sent, so the target has not checked its values.".to_owned());
@@ -233,13 +277,67 @@ async fn try_out(
     Ok(reply::json(&outcome))
 }
 
-fn dry_run(api: &Api, definition: &Definition, sample: &Sample) -> Result<Outcome, ApiError> {
+/// Replaces the preview by the values that the target would store. Returns whether the target can tell them.
+async fn rehearse(
+    api: &Api,
+    definition: &Definition,
+    message: Message<'_>,
+    outcome: &mut Outcome,
+) -> Result<bool, ApiError> {
+    match api
+        .replicated()
+        .connectors()
+        .dry_run(definition, message)
+        .await
+    {
+        Ok(None) => return Ok(false),
+        Ok(output) => outcome.output = output,
+        Err(failure) if failure.is_of_message() => {
+            (outcome.output, outcome.dead_letter) = (None, Some(failure.to_string()));
+        }
+        Err(failure) => {
+            let message = format!("The dry run of the sample has failed: {failure}.");
+            return Err(ApiError::new(Code::TargetFailed, message));
+        }
+    }
+    Ok(true)
+}
+
+fn preview(api: &Api, definition: &Definition, message: &Message<'_>) -> Result<Outcome, ApiError> {
     let mut targets = api.replicated().connectors().targets().into_iter();
     let target = targets.find(|it| {
         it.schemes().contains(&definition.scheme()) && definition.direction == Direction::Out
     });
     let target =
         target.ok_or_else(|| invalid("only an outbound connector takes a sample message"))?;
+    let mut outcome = Outcome::default();
+    let stream = definition
+        .stream
+        .as_deref()
+        .and_then(|name| api.replicated().streams().named(name));
+    let of_stream = stream
+        .map(|stream| stream.definition.filters)
+        .unwrap_or_default();
+    for filters in [&definition.topics, &of_stream] {
+        if !filters.is_empty()
+            && !filters
+                .iter()
+                .any(|filter| topic::matches(filter, message.publication.topic))
+        {
+            let filters = filters.join(", ");
+            outcome.remarks.push(format!(
+                "The connector would not get this message: it reads only {filters}."
+            ));
+        }
+    }
+    match target.preview(&secrets::shown(definition.clone()), message) {
+        Ok(output) => outcome.output = Some(output),
+        Err(reason) => outcome.dead_letter = Some(reason),
+    }
+    Ok(outcome)
+}
+
+fn payload_of(api: &Api, sample: &Sample) -> Result<Vec<u8>, ApiError> {
     topic::validate_name(&sample.topic).map_err(|why| {
         ApiError::new(
             Code::InvalidTopic,
@@ -256,7 +354,13 @@ fn dry_run(api: &Api, definition: &Definition, sample: &Sample) -> Result<Outcom
             format!("The payload is not base64: {why}"),
         )
     })?;
-    let mut message = Message::sample(&sample.topic, &payload);
+    // A preview shows a payload of JSON as a tree.
+    crate::http::body::check_tree(&payload, api)?;
+    Ok(payload)
+}
+
+fn message_of<'a>((sample, payload): (&'a Sample, &'a [u8])) -> Message<'a> {
+    let mut message = Message::sample(&sample.topic, payload);
     (message.at_ms, message.user) = (
         time::now_ms(),
         sample.username.as_deref().unwrap_or_default(),
@@ -264,29 +368,5 @@ fn dry_run(api: &Api, definition: &Definition, sample: &Sample) -> Result<Outcom
     if let Some(client_id) = &sample.clientid {
         message.publication.publisher = client_id;
     }
-    let mut outcome = Outcome::default();
-    let stream = definition
-        .stream
-        .as_deref()
-        .and_then(|name| api.replicated().streams().named(name));
-    let of_stream = stream
-        .map(|stream| stream.definition.filters)
-        .unwrap_or_default();
-    for filters in [&definition.topics, &of_stream] {
-        if !filters.is_empty()
-            && !filters
-                .iter()
-                .any(|filter| topic::matches(filter, &sample.topic))
-        {
-            let filters = filters.join(", ");
-            outcome.remarks.push(format!(
-                "The connector would not get this message: it reads only {filters}."
-            ));
-        }
-    }
-    match target.preview(&secrets::shown(definition.clone()), &message) {
-        Ok(output) => outcome.output = Some(output),
-        Err(reason) => outcome.dead_letter = Some(reason),
-    }
-    Ok(outcome)
+    message
 }

@@ -1,5 +1,6 @@
 //! Predicts for each stream of a topic whether it would capture a publication.
 
+use raftmq_proto::v1::ExplainedReader;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -12,6 +13,47 @@ pub(super) struct StreamRow<'a> {
     name: &'a str,
     outcome: StreamOutcome,
     why: &'static str,
+    /// Its connectors, and up to 20 clients whose filters match.
+    readers: Vec<ReaderRow<'a>>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "ExplainedReader")]
+struct ReaderRow<'a> {
+    /// `client`, `worker` or `connector`.
+    kind: &'static str,
+    name: &'a str,
+    /// The group of a worker.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    group: &'a str,
+    /// `sent`, `queued` or `not_delivered`, if the stream keeps the message.
+    outcome: &'static str,
+    why: &'static str,
+}
+
+impl<'a> From<&'a ExplainedReader> for ReaderRow<'a> {
+    fn from(reader: &'a ExplainedReader) -> Self {
+        let (outcome, why) = match (reader.is_active, reader.is_connector) {
+            _ if reader.is_denied => (
+                "not_delivered",
+                "its roles do not allow the topic, so it skips the message",
+            ),
+            (true, _) => ("sent", "it reads the stream"),
+            (false, true) => ("queued", "the connector is paused"),
+            (false, false) => ("queued", "the client is offline"),
+        };
+        ReaderRow {
+            kind: match (reader.is_connector, reader.group.is_empty()) {
+                (true, _) => "connector",
+                (false, true) => "client",
+                (false, false) => "worker",
+            },
+            name: &reader.name,
+            group: &reader.group,
+            outcome,
+            why,
+        }
+    }
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -56,5 +98,6 @@ pub(super) fn row<'a>(stream: &'a ExplainedStream, publication: &Publication<'_>
         name: &stream.name,
         outcome,
         why,
+        readers: stream.readers.iter().map(ReaderRow::from).collect(),
     }
 }

@@ -108,8 +108,9 @@ impl Cursor {
         selection: Selection,
         start: Start,
     ) -> Result<Cursor, ApiError> {
-        let stream = find(&api, &selection.name)?.id;
-        let next = match start {
+        let known = find(&api, &selection.name)?;
+        let stream = known.id;
+        let next = match start.in_stream(known.next) {
             // Resolving would lower the number on a node that is behind, and the caller would get messages twice.
             Start::Sequence(sequence) => sequence.max(1),
             start => api.replicated().streams().resolve(stream, start).await?,

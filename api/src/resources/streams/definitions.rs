@@ -23,6 +23,9 @@ const ADDING: &str = "The stream keeps every matching message that a node receiv
     needs every node up and upgraded.";
 const CHANGING: &str = "Fields that are left out stay. Lower limits drop messages at once.";
 const EMPTYING: &str = "The sequence numbers go on, and the readers stay.";
+const REPAIRING: &str = "A wrong clock can leave the time of a stream in the future, and all further messages then get \
+    that time. This gives the present time to those messages, in all streams and in those of connectors. No message \
+    is lost.";
 const NARROWING: [&str; 4] = ["dry_run", "from", "until", "topic"];
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
@@ -59,7 +62,12 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
         "Delete a stream with its messages and readers",
     );
     let emptying = removal("empty_stream", "Delete all messages of a stream").detail(EMPTYING);
+    let summary = "Repair the times of streams that lie in the future";
+    let repairing = Operation::text("repair_stream_times", summary, Text::Ok)
+        .detail(REPAIRING)
+        .fails(change::FAILURES);
     endpoints
+        .put("/stream_times/repair", repair_times, repairing)
         .get("/streams", list, listing)
         .post("/streams", add, adding)
         .get("/streams/{name}", show, showing)
@@ -281,6 +289,15 @@ async fn empty(
     refuse_narrowing(&parameters)?;
     let action = format!("emptied stream {name:?}");
     change::make(&api, caller, &name, StreamChange::Empty, action).await?;
+    Ok(reply::text("ok"))
+}
+
+async fn repair_times(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+) -> Result<Response, ApiError> {
+    let action = "repaired the times of the streams".to_owned();
+    change::make(&api, caller, "", StreamChange::RepairTimes, action).await?;
     Ok(reply::text("ok"))
 }
 

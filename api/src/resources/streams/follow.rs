@@ -4,8 +4,10 @@
 
 use std::convert::Infallible;
 use std::fmt::Write;
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -14,23 +16,26 @@ use futures::stream;
 use raftmq_mqtt::stream_filter::Start;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
 use super::cursor::{self, Cursor, Login, Selection};
+use super::followers::Follower;
 use super::{find, freshen, message::Message, serving};
 use crate::api::{Api, Phase};
 use crate::http::{
-    code::Code, error::ApiError, page::Consistency, parameters::Parameters, segment::Segment,
+    code::Code, error::ApiError, page::Consistency, parameters::Parameters, places::Place,
+    segment::Segment,
 };
 use crate::openapi::Operation;
-use crate::resources::tail::{event_stream, listener_place};
+use crate::resources::tail::event_stream;
 use crate::router::Endpoints;
 
 /// How soon an idle listener learns that its node drains or has lost the cluster, or that its login has ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Users leave one in so many places for listeners to the holders of tokens.
-const OPERATORS_SHARE: usize = 4;
+/// The events for a batch of this size need no room. JSON can be six times as large.
+const SMALL_BATCH_BYTES: usize = 2 << 10;
+/// The most that an event has beside its data. Without room for its end, a large text would double.
+const EVENT_FRAME_BYTES: usize = 64;
 
 const DETAIL: &str = "The events are `message`, `gap` if the stream has dropped messages that were not sent, and \
     `ended` before the node closes the connection. The `id` is the sequence number. The header `Last-Event-ID` \
@@ -75,24 +80,17 @@ struct Ended<'a> {
 
 async fn follow(
     State(api): State<Api>,
+    Extension(connection): Extension<Arc<Place>>,
     Segment(name): Segment,
     headers: HeaderMap,
     parameters: Parameters,
     login: Login,
 ) -> Result<Response, ApiError> {
     let start = cursor::start(&parameters)?;
-    let is_user = login.is_some();
-    let selection = Selection::new(&name, &parameters, login)?;
+    let selection = Selection::new(&name, &parameters, login.clone())?;
     let last = last_event_id(&headers)?;
     may_go_on(&api)?;
-    let place = listener_place(&api)?;
-    if is_user
-        && place.semaphore().available_permits() < api.config().max_listeners / OPERATORS_SHARE
-    {
-        let message =
-            "This node has as many users that follow a stream as it may have; ask another one.";
-        return Err(ApiError::new(Code::TooManyListeners, message));
-    }
+    let follower = Follower::admit(&api, login.as_ref().map(|it| it.0.user()))?;
     let start = match last {
         Some(last) => resumed(&api, &name, last).await?,
         None => start.unwrap_or(Start::Latest),
@@ -100,7 +98,8 @@ async fn follow(
     let listener = Listener {
         cursor: Cursor::open(api, selection, start).await?,
         heartbeat_at: Instant::now(),
-        _place: place,
+        connection,
+        _follower: follower,
     };
     let parts = stream::unfold(Some(listener), async |listener| {
         let mut listener = listener?;
@@ -169,7 +168,8 @@ struct Listener {
     cursor: Cursor,
     /// When a comment is due.
     heartbeat_at: Instant,
-    _place: OwnedSemaphorePermit,
+    connection: Arc<Place>,
+    _follower: Follower,
 }
 
 impl Listener {
@@ -201,6 +201,13 @@ impl Listener {
 
     async fn write_batch(&mut self, text: &mut String) -> Result<(), ApiError> {
         let batch = self.cursor.read().await?;
+        let bytes: usize = batch.entries.iter().map(|it| it.frame.len()).sum();
+        let is_small = bytes <= SMALL_BATCH_BYTES && self.connection.is_small();
+        if !is_small && !self.connection.has_room_for_events() {
+            drop(batch);
+            self.connection.room_for_events().await;
+            return Ok(());
+        }
         let rights = self.cursor.selection.rights()?;
         if batch.gap > 0 {
             let _ = writeln!(text, "id: {}", self.cursor.next + batch.gap - 1);
@@ -208,6 +215,7 @@ impl Listener {
         }
         for entry in &batch.entries {
             if let Some(json) = self.cursor.select(entry, rights.as_deref())? {
+                text.reserve(json.get().len() + EVENT_FRAME_BYTES);
                 let _ = write!(
                     text,
                     "id: {}\nevent: message\ndata: {json}\n\n",

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `definitions`, `warnings` | listing, adding, changing, emptying and deleting; the warnings about a stream |
 //! | `readers` | the durable readers |
+//! | `dead_letters` | a group's limit on deliveries, and the jobs that have reached it |
 //! | `change` | makes a change, and notes it in the audit trail |
 //! | `cursor`, `message` | the selection of messages; one message as JSON |
 //! | `pages`, `follow` | reading in pages, and as server-sent events |
@@ -11,8 +12,10 @@
 
 mod change;
 mod cursor;
+mod dead_letters;
 mod definitions;
 mod follow;
+pub(crate) mod followers;
 mod message;
 mod pages;
 mod readers;
@@ -32,7 +35,7 @@ use crate::streams::KnownStream;
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let endpoints = readers::endpoints(definitions::endpoints(endpoints));
-    follow::endpoints(pages::endpoints(endpoints))
+    follow::endpoints(pages::endpoints(dead_letters::endpoints(endpoints)))
 }
 
 /// Like [`Api::freshen`], for the definitions and for the messages.

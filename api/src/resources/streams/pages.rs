@@ -111,7 +111,7 @@ async fn read(
 /// The number behind the last message that `until` includes.
 async fn behind(cursor: &Cursor, until: Start) -> Result<u64, ApiError> {
     let resolve = |start| cursor.streams().resolve(cursor.stream, start);
-    let last_ms = match until {
+    let last_ms = match until.in_stream(resolve(Start::Latest).await?) {
         Start::Sequence(last) => return Ok(last.saturating_add(1)),
         Start::Earliest => return Ok(resolve(until).await? + 1),
         Start::Latest => return Ok(resolve(until).await?),

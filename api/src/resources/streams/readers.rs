@@ -92,6 +92,8 @@ struct Row {
     name: String,
     /// The subscribed filter of a session. For a group, the part behind the stream's name; may be empty.
     filter: String,
+    /// The user of a group's first member; empty: none.
+    username: String,
     /// The lowest sequence number that it has not finished.
     position: u64,
     /// The messages from there on, whether they match its filter or not.
@@ -106,6 +108,10 @@ struct Row {
     connected: bool,
     /// Whether its unread messages have reached 80 % of the limit for the size or for the age.
     at_risk: bool,
+    /// A group's limit on the deliveries of one job; 0: none.
+    max_deliveries: u32,
+    /// The jobs that have reached it.
+    dead_letters: u64,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -176,12 +182,15 @@ async fn list(
             kind: reader.kind,
             name: reader.name,
             filter: reader.filter,
+            username: reader.user,
             position: reader.backlog.position,
             lag: reader.backlog.messages,
             lag_seconds: ages.seconds(stream.id, reader.backlog).await,
             missed: reader.missed,
             in_flight: reader.in_flight,
             connected: reader.is_connected,
+            max_deliveries: reader.deliveries_max,
+            dead_letters: reader.dead_letters,
             at_risk: reader.backlog.is_at_risk(stream.limits(), now_ms),
         });
     }
@@ -264,7 +273,7 @@ async fn forget(
 }
 
 /// `group "workers" ("a/#")`.
-fn title(reader: &ReaderChoice) -> String {
+pub(super) fn title(reader: &ReaderChoice) -> String {
     let (kind, name) = (reader.kind.as_str(), &reader.name);
     match reader.filter.as_deref() {
         None | Some("") => format!("{kind} {name:?}"),

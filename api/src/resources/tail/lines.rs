@@ -31,6 +31,10 @@ pub(super) enum TailData<'a> {
     Event(Row<'a>),
     Skipped(Skipped),
     NodeState(NodeState<'a>),
+    /// The end of a trace.
+    Ended {
+        event: &'static str,
+    },
 }
 
 /// Events that were left out.

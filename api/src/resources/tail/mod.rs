@@ -6,6 +6,7 @@
 
 pub(super) mod lines;
 pub(super) mod sources;
+mod trace;
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use raftmq_mqtt::topic;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -27,7 +28,7 @@ use lines::{Lines, TailData};
 use raftmq_telemetry::event::{EventFilter, EventName, Told};
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
-    endpoints.get(
+    trace::endpoints(endpoints).get(
         "/tail",
         tail,
         Operation::events::<TailData<'static>>(
@@ -58,18 +59,31 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 }
 
 async fn tail(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
-    let filter = filter(&parameters)?;
-    let members = members(&api, &parameters)?;
-    let place = listener_place(&api)?;
+    let (filter, members) = (filter(&parameters)?, members(&api, &parameters)?);
+    follow(&api, filter, members, std::future::pending())
+}
+
+/// Streams the events of these nodes. When `end` has a line, that is the last one.
+fn follow(
+    api: &Api,
+    filter: EventFilter,
+    members: Vec<Member>,
+    end: impl Future<Output = String> + Send + 'static,
+) -> Result<Response, ApiError> {
+    let place = listener_place(api)?;
     let open: sources::Open<Told> = Arc::new(move |node| {
         let filter = filter.clone();
         Box::pin(async move { node.events(filter).await })
     });
     let feeds = members
         .into_iter()
-        .map(|member| sources::of(&api, member, open.clone()));
+        .map(|member| sources::of(api, member, open.clone()));
     let told = Box::pin(futures::stream::select_all(feeds));
     let lines = Lines::new(told, api.config().tail_heartbeat).into_stream();
+    let end = end.shared();
+    let lines = lines
+        .take_until(end.clone())
+        .chain(futures::stream::once(end).map(Into::into));
     let lines = lines.take_until(Box::pin(api.draining()));
     // Dropping the response releases the permit.
     let lines = lines.map(move |line| {
@@ -105,6 +119,13 @@ pub(super) fn event_stream(body: Body) -> Response {
 }
 
 fn filter(parameters: &Parameters) -> Result<EventFilter, ApiError> {
+    let subject = subject(parameters)?;
+    let names = parameters.text("event").map(names).transpose()?;
+    Ok(EventFilter { names, ..subject })
+}
+
+/// The client and the topic filter.
+fn subject(parameters: &Parameters) -> Result<EventFilter, ApiError> {
     let topic = parameters.text("topic");
     if let Some(Err(error)) = topic.as_deref().map(topic::validate_filter) {
         let message = format!("'topic' is no topic filter: {error}.");
@@ -113,7 +134,7 @@ fn filter(parameters: &Parameters) -> Result<EventFilter, ApiError> {
     Ok(EventFilter {
         client_id: parameters.text("clientid"),
         topic,
-        names: parameters.text("event").map(names).transpose()?,
+        names: None,
     })
 }
 

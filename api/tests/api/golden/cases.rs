@@ -372,6 +372,24 @@ pub const CASES: &[Case] = &[
         r#"{"max_age_seconds": 60, "when_full": "refuse"}"#,
     ),
     ask("delete_stream", "DELETE /api/v1/streams/telemetry"),
+    send(
+        "limit_stream_deliveries",
+        "PUT /api/v1/streams/telemetry/delivery-limit",
+        r#"{"group": "workers", "max_deliveries": 5}"#,
+    ),
+    ask(
+        "get_stream_dead_letters",
+        "GET /api/v1/streams/telemetry/dead-letters?group=workers",
+    ),
+    ask(
+        "resend_stream_dead_letters",
+        "POST /api/v1/streams/telemetry/dead-letters/resend?group=workers",
+    ),
+    ask(
+        "discard_stream_dead_letters",
+        "DELETE /api/v1/streams/telemetry/dead-letters?group=workers",
+    ),
+    ask("repair_stream_times", "PUT /api/v1/stream_times/repair"),
     ask("empty_stream", "DELETE /api/v1/streams/telemetry/messages"),
     ask(
         "empty_stream.narrowed",
@@ -454,6 +472,16 @@ pub const CASES: &[Case] = &[
         "resend_dead_letters",
         "POST /api/v1/connectors/readings/dead-letters/resend",
     ),
+    send(
+        "resend_chosen_dead_letters",
+        "POST /api/v1/connectors/readings/dead-letters/resend-chosen",
+        r#"{"numbers": [1]}"#,
+    ),
+    send(
+        "discard_chosen_dead_letters",
+        "POST /api/v1/connectors/readings/dead-letters/discard-chosen",
+        r#"{"numbers": [1]}"#,
+    ),
     ask("test_connector", "POST /api/v1/connectors/readings/test"),
     send(
         "try_connector",
@@ -463,4 +491,6 @@ pub const CASES: &[Case] = &[
     ask("get_connector_targets", "GET /api/v1/connector-targets"),
     ask("tail", "GET /api/v1/tail?node=1"),
     ask("tail.unknown_event", "GET /api/v1/tail?event=none"),
+    ask("trace", "GET /api/v1/trace?clientid=nobody&seconds=1"),
+    ask("trace.without_subject", "GET /api/v1/trace"),
 ];

@@ -85,6 +85,13 @@ impl FixedWorld {
         if case.name == "tail" {
             return self.head_of_tail(request).await;
         }
+        if case.name == "trace" {
+            // The nodes begin to listen in any order.
+            let mut reply = self.world.send(request).await;
+            let events = reply.body.split_inclusive("\n\n");
+            reply.body = events.filter(|it| it.contains("ended")).collect();
+            return reply;
+        }
         if case.name == "watch_messages" {
             return head_of_watch(request).await;
         }

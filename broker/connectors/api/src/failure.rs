@@ -1,24 +1,42 @@
-//! The kinds of errors of a target. The kind decides the runner's reaction.
+//! The kinds of errors of a target. A kind that comes from a server's code is a hint: the runner finds out by trying
+//! whether a message is to blame.
 
-use std::error::Error;
+use std::{error::Error, time::Duration};
 
-/// An error of a target. Its text names the cause for an operator, and has no secret.
+/// An error of a target. Its text names the cause for an operator, and has no secret. It quotes a server only behind
+/// its first ": ", because metrics and the read-only token get the part before.
 ///
-/// After any kind but [`Failure::BadMessage`], the runner drops the sink or source and opens a new one.
+/// The runner drops the sink or source and opens a new one, unless the failure [concerns a message](Failure::is_of_message).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The connection, an overload or a deadlock. The runner tries again without end.
+    /// The connection, or an error of the server.
     #[error("{0}")]
     Unavailable(String),
+    /// The target asks for patience, as with a rate limit, a lock or a full disk. No message is ever blamed for it.
+    #[error("{reason}")]
+    Busy {
+        /// The pause that the target has asked for; zero: it names none.
+        wait: Duration,
+        /// The cause.
+        reason: String,
+    },
     /// A login, a permission, or a missing table or topic. The runner keeps trying, and the doctor asks for an operator.
     #[error("{0}")]
     Misconfigured(String),
-    /// The target refuses a message of the batch for its content. The sink stays usable, and its position is unchanged.
+    /// The target says that it refuses a message of the batch for its content.
     #[error("{reason}")]
     BadMessage {
         /// The message's index in the batch. Without it, the runner halves the batch until it finds the message.
         index: Option<usize>,
         /// The target's reason, for the dead letter.
+        reason: String,
+    },
+    /// The sink cannot make a row, record or request of a message, so the target has not seen it.
+    #[error("{reason}")]
+    Unfit {
+        /// The message's index in the batch.
+        index: usize,
+        /// The reason for the dead letter.
         reason: String,
     },
     /// A runner with a higher epoch has opened the target.
@@ -27,6 +45,31 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// [`Failure::Busy`] without a time.
+    pub fn busy(reason: String) -> Self {
+        let wait = Duration::ZERO;
+        Self::Busy { wait, reason }
+    }
+
+    /// Whether the sink stays usable, with its position unchanged.
+    pub fn is_of_message(&self) -> bool {
+        matches!(self, Self::BadMessage { .. } | Self::Unfit { .. })
+    }
+
+    /// The same kind with another text.
+    #[must_use]
+    pub fn with_text(mut self, change: impl FnOnce(String) -> String) -> Self {
+        if let Self::Unavailable(text)
+        | Self::Misconfigured(text)
+        | Self::Busy { reason: text, .. }
+        | Self::BadMessage { reason: text, .. }
+        | Self::Unfit { reason: text, .. } = &mut self
+        {
+            *text = change(std::mem::take(text));
+        }
+        self
+    }
+
     /// Sorts the error of a connection to `server` by its root cause. A refusal by TLS needs an operator.
     pub fn of_connection(server: &str, error: &(dyn Error + 'static)) -> Self {
         let mut root = error;

@@ -2,12 +2,14 @@
 //!
 //! A [`Target`] knows one kind of server. It opens a [`Sink`] for messages that leave the broker, or a [`Source`] for
 //! messages that enter it. The runner owns everything else: batches, retries, time limits, dead letters and metrics. So a
-//! target never retries, sleeps or sets a time limit. It only sorts its errors into the kinds of [`Failure`].
+//! target only sorts its errors into the kinds of [`Failure`], and waits or retries only where its protocol needs that.
 
 mod definition;
 mod failure;
+mod hiding;
 mod message;
 pub mod rmqtt;
+mod room;
 mod secret;
 mod target;
 mod template;
@@ -15,9 +17,12 @@ pub mod tls;
 
 pub use definition::{Definition, Direction, WhenFull};
 pub use failure::Failure;
+pub use hiding::{HIDDEN, shown_url};
 pub use message::{Incoming, Message, Properties};
+pub use raftmq_mqtt::budget::{Account, Holding};
 pub use raftmq_mqtt::codec::QoS;
 pub use raftmq_mqtt::publication::{Origin, Publication};
+pub use room::Room;
 pub use secret::{Secret, SecretSource};
-pub use target::{Batch, Opened, Position, Setting, Setup, Sink, Source, Target};
+pub use target::{Batch, Break, Opened, Position, Setting, Setup, Sink, Source, Target};
 pub use template::Template;

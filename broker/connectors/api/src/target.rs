@@ -1,6 +1,6 @@
 //! The traits that a target implements.
 
-use crate::{Definition, Direction, Failure, Incoming, Message, Secret};
+use crate::{Definition, Direction, Failure, Incoming, Message, Room, Secret, hiding};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 
@@ -31,6 +31,16 @@ pub trait Target: Send + Sync {
     /// Tests connection, login, permissions and mapping. Leaves no data behind, and disturbs no running connector.
     /// Returns remarks for the operator, such as a table that the connector will create.
     fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>>;
+
+    /// Like [`Target::preview`], but with the values as the server would store them. Leaves no data behind. `None`: only
+    /// storing the message would tell. A failure [of the message](Failure::is_of_message) is that of a dead letter.
+    fn dry_run<'a>(
+        &'a self,
+        _setup: &'a Setup,
+        _message: Message<'a>,
+    ) -> BoxFuture<'a, Result<Option<Vec<serde_json::Value>>, Failure>> {
+        Box::pin(async { Ok(None) })
+    }
 
     /// Connects an outbound connector. A target that stores positions first fences all lower epochs.
     fn open_sink<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Opened, Failure>>;
@@ -70,8 +80,12 @@ pub struct Setup {
     pub id: String,
     /// Rises with each takeover. The same runner may open a target many times with one epoch.
     pub epoch: u64,
+    /// The cluster's position: the number of the next message, or the last [bookmark](Source::bookmark) of a source.
+    pub next: u64,
     /// The runner's time limit for one call. A target passes it to its server, so that a frozen node holds no lock.
     pub timeout: std::time::Duration,
+    /// A source keeps its reads and buffers within this.
+    pub room: Room,
 }
 
 impl Setup {
@@ -82,12 +96,9 @@ impl Setup {
 
     /// Replaces each secret in a text of the server, which may quote the request.
     pub fn hide_secrets(&self, text: &str) -> String {
-        let secrets = self.secrets.values().map(Secret::expose);
-        secrets
-            .filter(|secret| !secret.is_empty())
-            .fold(text.to_owned(), |text, secret| {
-                text.replace(secret, "(hidden)")
-            })
+        let given = self.secrets.values().map(|it| it.expose().to_owned());
+        let all = given.chain(hiding::secrets_of_url(&self.definition.url));
+        hiding::hide(text, &Vec::from_iter(all))
     }
 }
 
@@ -124,11 +135,49 @@ pub trait Sink: Send {
     /// Returns when the target has stored the whole batch durably. A target that stores positions stores messages and
     /// position in one transaction, and only if its position is still the one that this sink has last read or written.
     fn write<'a>(&'a mut self, batch: Batch<'a>) -> BoxFuture<'a, Result<(), Failure>>;
+
+    /// Asks the server for a sign of life, with a request that has no message. A sink that stores positions fails if its
+    /// position has changed. By default the opening was sign enough.
+    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Whether the target has transactions. It then stores positions, and can [rehearse](Sink::rehearse).
+    fn is_transactional(&self) -> bool {
+        false
+    }
+
+    /// Writes a message in a transaction that is rolled back. The target may have the message already. One of which
+    /// nothing would be written is [`Failure::Unfit`].
+    fn rehearse<'a>(&'a mut self, _message: Message<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+        let why = "the target has no transactions".to_owned();
+        Box::pin(async { Err(Failure::Misconfigured(why)) })
+    }
+
+    /// The most memory that writing these messages takes. The default allows for a record of each, and two encoded copies.
+    fn memory_for(&self, messages: &[Message<'_>]) -> usize {
+        messages
+            .iter()
+            .map(|it| 3 * it.publication.frame_len() + 512)
+            .sum()
+    }
+
+    /// Whether its library keeps buffers of the size of the largest request. The runner then opens a new sink after a
+    /// message for which it has borrowed memory.
+    fn keeps_buffers(&self) -> bool {
+        false
+    }
+
+    /// The messages of the last stored batch of which a condition has left nothing for the target.
+    fn skipped(&self) -> u64 {
+        0
+    }
 }
 
 /// The connection of an inbound connector. The runner calls `read` and `commit` in turn.
 pub trait Source: Send {
-    /// The next messages, in order, at most `messages_max` and a few MiB. Returns none after about a second without any.
+    /// The next messages, in order, at most `messages_max`, and about [`Room::batch_bytes`].
+    /// Returns none after about a second without any.
     fn read(&mut self, messages_max: usize) -> BoxFuture<'_, Result<Vec<Incoming>, Failure>>;
 
     /// Tells the target that the broker has stored all messages that `read` has returned.
@@ -138,4 +187,28 @@ pub trait Source: Send {
     fn waiting(&self) -> Option<u64> {
         None
     }
+
+    /// Why a part of the messages does not come at present, while the others do.
+    fn obstacle(&self) -> Option<String> {
+        None
+    }
+
+    /// The breaks in the target's history that the source has found since the last call.
+    fn take_breaks(&mut self) -> Vec<Break> {
+        Vec::new()
+    }
+
+    /// A number above 1 that names the place behind the committed messages, for a target that can forget its own.
+    fn bookmark(&self) -> Option<u64> {
+        None
+    }
+}
+
+/// A source could not go on where it had stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Break {
+    /// The messages that the target no longer has, as far as they can be counted.
+    pub missed: u64,
+    /// The event, and the place at which the source goes on.
+    pub text: String,
 }

@@ -2,7 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_connector_api::Message;
-use serde::Serialize;
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
@@ -111,10 +112,75 @@ impl<'a> Content<'a> {
 
 /// The JSON value as it was written, so that numbers keep their digits. `None`: the text is not JSON.
 fn on_one_line(text: &str) -> Option<Box<RawValue>> {
-    // The whole parser also refuses lone surrogates and deep nesting, which would make a receiver refuse the batch.
-    serde_json::from_str::<serde_json::Value>(text).ok()?;
+    serde_json::from_str::<Parsed>(text).ok()?;
     // In valid JSON, a line break can only be white space.
     RawValue::from_string(text.replace(['\r', '\n'], " ")).ok()
+}
+
+/// Any JSON value, of which nothing is kept. Unlike skipping, parsing refuses lone surrogates and deep nesting, which would
+/// make a receiver refuse the batch.
+struct Parsed;
+
+impl<'de> Deserialize<'de> for Parsed {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(Parsed)
+    }
+}
+
+macro_rules! take_scalars {
+    ($($method:ident($($kind:ty)?)),*) => {
+        $(fn $method<E>(self $(, _: $kind)?) -> Result<Parsed, E> {
+            Ok(Parsed)
+        })*
+    };
+}
+
+impl<'de> Visitor<'de> for Parsed {
+    type Value = Parsed;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("any value")
+    }
+
+    take_scalars!(
+        visit_unit(),
+        visit_bool(bool),
+        visit_i64(i64),
+        visit_u64(u64),
+        visit_f64(f64),
+        visit_str(&str)
+    );
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Parsed, A::Error> {
+        while elements.next_element::<Parsed>()?.is_some() {}
+        Ok(Parsed)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Parsed, A::Error> {
+        while members.next_entry::<Parsed, Parsed>()?.is_some() {}
+        Ok(Parsed)
+    }
+}
+
+/// The most bytes of the body for these messages.
+pub(crate) fn bytes_max(messages: &[Message<'_>]) -> usize {
+    let escaped = |bytes: &[u8]| {
+        let more =
+            |byte: &u8| 5 * usize::from(*byte < b' ') + usize::from(matches!(byte, b'"' | b'\\'));
+        bytes.len() + bytes.iter().map(more).sum::<usize>()
+    };
+    let of_message = |message: &Message<'_>| {
+        let it = &message.publication;
+        let texts = [it.topic, it.publisher, message.user, message.origin].map(str::as_bytes);
+        OBJECT_BYTES
+            + escaped(it.payload).max(it.payload.len().div_ceil(3) * 4)
+            + texts
+                .into_iter()
+                .chain([it.properties])
+                .map(escaped)
+                .sum::<usize>()
+    };
+    messages.iter().map(of_message).sum()
 }
 
 impl Format {
@@ -132,11 +198,9 @@ impl Format {
     ) -> serde_json::Result<Vec<u8>> {
         let objects = messages.iter().map(|message| Object::new(message, payload));
         // Growing by doubling would leave the allocator with a series of large blocks.
-        let payload_bytes = |message: &Message<'_>| message.publication.payload.len() * 4 / 3;
-        let sizes = messages.iter().map(|it| OBJECT_BYTES + payload_bytes(it));
-        let mut body = Vec::with_capacity(sizes.sum());
+        let mut body = Vec::with_capacity(bytes_max(messages));
         match self {
-            Self::Array => serde_json::to_writer(&mut body, &objects.collect::<Vec<_>>())?,
+            Self::Array => serde_json::Serializer::new(&mut body).collect_seq(objects)?,
             Self::Lines => {
                 for object in objects {
                     serde_json::to_writer(&mut body, &object)?;
@@ -175,6 +239,18 @@ mod tests {
                 json!("1},{\"id\":2"),
             ),
             (b"\"a\nb\"", Payload::Json, "plain", json!("\"a\nb\"")),
+            (
+                b"[\"\\ud800\"]",
+                Payload::Json,
+                "plain",
+                json!("[\"\\ud800\"]"),
+            ),
+            (
+                b"[null,true,-1,2.5]",
+                Payload::Json,
+                "json",
+                json!([null, true, -1, 2.5]),
+            ),
             (b"21.5", Payload::Plain, "plain", json!("21.5")),
             (b"\xff", Payload::Json, "base64", json!("/w==")),
             (b"a", Payload::Base64, "base64", json!("YQ==")),

@@ -67,13 +67,14 @@ impl Endpoint {
         let response = request.body(body).send().await;
         let response =
             response.map_err(|error| Failure::of_connection(&self.server, &error.without_url()))?;
-        let status = response.status();
+        let (status, pause) = (response.status(), answer::asked_pause(&response));
         let text = answer::beginning_of(response).await;
         match status.is_success() {
             true => Ok(()),
             false => Err(answer::failure(
                 &self.server,
                 status,
+                pause,
                 &self.setup.hide_secrets(&text),
             )),
         }

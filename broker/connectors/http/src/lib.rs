@@ -48,7 +48,8 @@ impl Target for Http {
             let mut remarks = Vec::from_iter(endpoint.warning());
             match endpoint.post(&[]).await {
                 Err(Failure::BadMessage { reason, .. }) => remarks.push(format!(
-                    "the server is there, but refused the test's empty batch: {reason}"
+                    "the server is there, but refused the test's empty batch; if it refuses all batches so, the messages \
+                     wait: {reason}"
                 )),
                 other => other?,
             }
@@ -74,5 +75,13 @@ impl Sink for Endpoint {
                 messages => self.post(messages).await,
             }
         })
+    }
+
+    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.post(&[]))
+    }
+
+    fn memory_for(&self, messages: &[Message<'_>]) -> usize {
+        body::bytes_max(messages)
     }
 }

@@ -17,6 +17,15 @@ pub(crate) fn of(subject: &str, error: &KrafkaError) -> Failure {
     }
 }
 
+/// The failure for an error of a write. One partition can be down while the others take records, and its records must wait.
+pub(crate) fn of_write(subject: &str, error: &KrafkaError) -> Failure {
+    let is_lasting = code(error).is_some_and(|code| !code.is_retriable());
+    match of(subject, error) {
+        Failure::Unavailable(text) if !is_lasting => Failure::busy(text),
+        failure => failure,
+    }
+}
+
 fn cause(error: &KrafkaError) -> Option<&'static str> {
     Some(match code(error)? {
         ErrorCode::UnknownTopicOrPartition => "Kafka has no such topic",
@@ -25,6 +34,9 @@ fn cause(error: &KrafkaError) -> Option<&'static str> {
         ErrorCode::GroupAuthorizationFailed => "Kafka's ACLs deny this user the consumer group",
         ErrorCode::ClusterAuthorizationFailed => "Kafka's ACLs deny this user idempotent writes",
         ErrorCode::UnsupportedCompressionType => "Kafka refuses the compression: set another one",
+        ErrorCode::UnsupportedForMessageFormat => {
+            "Kafka refuses the format of the records, as Azure Event Hubs does with compression: set compression=none"
+        }
         ErrorCode::InvalidGroupId => "Kafka refuses the name of the group",
         // Kafka takes offsets from outside a group only while the group has no members.
         ErrorCode::UnknownMemberId

@@ -53,8 +53,6 @@ pub(crate) struct Inbound {
     pub partitions: RangeInclusive<i32>,
     pub isolation: IsolationLevel,
     mqtt_topic: Template,
-    /// Whether the operator has chosen a topic that begins with `$`. A key must not.
-    is_system_topic: bool,
     qos: Option<QoS>,
     retain: Option<bool>,
     expiry_seconds: Option<u32>,
@@ -80,6 +78,11 @@ impl Inbound {
         .map_err(|why| format!("mqtt_topic: {why}"))?;
         let sample = mqtt_topic.render(|_| Some("_".into()))?;
         topic::validate_name(&sample).map_err(|error| format!("mqtt_topic: {error}"))?;
+        if sample.starts_with('$') {
+            return Err(
+                "mqtt_topic: a connector cannot publish to a topic that begins with $".into(),
+            );
+        }
         let isolations = [
             ("read_committed", IsolationLevel::ReadCommitted),
             ("read_uncommitted", IsolationLevel::ReadUncommitted),
@@ -103,7 +106,6 @@ impl Inbound {
             isolation: settings::choice(definition, "isolation", &isolations)?
                 .unwrap_or(IsolationLevel::ReadCommitted),
             mqtt_topic,
-            is_system_topic: sample.starts_with('$'),
             qos: settings::choice(definition, "qos", &levels)?,
             retain: settings::flag(definition, "retain")?,
             expiry_seconds: settings::number::<u32>(definition, "expiry_seconds")?
@@ -161,7 +163,7 @@ impl Inbound {
             _ => key.map(Cow::Borrowed),
         });
         match topic {
-            Ok(topic) if topic.starts_with('$') && !self.is_system_topic => {
+            Ok(topic) if topic.starts_with('$') => {
                 Err("the key would make a topic that begins with $".into())
             }
             Ok(topic) => Ok(topic),

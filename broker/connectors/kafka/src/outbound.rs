@@ -39,6 +39,7 @@ pub(crate) struct Outbound {
     pub partition: Option<u16>,
     pub compression: Compression,
     pub missing_topics: MissingTopics,
+    has_tombstones: bool,
     headers: Headers,
     skip_levels: usize,
     pub batch_bytes: usize,
@@ -84,6 +85,7 @@ impl Outbound {
                 Some(true) => MissingTopics::Create,
                 _ => MissingTopics::Leave,
             },
+            has_tombstones: settings::flag(definition, "tombstones")?.unwrap_or(false),
             headers: settings::choice(definition, "headers", &headers)?.unwrap_or(Headers::All),
             skip_levels: settings::number(definition, "skip_levels")?.unwrap_or(0),
             batch_bytes: bytes("batch_bytes", BATCH_BYTES)?.min(record_bytes_max),
@@ -97,6 +99,9 @@ impl Outbound {
         let topic = self.topic.render_for(&message, for_topic)?;
         settings::check_topic(&topic)?;
         let mut record = Record::new(topic, Bytes::copy_from_slice(message.publication.payload));
+        record
+            .value
+            .take_if(|value| self.has_tombstones && value.is_empty());
         record.timestamp = i64::try_from(message.at_ms).ok();
         if let Some(key) = &self.key {
             record.key = Some(key.render_for(&message, unchanged)?.into());

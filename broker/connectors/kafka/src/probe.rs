@@ -21,10 +21,14 @@ use tokio::net::TcpStream;
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
 
+const EXPERIMENTAL: &str =
+    "the connector for Kafka is experimental: it has not run against Apache Kafka";
+
 pub(crate) async fn run(setup: &Setup) -> Result<Vec<String>, Failure> {
     let cluster = Cluster::read(&setup.definition).map_err(Failure::Misconfigured)?;
     let connection = cluster.connect(setup, MissingTopics::Leave).await?;
-    let mut remarks = reach_brokers(&connection).await?;
+    let mut remarks = vec![EXPERIMENTAL.to_owned()];
+    remarks.extend(reach_brokers(&connection).await?);
     remarks.extend(cluster.weakness().map(str::to_owned));
     remarks.push(match setup.definition.direction {
         Direction::Out => Box::pin(outbound(setup, &connection)).await?,

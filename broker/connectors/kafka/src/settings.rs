@@ -65,6 +65,10 @@ pub(crate) static OUTBOUND: LazyLock<Vec<Setting>> = LazyLock::new(|| {
             "create_topics",
             "true lets Kafka create a missing topic; default: false",
         ),
+        setting(
+            "tombstones",
+            "true sends an empty payload as a record without a value; default: false",
+        ),
         setting("headers", "all, id or rmqtt; default: all"),
         setting(
             "rmqtt_headers",

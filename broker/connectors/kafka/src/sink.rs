@@ -29,6 +29,13 @@ const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(60);
 /// The most topics that the sink remembers as not created. Publishers can choose any number of them.
 const UNCREATED_MAX: usize = 4_096;
 
+/// How long a missing topic is asked for again. New topics and restarting brokers cause that answer for a moment.
+const MISSING_PATIENCE: Duration = Duration::from_secs(5);
+const MISSING_PAUSE: Duration = Duration::from_millis(250);
+
+/// The most bytes of a wave, unless one record batch may be larger. Azure Event Hubs takes requests of 1,046,528 bytes.
+const WAVE_BYTES: usize = 900_000;
+
 /// Room for the headers of a request around its largest record, in bytes.
 const REQUEST_OVERHEAD_BYTES: usize = 1 << 10;
 
@@ -39,7 +46,7 @@ struct KafkaSink {
     /// The number of partitions of each topic in use.
     partitions: HashMap<String, usize>,
     partitions_since: Instant,
-    /// The topics that Kafka has not created on request. Each further attempt would wait for the time limit.
+    /// The topics that have stayed missing. Waiting for them again would delay the other messages.
     uncreated: HashSet<String>,
     /// The sequence numbers that Kafka has stored from batches with a bad message. The runner offers them again.
     written: HashSet<u64>,
@@ -145,7 +152,7 @@ impl KafkaSink {
                     index,
                     self.outbound
                         .record(message)
-                        .map_err(|reason| bad(index, reason))?,
+                        .map_err(|reason| Failure::Unfit { index, reason })?,
                 ));
             }
         }
@@ -189,14 +196,29 @@ impl KafkaSink {
         if topics.is_empty() {
             return Ok(refused);
         }
-        let described = Box::pin(
-            self.connection
-                .admin
-                .describe_topics(topics, DescribeTopicsOptions::default()),
-        )
-        .await;
-        let described =
-            described.map_err(|error| failure::of("cannot look up the topics", &error))?;
+        let give_up_at = Instant::now() + MISSING_PATIENCE.min(self.connection.request_timeout);
+        // The producer waits for a topic that it may create. A fixed topic makes no dead letters.
+        let is_patient = self.outbound.missing_topics == MissingTopics::Leave
+            && self.outbound.topic.constant().is_none();
+        let described = loop {
+            let options = DescribeTopicsOptions::default();
+            let described = Box::pin(
+                self.connection
+                    .admin
+                    .describe_topics(topics.clone(), options),
+            )
+            .await;
+            let described =
+                described.map_err(|error| failure::of("cannot look up the topics", &error))?;
+            let lacks_one = described.iter().any(|(topic, description)| {
+                description.as_ref().is_err_and(failure::is_missing_topic)
+                    && !self.uncreated.contains(topic)
+            });
+            if !is_patient || !lacks_one || Instant::now() >= give_up_at {
+                break described;
+            }
+            tokio::time::sleep(MISSING_PAUSE).await;
+        };
         let mut counts = Vec::new();
         for (topic, description) in described {
             counts.push(
@@ -205,7 +227,10 @@ impl KafkaSink {
         }
         for (topic, count) in join_all(counts).await {
             match count {
-                Ok(count) => drop(self.partitions.insert(topic, count)),
+                Ok(count) => {
+                    self.uncreated.remove(&topic);
+                    self.partitions.insert(topic, count);
+                }
                 Err(error) => {
                     let reason = self.blame_message(&topic, &error)?;
                     if self.uncreated.len() >= UNCREATED_MAX {
@@ -244,21 +269,27 @@ impl KafkaSink {
     /// The reason for a dead letter if the message has chosen an unusable topic, and else the failure of the connector.
     /// A publisher must not stop all messages with one topic.
     fn blame_message(&self, topic: &str, error: &KrafkaError) -> Result<String, Failure> {
-        let failure = failure::of(&format!("topic {topic}"), error);
+        let failure = failure::of_write(&format!("topic {topic}"), error);
         match self.outbound.topic.constant().is_none() && failure::is_of_topic(error) {
             true => Ok(failure.to_string()),
             false => Err(failure),
         }
     }
 
-    /// Sends one record batch from each lane, and waits for all answers.
+    /// Sends one record batch from each lane for which the wave has room, and waits for all answers.
     async fn wave(&mut self, lanes: &mut [Lane], messages: &[Message<'_>]) -> Result<(), Failure> {
         let mut deliveries = Vec::with_capacity(lanes.len());
+        let mut room = WAVE_BYTES.max(self.outbound.batch_bytes);
         for lane in lanes.iter() {
-            deliveries.push(self.enqueue(lane).await?);
+            let (count, bytes) = self.next_batch(lane);
+            if bytes > room && !deliveries.is_empty() {
+                break;
+            }
+            room = room.saturating_sub(bytes);
+            deliveries.push(self.enqueue(lane, count).await?);
         }
         let flushed = self.producer.0.flush().await;
-        flushed.map_err(|error| failure::of("cannot write to Kafka", &error))?;
+        flushed.map_err(|error| failure::of_write("cannot write to Kafka", &error))?;
         let mut refusals = BTreeMap::new();
         for (lane, deliveries) in lanes.iter_mut().zip(deliveries) {
             let sent = deliveries.len();
@@ -289,17 +320,26 @@ impl KafkaSink {
             .map_or(Ok(()), |(index, reason)| Err(bad(index, reason)))
     }
 
-    async fn enqueue(&self, lane: &Lane) -> Result<Vec<DeliveryHandle>, Failure> {
-        let (mut deliveries, mut bytes) = (Vec::new(), 0);
+    /// The number of the records in a lane's next record batch, and their size.
+    fn next_batch(&self, lane: &Lane) -> (usize, usize) {
+        let (mut count, mut bytes) = (0, 0);
         for (_, record) in lane.records.iter().take(lane.records_max) {
-            bytes += record.estimated_size();
-            if bytes > self.outbound.batch_bytes && !deliveries.is_empty() {
+            if count > 0 && bytes + record.estimated_size() > self.outbound.batch_bytes {
                 break;
             }
+            (count, bytes) = (count + 1, bytes + record.estimated_size());
+        }
+        (count, bytes)
+    }
+
+    async fn enqueue(&self, lane: &Lane, count: usize) -> Result<Vec<DeliveryHandle>, Failure> {
+        let mut deliveries = Vec::new();
+        for (_, record) in lane.records.iter().take(count) {
             let delivery = self.producer.0.enqueue(record.clone()).await;
             deliveries.push(
-                delivery
-                    .map_err(|error| failure::of(&format!("topic {}", record.topic), &error))?,
+                delivery.map_err(|error| {
+                    failure::of_write(&format!("topic {}", record.topic), &error)
+                })?,
             );
         }
         Ok(deliveries)

@@ -15,7 +15,7 @@ use krafka::{
     admin::{AlterConsumerGroupOffsetsOptions, ListConsumerGroupOffsetsOptions},
     consumer::{AutoOffsetReset, Consumer, TopicPartition},
 };
-use raftmq_connector_api::{Failure, Incoming, Setup, Source};
+use raftmq_connector_api::{Break, Failure, Incoming, Setup, Source};
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
@@ -23,7 +23,8 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// The most bytes from each Kafka broker in one fetch, and of payloads in one read. A first record may exceed it.
+/// The most bytes from each Kafka broker in one fetch, and of payloads in one read, if the node has room for them.
+/// A first record may exceed it.
 const FETCH_BYTES: i32 = 2 << 20;
 
 /// The most records from one poll. The library decodes as many again in advance.
@@ -36,6 +37,9 @@ const POLL_WAIT: Duration = Duration::from_secs(1);
 
 /// The library hides the errors of fetches. This often, the source asks Kafka for its state.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A partition with new records that has not moved for this many checks is stuck.
+const STUCK_CHECKS: u32 = 3;
 
 /// Kafka deletes an offset of a group without members 7 days after its commit, by default.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -58,9 +62,14 @@ pub(crate) struct KafkaSource {
     committed: Offsets,
     renewed_at: Instant,
     checked_at: Instant,
-    /// The number of checks in a row at which records waited and none had come.
-    idle_checks: u32,
+    /// The ends of the partitions, as the latest checks have asked them from Kafka.
+    ends: Offsets,
+    /// The partitions in which records wait: their offset, and the checks in a row that have found it.
+    standing: HashMap<TopicPartition, (i64, u32)>,
+    /// Whether a record has come since the latest check.
+    has_read: bool,
     waiting: Option<u64>,
+    breaks: Vec<Break>,
 }
 
 pub(crate) async fn open(setup: &Setup) -> Result<Box<dyn Source>, Failure> {
@@ -80,7 +89,11 @@ impl KafkaSource {
             .enable_auto_commit(false)
             .auto_offset_reset(AutoOffsetReset::None)
             .isolation_level(inbound.isolation)
-            .fetch_max_bytes(FETCH_BYTES)
+            .fetch_max_bytes(
+                FETCH_BYTES
+                    .min(setup.room.batch_bytes().try_into().unwrap_or(i32::MAX))
+                    .max(1),
+            )
             .fetch_max_wait(FETCH_WAIT)
             .max_poll_records(POLL_RECORDS)
             .max_buffered_records(POLL_RECORDS)
@@ -98,8 +111,11 @@ impl KafkaSource {
             committed: Offsets::new(),
             renewed_at: Instant::now(),
             checked_at: Instant::now(),
-            idle_checks: 0,
+            ends: Offsets::new(),
+            standing: HashMap::new(),
+            has_read: false,
             waiting: None,
+            breaks: Vec::new(),
         })
     }
 
@@ -144,7 +160,8 @@ impl KafkaSource {
         Ok(partitions)
     }
 
-    /// The offsets of the group, and the configured start for the other partitions.
+    /// The offsets of the group, and else the configured start. A partition without an offset beside one that has one
+    /// was added later, so all its records are new.
     pub async fn first_offsets(&self, partitions: &[TopicPartition]) -> Result<Offsets, Failure> {
         let group = self.inbound.group.as_str();
         let failed = |error: KrafkaError| failure::of(&format!("group {group}"), &error);
@@ -169,9 +186,14 @@ impl KafkaSource {
             }
         }
         let firsts = self.bounds(&fresh, EARLIEST).await?;
+        let begun = Vec::from_iter(offsets.keys().map(|it| it.topic.clone()));
         for (partition, end) in self.bounds(&fresh, LATEST).await? {
             let first = firsts.get(&partition).copied().unwrap_or(0);
-            offsets.insert(partition, self.inbound.start.within(first, end));
+            let start = match begun.contains(&partition.topic) {
+                true => first,
+                false => self.inbound.start.within(first, end),
+            };
+            offsets.insert(partition, start);
         }
         Ok(offsets)
     }
@@ -248,58 +270,96 @@ impl KafkaSource {
             self.store(self.committed.clone()).await?;
             self.renewed_at = Instant::now();
         }
+        self.compare_with_ends().await;
         self.checked_at = Instant::now();
-        self.idle_checks += 1;
-        // The other partitions go on while one has no leader.
-        if self.idle_checks > 1 {
-            match self.records_behind(&self.read).await? {
-                0 => self.idle_checks = 1,
-                records if self.idle_checks > 3 => {
-                    return Err(Failure::Unavailable(format!(
-                        "Kafka has {records} new records, but delivers none"
-                    )));
-                }
-                _ => {}
+        let has_read = std::mem::take(&mut self.has_read);
+        match self.obstacle().filter(|_| !has_read) {
+            // A new connection may help. While other partitions flow, it would only disturb them.
+            Some(why)
+                if self
+                    .standing
+                    .values()
+                    .any(|(_, checks)| *checks > 2 * STUCK_CHECKS) =>
+            {
+                Err(Failure::Unavailable(why))
             }
+            _ => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Finds the partitions that stand still. One that does not tell its end may have new records, too.
+    async fn compare_with_ends(&mut self) {
+        let named = Vec::from_iter(self.read.keys().map(|it| (it.topic.as_str(), it.partition)));
+        let ends = self.consumer.offsets_for_times(&named, LATEST).await;
+        // The library has passed the markers of transactions, which are no records.
+        let states = self.consumer.lag().await;
+        let before = std::mem::take(&mut self.standing);
+        for ((topic, number), end) in ends {
+            let partition = TopicPartition::new(topic, number);
+            let fetched = states.get(&partition).and_then(|it| it.position);
+            let offset = fetched.or(self.read.get(&partition).copied()).unwrap_or(0);
+            if end.as_ref().ok().is_none_or(|end| offset < *end) {
+                let same = before
+                    .get(&partition)
+                    .filter(|(earlier, _)| *earlier == offset);
+                let checks = same.map_or(1, |(_, checks)| checks + 1);
+                self.standing.insert(partition.clone(), (offset, checks));
+            }
+            self.ends.extend(end.ok().map(|end| (partition, end)));
+        }
+    }
+
+    /// Goes on in a partition that lacks the next offset: its records were deleted, or its log has become shorter.
+    async fn find_place(&mut self, partition: TopicPartition) -> Result<(), Failure> {
+        let one = std::slice::from_ref(&partition);
+        let bound = |offsets: Offsets| offsets.into_values().next().unwrap_or(0);
+        let first = bound(self.bounds(one, EARLIEST).await?);
+        let end = bound(self.bounds(one, LATEST).await?);
+        let wanted = self.read.get(&partition).copied().unwrap_or(first);
+        let (offset, name) = (wanted.min(end).max(first), name_of(&partition));
+        if offset != wanted {
+            let missed = u64::try_from(offset - wanted).unwrap_or(0);
+            let event = match missed {
+                0 => format!("{name} ends before the offset {wanted}, so Kafka has lost records"),
+                _ => format!("Kafka has deleted {missed} unread records of {name}"),
+            };
+            let text = format!("{event}; the connector goes on at the offset {offset}");
+            self.breaks.push(Break { missed, text });
+        }
+        let moved = Offsets::from([(partition.clone(), offset)]);
+        self.ends.insert(partition, end);
+        self.store(moved.clone()).await?;
+        self.assign(moved).await
     }
 
     async fn poll(&mut self) -> Result<(), Failure> {
         match Box::pin(self.consumer.poll(POLL_WAIT)).await {
             Ok(records) => self.polled = records.into(),
             Err(KrafkaError::NoOffset { partitions }) => {
-                for (topic, partition) in partitions {
-                    let offset = self
-                        .read
-                        .get(&TopicPartition::new(topic.as_str(), partition))
-                        .copied();
-                    tracing::warn!(
-                        topic,
-                        partition,
-                        offset,
-                        group = self.inbound.group,
-                        "Kafka no longer has the next record; the connector goes on with the oldest one"
-                    );
-                    let moved = self.consumer.seek_to_beginning(&topic, partition).await;
-                    moved.map_err(|error| failure::of(&format!("topic {topic}"), &error))?;
+                for (topic, number) in partitions {
+                    Box::pin(self.find_place(TopicPartition::new(topic, number))).await?;
                 }
             }
             Err(error) => return Err(failure::of("cannot read from Kafka", &error)),
         }
-        let mut waiting = Some(0_u64);
+        let mut waiting = 0_u64;
         for (partition, state) in self.consumer.lag().await {
-            waiting = waiting
-                .zip(state.lag)
-                .map(|(sum, lag)| sum.saturating_add(lag));
+            // The library knows only the end at its last good fetch.
+            let behind = self.ends.get(&partition).zip(state.position);
+            let behind = behind.and_then(|(end, position)| u64::try_from(end - position).ok());
+            waiting = waiting.saturating_add(behind.max(state.lag).unwrap_or(0));
             // The library has passed the markers of transactions, which are no records.
             if let Some(position) = state.position.filter(|_| self.polled.is_empty()) {
                 self.read.insert(partition, position);
             }
         }
-        self.waiting = waiting;
+        self.waiting = Some(waiting);
         Ok(())
     }
+}
+
+fn name_of(partition: &TopicPartition) -> String {
+    format!("partition {} of {}", partition.partition, partition.topic)
 }
 
 impl Source for KafkaSource {
@@ -320,8 +380,10 @@ impl Source for KafkaSource {
                 bytes += message.payload.len();
                 messages.push(message);
                 let partition = TopicPartition::new(&*record.topic, record.partition);
-                self.read.insert(partition, record.offset.saturating_add(1));
-                self.idle_checks = 0;
+                self.read
+                    .insert(partition.clone(), record.offset.saturating_add(1));
+                self.has_read = true;
+                self.standing.remove(&partition);
             }
             Ok(messages)
         })
@@ -335,6 +397,19 @@ impl Source for KafkaSource {
 
     fn waiting(&self) -> Option<u64> {
         Some(self.waiting?.saturating_add(self.polled.len() as u64))
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        let stuck = self
+            .standing
+            .iter()
+            .filter(|(_, (_, checks))| *checks >= STUCK_CHECKS);
+        let name = stuck.map(|(partition, _)| name_of(partition)).min()?;
+        Some(format!("Kafka delivers none of the new records of {name}"))
+    }
+
+    fn take_breaks(&mut self) -> Vec<Break> {
+        std::mem::take(&mut self.breaks)
     }
 }
 

@@ -83,6 +83,12 @@ fn each_mistake_is_named() {
         (Out, "kafka://a", ("batch_bytes", "5"), "between"),
         (In, "kafka://a", ("qos", "1"), "name the Kafka topic"),
         (In, "kafka://a/t", ("mqtt_topic", "a/#"), "mqtt_topic"),
+        (
+            In,
+            "kafka://a/t",
+            ("mqtt_topic", "$a/${key}"),
+            "begins with $",
+        ),
         (In, "kafka://a/t", ("start", "now"), "earliest"),
         (In, "kafka://a/t", ("partitions", "3-1"), "range"),
     ] {

@@ -17,11 +17,14 @@ use raftmq_net::{
     mqtt_client::{Broken, Wire, reach},
 };
 use raftmq_plugin_api::{Host, LocalClient};
+use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     num::{NonZeroU16, NonZeroU32},
     sync::Arc,
     time::Duration,
 };
+
+static REASONS: LogLimit = LogLimit::every(Duration::from_secs(60));
 
 /// Listener name of the local clients.
 const LISTENER: &str = "bridge";
@@ -129,7 +132,7 @@ async fn remote_at(entry: &Entry, remote: &Remote, cluster_id: &str) -> Result<A
         let mut answer = handshake(wire, &connect).await;
         // A broker that does not know the bridge flag takes it for an unknown version.
         if connect.is_bridge
-            && answer.as_ref().err() == Some(&refusal(ReasonCode::UnsupportedProtocolVersion, ""))
+            && answer.as_ref().err() == Some(&refusal(ReasonCode::UnsupportedProtocolVersion))
         {
             connect.is_bridge = false;
             let wire = Wire::new(
@@ -213,9 +216,16 @@ fn read_answer(
         return Err(Broken("the answer to CONNECT is not a CONNACK".into()));
     };
     if connack.reason_code != ReasonCode::Success {
-        let why = connack.diagnostics.reason_string;
-        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-        return Err(refusal(connack.reason_code, &why));
+        // The error reaches the read-only token, so the words of the other broker stay out of it.
+        if let Some(reason) = connack.diagnostics.reason_string
+            && REASONS.admit(std::time::Instant::now()).is_some()
+        {
+            tracing::warn!(
+                reason,
+                "the other broker of a bridge has refused its CONNECT"
+            );
+        }
+        return Err(refusal(connack.reason_code));
     }
     let granted = Granted {
         session_present: connack.session_present,
@@ -226,8 +236,8 @@ fn read_answer(
     Ok((granted, keep_alive))
 }
 
-fn refusal(code: ReasonCode, why: &str) -> Broken {
-    Broken(format!("CONNECT is refused, {code:?}{why}"))
+fn refusal(code: ReasonCode) -> Broken {
+    Broken(format!("CONNECT is refused, {code:?}"))
 }
 
 fn target_of(version: Version, connack: &ConnAck<'_>) -> Target {

@@ -84,6 +84,9 @@ impl Runner {
         self.tally.set_role(Role::Running);
         let serving = Serving::new(self, near);
         let ended = Box::pin(serving.serve()).await;
+        if matches!(ended, Ended::Lost(_)) {
+            self.tally.left_unstored();
+        }
         self.tally.set_role(Role::Idle);
         match ended {
             Ended::Ordered => Duration::ZERO,

@@ -17,6 +17,8 @@ use std::{
 const STALL_REPORTED_AFTER: Duration = Duration::from_secs(8);
 /// The doctor reports an entry whose local connection has failed this often in a row. A failover costs one or two.
 const LOCAL_FAILURES_REPORTED: u64 = 3;
+/// The entry moves between the nodes while the cluster refuses its messages. Each node reports them for this time.
+const UNSTORED_TIME: Duration = Duration::from_secs(20);
 
 static LOST: LogLimit = LogLimit::new(30);
 
@@ -44,6 +46,8 @@ pub(super) struct Tally {
     /// How long the oldest message has not moved, and its description.
     stall: Mutex<Option<(Duration, String)>>,
     local_failures: AtomicU64,
+    /// The last end of the local connection, with `forwarded` and `pending` at that time.
+    unstored: Mutex<Option<(Instant, u64, usize)>>,
     pending: AtomicUsize,
     backlog: AtomicUsize,
     forwarded: AtomicU64,
@@ -108,6 +112,21 @@ impl Tally {
 
     pub fn set_stall(&self, stall: Option<(Duration, String)>) {
         *self.stall.lock() = stall;
+    }
+
+    /// Remembers the messages that were under way when the local connection ended.
+    pub fn left_unstored(&self) {
+        let (forwarded, pending) = (self.forwarded.load(Relaxed), self.pending.load(Relaxed));
+        if pending > 0 {
+            *self.unstored.lock() = Some((Instant::now(), forwarded, pending));
+        }
+    }
+
+    fn unstored(&self) -> usize {
+        let waits = |(at, forwarded, _): &(Instant, u64, usize)| {
+            at.elapsed() < UNSTORED_TIME && *forwarded == self.forwarded.load(Relaxed)
+        };
+        self.unstored.lock().filter(waits).map_or(0, |it| it.2)
     }
 
     /// Records a failure of the local connection.
@@ -203,6 +222,7 @@ impl Tally {
             "runner": runner,
             "remote_connected": *self.remote_is_up.lock(),
             "under_way": self.pending.load(Relaxed),
+            "unstored": self.unstored(),
             "backlog": self.backlog.load(Relaxed),
             "forwarded": self.forwarded.load(Relaxed),
             "dropped": {

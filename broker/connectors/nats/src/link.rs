@@ -1,13 +1,13 @@
 //! One connection to NATS. A loss of the connection, or a refusal by the server, ends the call that waits.
 
-use crate::servers::Servers;
+use crate::servers::{Servers, answer_time};
 use async_nats::jetstream::{self, response::Response};
 use async_nats::{
     Client, ConnectErrorKind, Event, Message, RequestErrorKind, ServerError, Subscriber,
 };
 use bytes::Bytes;
 use futures::StreamExt;
-use raftmq_connector_api::{Failure, Setup};
+use raftmq_connector_api::{Failure, Room, Setup};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 /// Only the first failure matters, unless a caller expects it.
 const FAILURES_MAX: usize = 16;
-const STREAM_NAMES: &str = "$JS.API.STREAM.NAMES";
+const STREAM_NAMES: &str = "STREAM.NAMES";
 
 pub(crate) struct Link {
     pub client: Client,
@@ -23,6 +23,10 @@ pub(crate) struct Link {
     pub name: String,
     /// Counts the messages of subscriptions that were dropped for lack of room.
     pub dropped: Arc<AtomicU64>,
+    pub room: Room,
+    /// The beginning of the subjects of JetStream's requests.
+    pub api: String,
+    pub answer_time: std::time::Duration,
     failures: mpsc::Receiver<Failure>,
 }
 
@@ -76,6 +80,9 @@ impl Link {
             client,
             name,
             dropped,
+            room: setup.room.clone(),
+            api: servers.api,
+            answer_time: answer_time(setup),
             failures,
         })
     }
@@ -126,28 +133,38 @@ impl Link {
         Ok(())
     }
 
-    /// Sends a request to JetStream. Returns its answer, or its refusal.
+    /// Sends a request to JetStream, at a subject below its API. Returns its answer, or its refusal.
     pub(crate) async fn ask(
         &mut self,
         subject: &str,
         body: &Value,
     ) -> Result<Result<Value, jetstream::Error>, Failure> {
-        let client = self.client.clone();
+        let (client, subject) = (self.client.clone(), format!("{}.{subject}", self.api));
         let body = if body.is_null() {
             String::new()
         } else {
             body.to_string()
         };
         let answer = match self
-            .guard(client.request(subject.to_owned(), body.into()))
+            .guard(client.request(subject.clone(), body.into()))
             .await?
         {
             Ok(answer) => answer,
             Err(error) if error.kind() == RequestErrorKind::NoResponders => {
-                return Err(Failure::Misconfigured(format!(
-                    "{} does not run JetStream",
-                    self.name
-                )));
+                let name = &self.name;
+                return Err(
+                    match (self.api.as_str(), self.client.server_info().jetstream) {
+                        ("$JS.API", true) => Failure::Unavailable(format!(
+                            "JetStream of {name} does not answer at present"
+                        )),
+                        ("$JS.API", false) => {
+                            Failure::Misconfigured(format!("{name} does not run JetStream"))
+                        }
+                        _ => Failure::Misconfigured(format!(
+                            "{name} reaches no JetStream in that domain"
+                        )),
+                    },
+                );
             }
             Err(error) => return Err(self.broken(&error)),
         };

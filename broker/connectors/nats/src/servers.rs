@@ -18,6 +18,8 @@ enum Tls {
 
 pub(crate) struct Servers {
     pub addresses: Vec<ServerAddr>,
+    /// The beginning of the subjects of JetStream's requests.
+    pub api: String,
     username: Option<String>,
     tls: Tls,
     ping_interval: Duration,
@@ -50,8 +52,20 @@ impl Servers {
             || addresses.iter().any(ServerAddr::tls_required);
         let ping_seconds = number(definition, "ping_interval_seconds")?
             .map_or(PING_INTERVAL_SECONDS, NonZeroU16::get);
+        let api = match text(definition, "domain") {
+            None => "$JS.API".to_owned(),
+            Some(name)
+                if name.contains(|it: char| {
+                    it.is_whitespace() || it.is_control() || ".*>".contains(it)
+                }) =>
+            {
+                return Err("domain: a name has no spaces, and none of . * >".into());
+            }
+            Some(name) => format!("$JS.{name}.API"),
+        };
         Ok(Self {
             addresses,
+            api,
             username: username.map(str::to_owned),
             tls: match definition.choice("tls", &["required", "first"])? {
                 Some("first") => Tls::First,
@@ -81,7 +95,7 @@ impl Servers {
             .max_reconnects(self.addresses.len())
             .ignore_discovered_servers()
             .ping_interval(self.ping_interval)
-            .request_timeout(None);
+            .request_timeout(Some(answer_time(setup)));
         let options = match self.tls {
             Tls::IfAsked => options,
             Tls::Required => options
@@ -118,6 +132,11 @@ impl Servers {
             _ => Ok(options),
         }
     }
+}
+
+/// The time limit for one answer. During an election, a cluster of servers drops requests without a word.
+pub(crate) fn answer_time(setup: &Setup) -> Duration {
+    (setup.timeout / 6).max(Duration::from_secs(3))
 }
 
 fn address(text: &str) -> Option<ServerAddr> {

@@ -19,7 +19,7 @@ const fn secret(name: &'static str, help: &'static str) -> Setting {
     }
 }
 
-const CONNECTION: [Setting; 12] = [
+const CONNECTION: [Setting; 13] = [
     setting("username", "the user; default: the one in the URL"),
     secret("password", "the password of the user"),
     secret("token", "a token"),
@@ -33,6 +33,10 @@ const CONNECTION: [Setting; 12] = [
     tls::CA_FILE,
     tls::CERT_FILE,
     tls::KEY_FILE,
+    setting(
+        "domain",
+        "the JetStream domain of the stream; default: the server's own",
+    ),
     setting(
         "client_name",
         "the name that the server shows; default: raftmq-NAME",

@@ -1,14 +1,14 @@
-//! URLs as libpq reads them. tokio-postgres parses all but the parameters of TLS.
+//! URLs as libpq reads them.
 
 use std::path::PathBuf;
 
-use percent_encoding::percent_decode_str;
 use raftmq_tls::{ServerNames, Setting, TlsFiles};
 use rustls::ClientConfig;
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
 use crate::failure::describe;
+use crate::parameters::{self, Tls};
 
 pub(crate) struct Address {
     pub config: Config,
@@ -17,21 +17,13 @@ pub(crate) struct Address {
     /// `None`: the trust store of the system.
     authorities: Option<PathBuf>,
     identity: Option<TlsFiles>,
-}
-
-/// The parameters that tokio-postgres lacks.
-#[derive(Default)]
-struct TlsParameters {
-    mode: Option<String>,
-    root: Option<String>,
-    certificate: Option<String>,
-    key: Option<String>,
+    hides_name: bool,
 }
 
 impl Address {
     /// No error quotes the URL, because it may have a password.
     pub fn parse(url: &str) -> Result<Self, String> {
-        let (url, tls) = take_tls_parameters(url.trim())?;
+        let (url, tls) = parameters::sort(url.trim())?;
         let mut config: Config = url
             .parse()
             .map_err(|error| format!("the URL: {}", describe(&error)))?;
@@ -52,8 +44,9 @@ impl Address {
                 .into());
         }
         let is_local = hosts.iter().all(|host| matches!(host, Host::Unix(_)));
-        if hosts.len() > 1 {
-            config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+        let (addresses, ports) = (config.get_hostaddrs().len(), config.get_ports().len());
+        if ![0, hosts.len()].contains(&addresses) || ![0, 1, hosts.len()].contains(&ports) {
+            return Err("the URL needs as many values of hostaddr and port as it has hosts".into());
         }
         let (mode, verification) = tls.mode()?;
         config.ssl_mode(if is_local { SslMode::Disable } else { mode });
@@ -70,6 +63,7 @@ impl Address {
             verification,
             authorities: tls.root.filter(|root| root != "system").map(PathBuf::from),
             identity,
+            hides_name: tls.hides_name,
         })
     }
 
@@ -97,6 +91,7 @@ impl Address {
             )
             .map_err(|why| format!("sslcert and sslkey: {why}"))?;
         }
+        tls.enable_sni = !self.hides_name;
         tls.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok(tls)
     }
@@ -117,26 +112,64 @@ impl Address {
         !is_verified && self.config.get_hosts().iter().any(is_remote)
     }
 
-    /// The hosts with their ports, for messages.
-    pub fn servers(&self) -> String {
-        let ports = self.config.get_ports();
-        let servers = self
-            .config
-            .get_hosts()
-            .iter()
-            .enumerate()
-            .map(|(index, host)| {
-                let port = ports.get(index).or(ports.first()).unwrap_or(&5432);
-                match host {
-                    Host::Tcp(host) => format!("{host} port {port}"),
-                    Host::Unix(folder) => format!("{}/.s.PGSQL.{port}", folder.display()),
-                }
-            });
-        servers.collect::<Vec<_>>().join(", ")
+    /// The hosts, in the order of the URL.
+    pub fn servers(&self) -> Vec<Server> {
+        let (config, ports) = (&self.config, self.config.get_ports());
+        let server = |(index, host): (usize, &Host)| Server {
+            host: host.clone(),
+            address: config.get_hostaddrs().get(index).copied(),
+            port: ports.get(index).or(ports.first()).copied().unwrap_or(5432),
+        };
+        config.get_hosts().iter().enumerate().map(server).collect()
+    }
+
+    /// The configuration for one server alone. The library cannot remove hosts, so it is built anew.
+    pub fn config_for(&self, server: &Server) -> Config {
+        let (all, mut one) = (&self.config, Config::new());
+        macro_rules! copy {
+            ($($get:ident => $set:ident),*) => { $(if let Some(value) = all.$get() { one.$set(value.to_owned()); })* };
+        }
+        copy!(
+            get_user => user, get_password => password, get_dbname => dbname, get_options => options,
+            get_application_name => application_name, get_tcp_user_timeout => tcp_user_timeout,
+            get_keepalives_interval => keepalives_interval, get_keepalives_retries => keepalives_retries
+        );
+        one.ssl_mode(all.get_ssl_mode())
+            .ssl_negotiation(all.get_ssl_negotiation())
+            .channel_binding(all.get_channel_binding())
+            .keepalives(all.get_keepalives())
+            .keepalives_idle(all.get_keepalives_idle())
+            .target_session_attrs(TargetSessionAttrs::ReadWrite)
+            .port(server.port);
+        match &server.host {
+            Host::Tcp(name) => one.host(name),
+            Host::Unix(folder) => one.host_path(folder),
+        };
+        if let Some(address) = server.address {
+            one.hostaddr(address);
+        }
+        one
     }
 }
 
-impl TlsParameters {
+/// One host of the URL, or one address of it.
+#[derive(Clone)]
+pub(crate) struct Server {
+    pub host: Host,
+    pub address: Option<std::net::IpAddr>,
+    pub port: u16,
+}
+
+impl std::fmt::Display for Server {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.host {
+            Host::Tcp(host) => write!(f, "{host} port {}", self.port),
+            Host::Unix(folder) => write!(f, "{}/.s.PGSQL.{}", folder.display(), self.port),
+        }
+    }
+}
+
+impl Tls {
     /// As in libpq, a file of authorities makes each mode verify the chain.
     fn mode(&self) -> Result<(SslMode, Option<ServerNames>), String> {
         let chain = self.root.is_some().then_some(ServerNames::Any);
@@ -158,36 +191,6 @@ impl TlsParameters {
             }
         })
     }
-}
-
-fn take_tls_parameters(url: &str) -> Result<(String, TlsParameters), String> {
-    let (base, query) = url.split_once('?').unwrap_or((url, ""));
-    let (mut tls, mut others) = (TlsParameters::default(), Vec::new());
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let place = match &*percent_decode_str(name).decode_utf8_lossy() {
-            "sslmode" => &mut tls.mode,
-            "sslrootcert" => &mut tls.root,
-            "sslcert" => &mut tls.certificate,
-            "sslkey" => &mut tls.key,
-            "password" => {
-                return Err(
-                    "give the password as the secret password, not as a parameter of the URL"
-                        .into(),
-                );
-            }
-            "sslpassword" => {
-                return Err("sslpassword is not supported; decrypt the file of sslkey".into());
-            }
-            _ => {
-                // The library would take the text before an `@` for a user name.
-                others.push(pair.replace('@', "%40"));
-                continue;
-            }
-        };
-        *place = Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
-    }
-    Ok((format!("{base}?{}", others.join("&")), tls))
 }
 
 #[cfg(test)]
@@ -222,7 +225,7 @@ mod tests {
                 (mode, verification),
                 "{query}"
             );
-            assert_eq!(address.servers(), "db port 5432");
+            assert_eq!(address.servers()[0].to_string(), "db port 5432");
         }
     }
 
@@ -236,6 +239,9 @@ mod tests {
             ("db?sslcert=a", "sslkey"),
             ("db?password=hunter2", "secret"),
             ("db?colour=red", "colour"),
+            ("db?sslcrl=/crl.pem", "sslcrl"),
+            ("db?gssencmode=require", "gssencmode"),
+            ("db?target_session_attrs=standby", "target_session_attrs"),
         ] {
             let error = Address::parse(&format!("postgres://u:hunter2@{rest}"))
                 .err()

@@ -12,8 +12,7 @@ const TABLE: &str = "
     SELECT c.oid, n.nspname::text, c.relname::text,
         c.relkind IN ('r', 'p', 'f') AND NOT c.relhasrules AND NOT row_security_active(c.oid),
         c.relkind = 'v' OR c.relhasrules OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal),
-        c.relpersistence = 'u',
-        EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique)
+        c.relpersistence = 'u'
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.oid = coalesce(to_regclass($1), to_regclass($2))";
 
@@ -22,18 +21,38 @@ const SHAPE: &str = "
     SELECT coalesce(string_agg(attname || ':' || atttypid, ',' ORDER BY attnum), '')
     FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0";
 
-/// Follows each domain to its base type.
+/// Follows each domain to its base type. `e` is that type, or the type of its elements.
 const COLUMNS: &str = "
     WITH RECURSIVE columns AS (
-        SELECT attnum, attname, atttypid AS type,
+        SELECT attnum, attname, atttypid AS type, format_type(atttypid, atttypmod) AS declared,
             attnotnull AND NOT atthasdef AND attidentity = '' AND typdefault IS NULL AS is_required
         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
         WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
         UNION ALL
-        SELECT attnum, attname, typbasetype, is_required
+        SELECT attnum, attname, typbasetype, declared, is_required
         FROM columns JOIN pg_type t ON t.oid = columns.type WHERE typtype = 'd')
-    SELECT attname::text, t.oid, format_type(t.oid, -1), typcategory::text, is_required
-    FROM columns JOIN pg_type t ON t.oid = columns.type WHERE typtype <> 'd' ORDER BY attnum";
+    SELECT attname::text, t.oid, format_type(t.oid, -1), e.typcategory::text, is_required, declared, e.oid <> t.oid,
+        CASE e.typtype WHEN 'd' THEN e.typbasetype ELSE e.oid END
+    FROM columns JOIN pg_type t ON t.oid = columns.type
+        JOIN pg_type e ON e.oid = CASE t.typcategory WHEN 'A' THEN t.typelem ELSE t.oid END
+    WHERE t.typtype <> 'd' ORDER BY attnum";
+
+/// The primary key comes first.
+const KEYS: &str = "
+    SELECT array(SELECT attname::text FROM pg_attribute
+            WHERE attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) ORDER BY attnum),
+        indisprimary, indpred IS NULL AND indexprs IS NULL AND indimmediate
+    FROM pg_index WHERE indrelid = $1 AND indisunique AND indisvalid ORDER BY indisprimary DESC, indexrelid";
+
+/// A unique key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Key {
+    /// Without its expressions.
+    pub columns: Vec<String>,
+    pub is_primary: bool,
+    /// Whether `ON CONFLICT` can name it by its columns.
+    pub is_plain: bool,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Table {
@@ -44,7 +63,7 @@ pub(crate) struct Table {
     /// A trigger or rule may fill a column that has no value.
     pub may_fill_columns: bool,
     pub is_unlogged: bool,
-    pub has_unique_key: bool,
+    pub keys: Vec<Key>,
     pub columns: Vec<Column>,
     shape: String,
 }
@@ -56,7 +75,11 @@ pub(crate) struct Column {
     pub builtin: Option<Type>,
     /// The type for a cast. It has no length, because a cast would cut a longer value without an error.
     pub cast: String,
+    /// The type with its length or precision.
+    pub declared: String,
+    /// Of its elements, if it is an array.
     pub kind: Kind,
+    pub is_array: bool,
     /// NOT NULL, without a default.
     pub is_required: bool,
 }
@@ -84,13 +107,21 @@ impl Table {
         // Before the columns, so that a change in between is noticed later.
         let shape = shape_of(client, &name).await?;
         let columns = client.query_typed(COLUMNS, &[(&oid, Type::OID)]).await?;
+        let keys = client.query_typed(KEYS, &[(&oid, Type::OID)]).await?;
+        let key = |row: &Row| {
+            Ok(Key {
+                columns: row.try_get(0)?,
+                is_primary: row.try_get(1)?,
+                is_plain: row.try_get(2)?,
+            })
+        };
         Ok(Some(Self {
             name,
             shape,
             takes_copy: row.try_get(3)?,
             may_fill_columns: row.try_get(4)?,
             is_unlogged: row.try_get(5)?,
-            has_unique_key: row.try_get(6)?,
+            keys: keys.iter().map(key).collect::<Result<_, Error>>()?,
             columns: columns.iter().map(Column::read).collect::<Result<_, _>>()?,
         }))
     }
@@ -128,7 +159,9 @@ impl Column {
         Ok(Self {
             name: row.try_get(0)?,
             cast: row.try_get(2)?,
-            kind: Kind::of(builtin.as_ref(), row.try_get(3)?),
+            declared: row.try_get(5)?,
+            kind: Kind::of(Type::from_oid(row.try_get(7)?).as_ref(), row.try_get(3)?),
+            is_array: row.try_get(6)?,
             builtin,
             is_required: row.try_get(4)?,
         })

@@ -34,7 +34,7 @@ impl Unit {
         ("ns", Self(1)),
     ];
 
-    /// The largest unit that gives a time before the year 5138. That is right for all times from March 1973 on.
+    /// The largest unit that gives a time before the year 5138.
     fn guess(number: f64) -> Self {
         let mut units = Self::NAMED.into_iter().map(|(_, unit)| unit);
         units

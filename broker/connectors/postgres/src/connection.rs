@@ -5,9 +5,9 @@
 use raftmq_connector_api::{Failure, Setup};
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::address::Address;
+use crate::dialing::dial;
 use crate::failure::cannot;
 use crate::names::TableName;
 
@@ -27,28 +27,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// `id` is the connector's, or another one for a probe.
     pub async fn open(address: &Address, setup: &Setup, id: &str) -> Result<Self, Failure> {
-        let name = &setup.definition.name;
-        let mut config = address.config.clone();
-        if let Some(password) = setup.secret("password") {
-            config.password(password);
-        }
-        if config.get_application_name().is_none() {
-            config.application_name(format!("raftmq {name}"));
-        }
-        if config.get_connect_timeout().is_none() && !setup.timeout.is_zero() {
-            // A host that does not answer must leave time for the others.
-            let hosts = u32::try_from(config.get_hosts().len()).unwrap_or(1);
-            config.connect_timeout(setup.timeout / (hosts + 1));
-        }
-        let tls = MakeRustlsConnect::new(address.tls(name).map_err(Failure::Misconfigured)?);
-        let (client, driver) = Box::pin(config.connect(tls))
-            .await
-            .map_err(|error| cannot(&format!("connect to {}", address.servers()), &error))?;
-        let driver = tokio::spawn(async move {
-            if let Err(error) = driver.await {
-                tracing::debug!(%error, "the connection to PostgreSQL has ended");
-            }
-        });
+        let (client, driver) = dial(address, setup).await?;
         let mark = crc32fast::hash(id.as_bytes()) >> 1;
         let begin = begin_statement(setup, mark);
         Ok(Self {

@@ -2,13 +2,13 @@
 
 use std::fmt::{Display, Write};
 
-use jiff::Timestamp;
 use tokio_postgres::types::Type;
 
 use crate::catalog::Column;
 use crate::cell::{Cell, timestamp};
 use crate::json::for_each_child;
 use crate::mapping::{Field, Source};
+use crate::time;
 
 /// The signature, no flags, and no extension.
 pub(crate) const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
@@ -25,9 +25,10 @@ pub(crate) enum Kind {
     Integer,
     Number,
     Time,
+    /// A time or date without a zone, which the connector writes in UTC.
+    PlainTime,
     Json,
     Bytes,
-    Array,
     Other,
 }
 
@@ -36,11 +37,11 @@ impl Kind {
     pub fn of(builtin: Option<&Type>, category: &str) -> Self {
         match builtin {
             Some(&Type::INT2 | &Type::INT4 | &Type::INT8) => Self::Integer,
-            Some(&Type::TIMESTAMPTZ | &Type::TIMESTAMP | &Type::DATE) => Self::Time,
+            Some(&Type::TIMESTAMPTZ) => Self::Time,
+            Some(&Type::TIMESTAMP | &Type::DATE) => Self::PlainTime,
             Some(&Type::JSON | &Type::JSONB) => Self::Json,
             Some(&Type::BYTEA) => Self::Bytes,
             _ if category == "N" => Self::Number,
-            _ if category == "A" => Self::Array,
             _ => Self::Other,
         }
     }
@@ -57,14 +58,15 @@ pub(crate) fn text(cell: &Cell<'_>, kind: Kind, out: &mut String) -> Result<(), 
         (Kind::Integer | Kind::Number, Cell::Bool(value)) => append(u8::from(*value), out),
         (Kind::Integer | Kind::Number, Cell::Time(micros)) => append(micros / 1000, out),
         (Kind::Integer, _) if let Some(whole) = whole_number(cell) => append(whole, out),
-        (Kind::Time, _) if let Some(micros) = cell.as_unix_time(None) => {
+        (Kind::Time | Kind::PlainTime, _) if let Some(micros) = time::of(cell)? => {
             append(timestamp(micros)?, out)
         }
-        // In UTC, because a column without a time zone ignores the offset.
-        (Kind::Time, _) if let Some(Ok(time)) = cell.as_str().map(str::parse::<Timestamp>) => {
-            append(time, out)
+        (Kind::PlainTime, _) if cell.as_str().is_some_and(time::has_zone) => {
+            return Err(
+                "the column would drop the time zone of the text; name its format in the mapping"
+                    .into(),
+            );
         }
-        (Kind::Array, Cell::Json(json)) if json.starts_with('[') => array(json, 1, out)?,
         (_, Cell::Bool(value)) => append(value, out),
         (_, Cell::Integer(number)) => append(number, out),
         (_, Cell::Time(micros)) => append(timestamp(*micros)?, out),
@@ -103,7 +105,13 @@ pub(crate) fn hexadecimal(bytes: &[u8], out: &mut String) {
     );
 }
 
-fn array(json: &str, dimension: usize, out: &mut String) -> Result<(), String> {
+/// Each element is written as it would be for a column of its type.
+pub(crate) fn array(
+    json: &str,
+    kind: Kind,
+    dimension: usize,
+    out: &mut String,
+) -> Result<(), String> {
     if dimension > ARRAY_DIMENSIONS_MAX {
         return Err(format!(
             "an array has at most {ARRAY_DIMENSIONS_MAX} dimensions"
@@ -114,24 +122,23 @@ fn array(json: &str, dimension: usize, out: &mut String) -> Result<(), String> {
     for_each_child(json, |_, element| {
         if written.is_ok() {
             out.push_str(std::mem::replace(&mut separator, ","));
-            written = array_element(element, dimension, out);
+            written = array_element(element, kind, dimension, out);
         }
     });
     out.push('}');
     written
 }
 
-fn array_element(json: &str, dimension: usize, out: &mut String) -> Result<(), String> {
+fn array_element(json: &str, kind: Kind, dimension: usize, out: &mut String) -> Result<(), String> {
     match Cell::of_json(json)? {
         Cell::Null => out.push_str("NULL"),
-        Cell::Json(_) if json.starts_with('[') => array(json, dimension + 1, out)?,
-        cell => append(
-            format_args!(
-                "\"{}\"",
-                plain(&cell)?.replace('\\', "\\\\").replace('"', "\\\"")
-            ),
-            out,
-        ),
+        Cell::Json(_) if json.starts_with('[') => array(json, kind, dimension + 1, out)?,
+        cell => {
+            let mut value = String::new();
+            text(&cell, kind, &mut value)?;
+            let escaped = value.replace('\\', "\\\\").replace('"', "\\\"");
+            append(format_args!("\"{escaped}\""), out);
+        }
     }
     Ok(())
 }
@@ -236,16 +243,33 @@ mod tests {
             (r#""a\"b""#, Kind::Json, r#""a\"b""#),
             (r#""a\"b""#, Kind::Other, r#"a"b"#),
             (r#""ab""#, Kind::Bytes, r"\x6162"),
-            (
-                r#"[[1, null], ["a\"", "NULL"]]"#,
-                Kind::Array,
-                r#"{{"1",NULL},{"a\"","NULL"}}"#,
-            ),
         ] {
             let mut out = String::new();
             text(&Cell::of_json(json).unwrap(), kind, &mut out).unwrap();
             assert_eq!(out, expected);
         }
         assert!(text(&Cell::Number("1e300"), Kind::Time, &mut String::new()).is_err());
+    }
+
+    #[test]
+    fn an_element_is_written_like_a_value_of_its_type() {
+        for (json, kind, expected) in [
+            (
+                r#"[[1, null], ["a\"", "NULL"]]"#,
+                Kind::Other,
+                r#"{{"1",NULL},{"a\"","NULL"}}"#,
+            ),
+            ("[21.0, true]", Kind::Integer, r#"{"21","1"}"#),
+            (
+                "[1798135200]",
+                Kind::PlainTime,
+                r#"{"2026-12-24T18:00:00Z"}"#,
+            ),
+            (r#"["a"]"#, Kind::Json, r#"{"\"a\""}"#),
+        ] {
+            let mut out = String::new();
+            array(json, kind, 1, &mut out).unwrap();
+            assert_eq!(out, expected);
+        }
     }
 }

@@ -19,11 +19,34 @@ pub(crate) fn cannot(action: &str, error: &Error) -> Failure {
     }
 }
 
+/// For an error of a login. PgBouncer has one code for all its refusals, so only their words tell the lasting ones.
+pub(crate) fn of_login(action: &str, error: &Error) -> Failure {
+    let is_lasting = error.as_db_error().is_some_and(|error| {
+        let text = error.message().to_ascii_lowercase();
+        let signs = [
+            "auth",
+            "password",
+            "no such",
+            "ssl required",
+            "unsupported startup",
+        ];
+        error.code().code() == "08P01" && signs.iter().any(|sign| text.contains(sign))
+    });
+    match cannot(action, error) {
+        Failure::Unavailable(text) if is_lasting => Failure::Misconfigured(text),
+        failure => failure,
+    }
+}
+
 /// For an error of a statement that writes rows, or of its commit.
 pub(crate) fn of_rows(error: &Error) -> Failure {
     let is_content = error
         .as_db_error()
         .is_some_and(|error| match error.code().code() {
+            // A trigger can raise any code.
+            _ if error.routine() == Some("exec_stmt_raise") => true,
+            // A sequence is used up.
+            "2200H" => false,
             // A policy of row-level security refuses single rows, with the code of a missing permission.
             "42501" => error.routine() == Some("ExecWithCheckOptions"),
             // Types such as ltree and geometry report wrong input as a syntax error or an internal error.
@@ -39,7 +62,12 @@ pub(crate) fn of_rows(error: &Error) -> Failure {
             reason: describe(error),
         };
     }
-    cannot("write the rows", error)
+    // A lock or a full disk can concern one row and spare the others.
+    let code = error.code().map_or("", |code| code.code());
+    match cannot("write the rows", error) {
+        Failure::Unavailable(text) if ["55P03", "53100"].contains(&code) => Failure::busy(text),
+        failure => failure,
+    }
 }
 
 fn is_temporary(error: &Error) -> bool {

@@ -1,6 +1,6 @@
 //! Reads JSON in place. No tree is built, so a payload costs no memory, and its numbers keep all their digits.
 
-use std::fmt;
+use std::{cell::OnceCell, fmt};
 
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -13,12 +13,63 @@ const JSONB_DEPTH_MAX: usize = 512;
 /// The most digits of a `numeric` behind the point. It may have more before it.
 const JSONB_DIGITS_MAX: u64 = 16_383;
 
-/// The payload's one value, without byte order mark and white space.
-pub(crate) fn value_of(payload: &[u8]) -> Result<&str, serde_json::Error> {
+/// The payload's one value, without byte order mark, white space, and the zero bytes that end a string of C. `mended` is
+/// the place for a copy, if the payload has numbers that JSON lacks.
+pub(crate) fn value_of<'a>(
+    payload: &'a [u8],
+    mended: &'a OnceCell<Option<Vec<u8>>>,
+) -> Result<&'a str, serde_json::Error> {
     let payload = payload
         .strip_prefix("\u{feff}".as_bytes())
         .unwrap_or(payload);
-    serde_json::from_slice::<&RawValue>(payload).map(RawValue::get)
+    let end = payload.iter().rposition(|byte| *byte != 0);
+    let payload = &payload[..end.map_or(0, |last| last + 1)];
+    let parse = |bytes| serde_json::from_slice::<&RawValue>(bytes).map(RawValue::get);
+    parse(payload).or_else(
+        |error| match mended.get_or_init(|| with_finite_numbers(payload)) {
+            Some(mended) => parse(mended),
+            None => Err(error),
+        },
+    )
+}
+
+/// Replaces `nan` by `null`, and `inf` by the string that the types of numbers read. `None`: the payload has another
+/// word that JSON lacks, or none.
+fn with_finite_numbers(payload: &[u8]) -> Option<Vec<u8>> {
+    let (mut rest, mut mended) = (payload, Vec::new());
+    while let [first, behind @ ..] = rest {
+        let is_of_word = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+        let length = match first {
+            b'"' => {
+                let mut is_escaped = false;
+                let is_end = |byte: &u8| {
+                    let was_escaped = std::mem::take(&mut is_escaped);
+                    is_escaped = !was_escaped && *byte == b'\\';
+                    !was_escaped && *byte == b'"'
+                };
+                2 + behind.iter().position(is_end)?
+            }
+            b'[' | b']' | b'{' | b'}' | b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' => 1,
+            _ => Some(rest.iter().take_while(is_of_word).count()).filter(|count| *count > 0)?,
+        };
+        let token;
+        (token, rest) = rest.split_at(length);
+        let is = |words: &[&str]| {
+            words
+                .iter()
+                .any(|it| token.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        mended.extend_from_slice(match first {
+            _ if is(&["nan", "-nan"]) => b"null",
+            _ if is(&["inf", "+inf", "infinity"]) => b"\"Infinity\"",
+            _ if is(&["-inf", "-infinity"]) => b"\"-Infinity\"",
+            letter if letter.is_ascii_alphabetic() && !is(&["null", "true", "false"]) => {
+                return None;
+            }
+            _ => token,
+        });
+    }
+    (mended != payload).then_some(mended)
 }
 
 /// A JSON Pointer (RFC 6901).
@@ -179,6 +230,25 @@ mod tests {
     }
 
     #[test]
+    fn the_nearly_valid_json_of_devices_is_read() {
+        for (payload, expected) in [
+            ("{\"v\":15}\0", Some(r#"{"v":15}"#)),
+            (
+                r#"{"nan \" nan":nan,"b":[NaN,-inf,1e-3]}"#,
+                Some(r#"{"nan \" nan":null,"b":[null,"-Infinity",1e-3]}"#),
+            ),
+            ("nan", Some("null")),
+            ("info", None),
+            ("{\"v\":1\0}", None),
+        ] {
+            assert_eq!(
+                value_of(payload.as_bytes(), &OnceCell::new()).ok(),
+                expected
+            );
+        }
+    }
+
+    #[test]
     fn json_that_jsonb_refuses_is_recognised() {
         let deep = "[".repeat(513) + &"]".repeat(513);
         for json in [
@@ -189,7 +259,10 @@ mod tests {
             "[1E999999999999999999999]",
             &deep,
         ] {
-            assert!(!fits_jsonb(value_of(json.as_bytes()).unwrap()), "{json}");
+            assert!(
+                !fits_jsonb(value_of(json.as_bytes(), &OnceCell::new()).unwrap()),
+                "{json}"
+            );
         }
         for json in [
             r#""\\u0000 \ud83d\ude00 \" 1e99999""#,

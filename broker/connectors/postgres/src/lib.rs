@@ -8,16 +8,19 @@ mod address;
 mod catalog;
 mod cell;
 mod connection;
+mod dialing;
 mod encode;
 mod failure;
 mod json;
 mod mapping;
 mod names;
 mod options;
+mod parameters;
 mod plan;
 mod position;
 mod probe;
 mod sink;
+mod time;
 mod transfer;
 
 use futures::future::BoxFuture;
@@ -42,7 +45,9 @@ impl Target for Postgres {
     }
 
     fn check(&self, definition: &Definition) -> Result<(), String> {
-        Options::of(definition).map(drop)
+        Options::of(definition)?;
+        let when = definition.mapping.as_ref().map(|it| &it["when"]);
+        when.map_or(Ok(()), |when| mapping::check_operands(when, "mapping.when"))
     }
 
     fn preview(
@@ -64,6 +69,14 @@ impl Target for Postgres {
 
     fn probe<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
         Box::pin(probe::probe(setup))
+    }
+
+    fn dry_run<'a>(
+        &'a self,
+        setup: &'a Setup,
+        message: Message<'a>,
+    ) -> BoxFuture<'a, Result<Option<Vec<Value>>, Failure>> {
+        Box::pin(probe::dry_run(setup, message))
     }
 
     fn open_sink<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Opened, Failure>> {

@@ -20,7 +20,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "on_conflict",
         is_secret: false,
-        help: "For a row that breaks a unique key: dead_letter (default), or skip",
+        help: "For a row that breaks a unique key: dead_letter (default), skip, or update",
     },
     Setting {
         name: "password",
@@ -34,6 +34,17 @@ pub(crate) const SETTINGS: &[Setting] = &[
 pub(crate) enum OnConflict {
     DeadLetter,
     Skip,
+    Update,
+}
+
+impl OnConflict {
+    /// The reaction for a message that a rewind repeats.
+    pub fn for_repeats(self) -> Self {
+        match self {
+            Self::DeadLetter | Self::Skip => Self::Skip,
+            Self::Update => Self::Update,
+        }
+    }
 }
 
 pub(crate) struct Options {
@@ -62,9 +73,10 @@ impl Options {
         let on_conflict = match definition.setting("on_conflict").map(str::trim) {
             None | Some("dead_letter") => OnConflict::DeadLetter,
             Some("skip") => OnConflict::Skip,
+            Some("update") => OnConflict::Update,
             Some(other) => {
                 return Err(format!(
-                    "the setting on_conflict is dead_letter or skip, not {other:?}"
+                    "the setting on_conflict is dead_letter, skip or update, not {other:?}"
                 ));
             }
         };

@@ -2,9 +2,9 @@
 
 use raftmq_connector_api::Failure;
 
-use crate::catalog::{Column, Table};
+use crate::catalog::{Column, Key, Table};
 use crate::connection::Connection;
-use crate::encode::has_binary_form;
+use crate::encode::{Kind, has_binary_form};
 use crate::mapping::Mapping;
 use crate::names::quoted;
 use crate::options::{OnConflict, Options};
@@ -22,6 +22,8 @@ pub(crate) struct Plan {
     pub columns: Vec<Column>,
     /// Whether `COPY` uses the binary format, which saves the server the parsing.
     pub is_binary: bool,
+    /// The key whose rows `on_conflict=update` replaces, as indexes into `columns`.
+    updated_key: Vec<usize>,
 }
 
 impl Plan {
@@ -46,12 +48,12 @@ impl Plan {
         };
         let plan = table
             .ok_or_else(missing)
-            .and_then(|table| Self::new(table, options.mapping.clone()));
+            .and_then(|table| Self::new(table, options));
         plan.map_err(Failure::Misconfigured)
     }
 
-    pub fn new(table: Table, mut mapping: Mapping) -> Result<Self, String> {
-        let name = &table.name;
+    pub fn new(table: Table, options: &Options) -> Result<Self, String> {
+        let (name, mut mapping) = (&table.name, options.mapping.clone());
         if mapping.is_default {
             if table.column("payload").or(table.column("json")).is_none() {
                 return Err(format!(
@@ -85,12 +87,39 @@ impl Plan {
         }
         let mut pairs = mapping.columns.iter().zip(&columns);
         let is_binary = pairs.all(|((_, source), column)| has_binary_form(source, column));
-        Ok(Self {
+        let mut plan = Self {
             table,
             mapping,
             columns,
             is_binary,
-        })
+            updated_key: Vec::new(),
+        };
+        if options.on_conflict == OnConflict::Update {
+            plan.updated_key = plan.key_for_updates()?;
+        }
+        Ok(plan)
+    }
+
+    /// The keys that recognise a row which comes again. One with a column such as `id serial` does not.
+    pub fn filled_keys(&self) -> impl Iterator<Item = &Key> {
+        let is_filled = |name: &String| self.columns.iter().any(|it| it.name == *name);
+        self.table
+            .keys
+            .iter()
+            .filter(move |key| key.columns.iter().all(is_filled))
+    }
+
+    fn key_for_updates(&self) -> Result<Vec<usize>, String> {
+        let keys = Vec::from_iter(self.filled_keys().filter(|key| key.is_plain));
+        let Some(key) = keys.first().filter(|key| key.is_primary || keys.len() == 1) else {
+            return Err(format!(
+                "on_conflict=update needs a primary key of {}, or exactly one unique key, whose columns all get a \
+                 value; it must not be deferrable, partial or of expressions",
+                self.table.name
+            ));
+        };
+        let is_of_key = |index: &usize| key.columns.contains(&self.columns[*index].name);
+        Ok((0..self.columns.len()).filter(is_of_key).collect())
     }
 
     pub fn copy_statement(&self) -> String {
@@ -108,30 +137,64 @@ impl Plan {
 
     /// Takes one array of texts for each column.
     pub fn insert_statement(&self, on_conflict: OnConflict) -> String {
-        let each = |text: &dyn Fn(usize, &Column) -> String| {
-            let texts = self
-                .columns
-                .iter()
-                .zip(1..)
-                .map(|(column, number)| text(number, column));
-            texts.collect::<Vec<_>>().join(", ")
-        };
-        format!(
-            "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM unnest({}) AS given ({}){}",
-            self.table.name,
-            list(&self.columns),
-            each(&|number, column| format!("c{number}::{}", column.cast)),
-            each(&|number, _| format!("${number}")),
-            each(&|number, _| format!("c{number}")),
-            match on_conflict {
-                OnConflict::Skip => " ON CONFLICT DO NOTHING",
-                OnConflict::DeadLetter => "",
+        let value = |index: usize| format!("c{index}::{}", self.columns[index].cast);
+        let values = join((0..self.columns.len()).map(value));
+        let (table, names, given) = (&self.table.name, list(&self.columns), self.given());
+        let head = format!("INSERT INTO {table} ({names}) OVERRIDING SYSTEM VALUE");
+        match on_conflict {
+            OnConflict::DeadLetter => format!("{head} SELECT {values} FROM {given}"),
+            OnConflict::Skip => {
+                format!("{head} SELECT {values} FROM {given} ON CONFLICT DO NOTHING")
             }
+            // One statement cannot change a row twice, so only the last values of each key take part.
+            OnConflict::Update => {
+                let name = |index: usize| quoted(&self.columns[index].name);
+                let key = || self.updated_key.iter().copied();
+                let (key_values, key_names) = (join(key().map(value)), join(key().map(name)));
+                let others = (0..self.columns.len()).filter(|it| !self.updated_key.contains(it));
+                let action = match join(others.map(name).map(|it| format!("{it} = excluded.{it}")))
+                {
+                    changes if changes.is_empty() => "NOTHING".to_owned(),
+                    changes => format!("UPDATE SET {changes}"),
+                };
+                format!(
+                    "{head} SELECT DISTINCT ON ({key_values}) {values} FROM {given} ORDER BY {key_values}, place DESC \
+                     ON CONFLICT ({key_names}) DO {action}"
+                )
+            }
+        }
+    }
+
+    /// Takes the same arrays, and returns each row as a JSON object with the values that its columns would have.
+    pub fn showing_statement(&self) -> String {
+        let values = self.columns.iter().enumerate().map(|(index, column)| {
+            let (value, name) = (
+                format!("c{index}::{}", column.declared),
+                quoted(&column.name),
+            );
+            match (column.kind, column.is_array) {
+                (Kind::Bytes, false) => format!("encode({value}, 'escape') AS {name}"),
+                _ => format!("{value} AS {name}"),
+            }
+        });
+        let (values, given) = (join(values), self.given());
+        format!(
+            "SELECT to_jsonb(shown.*)::text FROM (SELECT {values} FROM {given} ORDER BY place) AS shown"
         )
+    }
+
+    fn given(&self) -> String {
+        let indexes = || 0..self.columns.len();
+        let parameters = join(indexes().map(|index| format!("${}", index + 1)));
+        let names = join(indexes().map(|index| format!("c{index}")));
+        format!("unnest({parameters}) WITH ORDINALITY AS given ({names}, place)")
     }
 }
 
+fn join(texts: impl Iterator<Item = String>) -> String {
+    Vec::from_iter(texts).join(", ")
+}
+
 fn list(columns: &[Column]) -> String {
-    let names: Vec<String> = columns.iter().map(|column| quoted(&column.name)).collect();
-    names.join(", ")
+    join(columns.iter().map(|column| quoted(&column.name)))
 }

@@ -72,7 +72,7 @@ impl Positions {
             connection.create(table, COLUMNS).await?;
         }
         let sql = format!(
-            "INSERT INTO {table} AS stored (id, name, epoch) VALUES ($1, $2, $3) \
+            "INSERT INTO {table} AS stored (id, name, epoch, reached) VALUES ($1, $2, $3, $4) \
              ON CONFLICT (id) DO UPDATE SET epoch = $3 WHERE stored.epoch <= $3 \
              RETURNING generation, next, next_dead_letter, reached"
         );
@@ -87,12 +87,18 @@ impl Positions {
             }
             failure => failure,
         };
-        let name = &setup.definition.name;
+        // A table that has lost this row may still have rows of earlier messages.
+        let (name, reached) = (&setup.definition.name, setup.next.cast_signed());
         let row = connection
             .client
             .query_typed_opt(
                 &sql,
-                &[(&id, Type::TEXT), (name, Type::TEXT), (&epoch, Type::INT8)],
+                &[
+                    (&id, Type::TEXT),
+                    (name, Type::TEXT),
+                    (&epoch, Type::INT8),
+                    (&reached, Type::INT8),
+                ],
             )
             .await;
         let (position, reached) =
@@ -138,10 +144,34 @@ impl Claim {
         {
             return Ok(());
         }
-        check_epoch(client, table, &self.id, self.epoch).await?;
-        Err(Failure::Unavailable(format!(
-            "another connection has changed the position in {table}"
-        )))
+        Err(self.changed(client).await)
+    }
+
+    /// Fails unless the row is unchanged, on a server that takes writes. A pooler can hide a failover.
+    pub async fn verify(&self, client: &Client) -> Result<(), Failure> {
+        let table = &self.table;
+        let sql = format!(
+            "SELECT generation, next, next_dead_letter, reached FROM {table} \
+             WHERE id = $1 AND epoch = $2 AND NOT pg_is_in_recovery()"
+        );
+        let row = client
+            .query_typed_opt(&sql, &[(&self.id, Type::TEXT), (&self.epoch, Type::INT8)])
+            .await;
+        let found = row.and_then(|row| row.as_ref().map(read).transpose());
+        match found.map_err(|error| cannot(&format!("read the position from {table}"), &error))? {
+            Some((position, _)) if position == self.position => Ok(()),
+            _ => Err(self.changed(client).await),
+        }
+    }
+
+    async fn changed(&self, client: &Client) -> Failure {
+        let table = &self.table;
+        let fenced = check_epoch(client, table, &self.id, self.epoch).await.err();
+        fenced.unwrap_or_else(|| {
+            Failure::Unavailable(format!(
+                "another connection or a failover has changed the position in {table}"
+            ))
+        })
     }
 
     /// Takes note of a written position, after its commit.

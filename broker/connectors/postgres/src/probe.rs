@@ -1,6 +1,7 @@
 //! Tries all that a connector will do, in a transaction that is rolled back.
 
-use raftmq_connector_api::{Failure, Position, Setup};
+use raftmq_connector_api::{Failure, Message, Position, Setup};
+use serde_json::Value;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
@@ -13,7 +14,7 @@ use crate::names::quoted;
 use crate::options::Options;
 use crate::plan::Plan;
 use crate::position::Positions;
-use crate::transfer::{send, text_for};
+use crate::transfer::{rehearse, send, shown, text_for};
 
 pub(crate) async fn probe(setup: &Setup) -> Result<Vec<String>, Failure> {
     let options = Options::of(&setup.definition).map_err(Failure::Misconfigured)?;
@@ -27,12 +28,13 @@ pub(crate) async fn probe(setup: &Setup) -> Result<Vec<String>, Failure> {
     let is_missing = found.is_none();
     let plan = Plan::prepare(&connection, &options, found).await?;
     check_constants(client, &plan).await?;
-    send(client, &plan, &[], 0, options.on_conflict)
-        .await
-        .map_err(|failure| match failure {
+    for way in [options.on_conflict, options.on_conflict.for_repeats()] {
+        let sent = send(client, &plan, &[], 0, way).await;
+        sent.map_err(|failure| match failure {
             Failure::BadMessage { reason, .. } => Failure::Misconfigured(reason),
             other => other,
         })?;
+    }
     let claim = positions.claim(&connection, setup, &id).await?;
     claim.write(client, Position::default()).await?;
 
@@ -62,6 +64,23 @@ pub(crate) async fn probe(setup: &Setup) -> Result<Vec<String>, Failure> {
     }
     connection.roll_back().await?;
     Ok(remarks)
+}
+
+/// Writes the rows of a sample, and returns them. The end of the connection rolls them back.
+pub(crate) async fn dry_run(
+    setup: &Setup,
+    message: Message<'_>,
+) -> Result<Option<Vec<Value>>, Failure> {
+    let options = Options::of(&setup.definition).map_err(Failure::Misconfigured)?;
+    let id = format!("probe {}", setup.definition.name);
+    let connection = Connection::open(&options.address, setup, &id).await?;
+    let client = &connection.client;
+    connection.begin().await?;
+    let found = Table::find(client, &options.table).await?;
+    let plan = Plan::prepare(&connection, &options, found).await?;
+    rehearse(client, &plan, &message, options.on_conflict).await?;
+    let rows = shown(client, &plan, &message).await?;
+    connection.roll_back().await.map(|()| Some(rows))
 }
 
 /// A constant that its column refuses would make each message a dead letter.
@@ -101,9 +120,14 @@ fn remarks_on_table(options: &Options, plan: &Plan) -> Vec<String> {
             absent.join(", ")
         ));
     }
-    if !table.has_unique_key {
+    if absent.contains(&"payload") {
         remarks.push(format!(
-            "{name} has no unique key, so a rewind writes its rows a second time"
+            "{name} has no column payload, so a message that is no JSON becomes a dead letter"
+        ));
+    }
+    if plan.filled_keys().next().is_none() {
+        remarks.push(format!(
+            "{name} has no unique key whose columns the connector fills, so a rewind writes its rows a second time"
         ));
     }
     if table.is_unlogged {

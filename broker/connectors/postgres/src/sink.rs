@@ -1,7 +1,7 @@
 //! Writes each batch and its position in one transaction.
 
 use futures::future::BoxFuture;
-use raftmq_connector_api::{Batch, Failure, Opened, Setup, Sink};
+use raftmq_connector_api::{Batch, Failure, Message, Opened, Setup, Sink};
 
 use crate::catalog::Table;
 use crate::connection::Connection;
@@ -9,13 +9,14 @@ use crate::failure::of_rows;
 use crate::options::{OnConflict, Options};
 use crate::plan::Plan;
 use crate::position::{Claim, Positions, check_epoch};
-use crate::transfer::send;
+use crate::transfer::{self, send};
 
 struct TableSink {
     connection: Connection,
     options: Options,
     plan: Plan,
     claim: Claim,
+    skipped: u64,
 }
 
 pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
@@ -47,6 +48,7 @@ pub(crate) async fn open(setup: &Setup) -> Result<Opened, Failure> {
             options,
             plan,
             claim,
+            skipped: 0,
         }),
     })
 }
@@ -56,7 +58,7 @@ impl Sink for TableSink {
         Box::pin(async move {
             loop {
                 let written = self.commit(batch).await;
-                if !matches!(written, Err(Failure::BadMessage { .. })) {
+                if !written.as_ref().is_err_and(Failure::is_of_message) {
                     return written;
                 }
                 self.connection.roll_back().await?;
@@ -67,6 +69,49 @@ impl Sink for TableSink {
             }
         })
     }
+
+    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.claim.verify(&self.connection.client))
+    }
+
+    fn is_transactional(&self) -> bool {
+        true
+    }
+
+    fn rehearse<'a>(&'a mut self, message: Message<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let way = match message.sequence < self.claim.reached {
+                true => self.options.on_conflict.for_repeats(),
+                false => self.options.on_conflict,
+            };
+            self.connection.begin().await?;
+            let rehearsed =
+                transfer::rehearse(&self.connection.client, &self.plan, &message, way).await;
+            if rehearsed
+                .as_ref()
+                .is_err_and(|failure| !failure.is_of_message())
+            {
+                return rehearsed.map(drop);
+            }
+            self.connection.roll_back().await?;
+            let reason = "the message has no row".to_owned();
+            rehearsed?
+                .then_some(())
+                .ok_or(Failure::Unfit { index: 0, reason })
+        })
+    }
+
+    fn memory_for(&self, messages: &[Message<'_>]) -> usize {
+        transfer::memory_for(&self.plan, messages)
+    }
+
+    fn keeps_buffers(&self) -> bool {
+        true
+    }
+
+    fn skipped(&self) -> u64 {
+        self.skipped
+    }
 }
 
 impl TableSink {
@@ -75,18 +120,13 @@ impl TableSink {
         self.connection.begin().await?;
         self.claim.write(client, batch.position).await?;
         let (may_exist, new) = batch.messages.split_at(self.skipping_conflicts(&batch));
+        let way = self.options.on_conflict;
+        self.skipped = 0;
         if !may_exist.is_empty() {
-            send(client, &self.plan, may_exist, 0, OnConflict::Skip).await?;
+            self.skipped += send(client, &self.plan, may_exist, 0, way.for_repeats()).await?;
         }
         if !new.is_empty() {
-            send(
-                client,
-                &self.plan,
-                new,
-                may_exist.len(),
-                OnConflict::DeadLetter,
-            )
-            .await?;
+            self.skipped += send(client, &self.plan, new, may_exist.len(), way).await?;
         }
         if !batch.messages.is_empty() {
             // The rows have locked the table, so the answer holds until the commit.
@@ -101,9 +141,9 @@ impl TableSink {
         Ok(())
     }
 
-    /// The number of the batch's first messages whose rows are skipped if the table has them.
+    /// The number of the batch's first messages whose rows the table may have.
     fn skipping_conflicts(&self, batch: &Batch<'_>) -> usize {
-        if self.options.on_conflict == OnConflict::Skip {
+        if self.options.on_conflict != OnConflict::DeadLetter {
             return batch.messages.len();
         }
         // Dead letters also have old numbers, but they do not move `next`. Their conflicts must stay visible.
@@ -127,8 +167,7 @@ impl TableSink {
         if table == self.plan.table {
             return Ok(false);
         }
-        self.plan =
-            Plan::new(table, self.options.mapping.clone()).map_err(Failure::Misconfigured)?;
+        self.plan = Plan::new(table, &self.options).map_err(Failure::Misconfigured)?;
         Ok(true)
     }
 }

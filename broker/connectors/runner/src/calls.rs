@@ -1,15 +1,13 @@
 //! Guards each call of a target: with a time limit, against panics, and against secrets in its errors.
 
 use futures::FutureExt;
-use raftmq_connector_api::{Definition, Failure, Setup, Target};
+use raftmq_connector_api::{Definition, Failure, Message, Setup, Target};
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 /// The default of [`Definition::timeout_seconds`].
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A target's error may quote a whole message. Logs, answers and dead letters get only its beginning.
 const ERROR_BYTES_MAX: usize = 1_000;
-/// A shorter secret occurs in ordinary words, and hiding it there would give it away.
-const HIDDEN_BYTES_MIN: usize = 4;
 
 /// The time limit for one call of a connector's target.
 pub fn timeout_of(definition: &Definition) -> Duration {
@@ -32,6 +30,19 @@ pub async fn probe(target: &dyn Target, setup: &Setup) -> Result<Vec<String>, Fa
         .collect())
 }
 
+/// Runs [`Target::dry_run`] with the guards of all other calls.
+///
+/// # Errors
+/// As [`probe`].
+pub async fn dry_run(
+    target: &dyn Target,
+    setup: &Setup,
+    message: Message<'_>,
+) -> Result<Option<Vec<serde_json::Value>>, Failure> {
+    let running = async { target.dry_run(setup, message).await };
+    guarded(setup, setup.timeout, "the dry run", running).await
+}
+
 /// `request` completes the sentence "the target did not answer ...".
 pub(crate) async fn guarded<T>(
     setup: &Setup,
@@ -51,32 +62,12 @@ pub(crate) async fn guarded<T>(
             limit.as_secs()
         )),
     };
-    Err(match failure {
-        Failure::Unavailable(text) => Failure::Unavailable(scrubbed(setup, text)),
-        Failure::Misconfigured(text) => Failure::Misconfigured(scrubbed(setup, text)),
-        Failure::BadMessage { index, reason } => Failure::BadMessage {
-            index,
-            reason: scrubbed(setup, reason),
-        },
-        Failure::Fenced => Failure::Fenced,
-    })
+    Err(failure.with_text(|text| scrubbed(setup, text)))
 }
 
 /// The text without the secrets, and of a bounded length.
 pub(crate) fn scrubbed(setup: &Setup, mut text: String) -> String {
-    let mut secrets: Vec<_> = setup
-        .secrets
-        .values()
-        .map(|secret| secret.expose())
-        .collect();
-    // One secret may contain another.
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    for secret in secrets
-        .iter()
-        .filter(|secret| secret.len() >= HIDDEN_BYTES_MIN)
-    {
-        text = text.replace(secret, "(hidden)");
-    }
+    text = setup.hide_secrets(&text);
     if text.len() > ERROR_BYTES_MAX {
         let end = (0..=ERROR_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
         text.truncate(end.unwrap_or(0));

@@ -29,6 +29,8 @@ pub struct DeadLetter<'a> {
     pub source_id: Cow<'a, str>,
     /// Whether the message was a dead letter before.
     pub is_resent: bool,
+    /// The number of rewinds before the letter.
+    pub generation: u64,
     /// The message. The topic of an inbound one need not be valid.
     pub publication: Publication<'a>,
 }
@@ -43,6 +45,7 @@ struct Label<'a> {
     user: Cow<'a, str>,
     source_id: Cow<'a, str>,
     is_resent: bool,
+    generation: u64,
 }
 
 fn cut(text: &str, bytes_max: usize) -> &str {
@@ -71,6 +74,7 @@ impl<'a> DeadLetter<'a> {
             user: label.user,
             source_id: label.source_id,
             is_resent: label.is_resent,
+            generation: label.generation,
             publication,
         })
     }
@@ -95,6 +99,7 @@ impl<'a> DeadLetter<'a> {
             user: Cow::Borrowed(&self.user),
             source_id: cut(&self.source_id, TEXT_BYTES_MAX).into(),
             is_resent: self.is_resent,
+            generation: self.generation,
         };
         let publication = Publication {
             topic: cut(self.publication.topic, u16::MAX.into()),
@@ -127,6 +132,7 @@ mod tests {
             user: "u\n".into(),
             source_id: "s".into(),
             is_resent: true,
+            generation: 2,
             publication: Publication {
                 topic: &long,
                 payload: b"\xff\0",

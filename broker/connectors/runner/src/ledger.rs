@@ -13,7 +13,7 @@ use raftmq_store::{
     queues::{Record, Records},
     streams::{ConnectorState, Progress, Stream, StreamId, StreamRecord},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::sync::Arc;
 
 /// Why a ledger cannot be used any longer.
@@ -49,7 +49,8 @@ impl Ledger {
     /// [`LedgerError`].
     pub async fn begin(engine: Arc<Engine>, connector: &Connector) -> Result<Ledger, LedgerError> {
         let (id, epoch, mut records) = (connector.id, connector.epoch, Records::default());
-        push_definitions(&engine.store.table().read(), &mut records);
+        let store = &engine.store;
+        push_definitions(&store.queues().read(), &store.table().read(), &mut records);
         records.push(&Record::Stream(StreamRecord::ConnectorBegun {
             connector: id,
             epoch,
@@ -88,7 +89,7 @@ impl Ledger {
             && !log.read().stream(self.dead_letters).is_some_and(is_full)
     }
 
-    /// Stores the progress and appends the letters, in one step. It sets [`Progress::dead_letters`] itself.
+    /// Stores the progress and appends the letters, in one step. The caller counts the new ones in the progress.
     ///
     /// # Errors
     /// [`LedgerError`].
@@ -97,11 +98,10 @@ impl Ledger {
         mut progress: Progress,
         letters: &[DeadLetter<'_>],
     ) -> Result<(), LedgerError> {
-        progress.dead_letters = self.state.progress.dead_letters + letters.len() as u64;
         progress.confirmed = progress.confirmed.min(progress.next).max(1);
         let (mut encoded, mut records) = (Vec::new(), Records::default());
         for letter in letters {
-            letter.append_to(self.dead_letters, wall_clock_ms(), &mut encoded);
+            letter.append_to(self.dead_letters, steady_ms(), &mut encoded);
         }
         records.push(&Record::Stream(StreamRecord::ConnectorAdvanced {
             connector: self.id,

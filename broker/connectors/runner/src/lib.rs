@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | `operations`, `stored`, `secrets` | the definitions in the table |
 //! | `supervisor`, `placement` | claims: which node runs a connector |
-//! | `run`, `calls` | one connector on its node: attempts, time limits |
+//! | `run`, `calls`, `turns` | one connector on its node: attempts, time limits, memory for large messages |
 //! | `outbound`, `inbound` | the messages of one connection |
 //! | `ledger`, `recorder`, `dead_letter` | the replicated progress |
 //! | `status`, `report` | state, counters and log lines |
@@ -25,11 +25,12 @@ pub mod secrets;
 mod status;
 mod stored;
 mod supervisor;
+mod turns;
 
-pub use calls::{probe, timeout_of};
+pub use calls::{dry_run, probe, timeout_of};
 pub use dead_letter::DeadLetter;
 pub use ledger::{Ledger, LedgerError};
 pub use operations::{ConnectorError, Connectors, Known, checked};
 pub use status::{Counts, LastError, State, Status};
-pub use stored::{Connector, without_secrets};
+pub use stored::{Connector, Fate, without_secrets};
 pub use supervisor::{Statuses, Supervisor};

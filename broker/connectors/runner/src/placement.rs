@@ -39,9 +39,23 @@ impl Loads {
     }
 }
 
+/// A node that lacks segments of streams may be unable to read a connector's messages. It gets connectors only if all do.
+pub(crate) fn complete_ones(mut nodes: Vec<u64>, incomplete: &[u64]) -> Vec<u64> {
+    if nodes.iter().any(|node| !incomplete.contains(node)) {
+        nodes.retain(|node| !incomplete.contains(node));
+    }
+    nodes
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_lacks_segments_gets_connectors_only_if_all_do() {
+        assert_eq!(complete_ones(vec![1, 2, 3], &[2]), [1, 3]);
+        assert_eq!(complete_ones(vec![1, 2], &[1, 2]), [1, 2]);
+    }
 
     #[test]
     fn free_connectors_go_to_the_nodes_with_the_fewest() {

@@ -1,9 +1,9 @@
 //! Passes a run's progress to the cluster, beside the batches: a target never waits for Raft, except for a dead letter.
 
-use crate::{DeadLetter, Ledger, LedgerError, run::Setback, status::State};
+use crate::{Connector, DeadLetter, Fate, Ledger, LedgerError, run::Setback, status::State};
 use parking_lot::Mutex;
 use raftmq_connector_api::Position;
-use raftmq_store::streams::Progress;
+use raftmq_store::{StoredEntry, streams::Progress};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -92,6 +92,37 @@ impl Recorder {
         (latest.progress, latest.is_recorded) = (ledger.progress(), true);
         *place = Some(ledger);
         Ok(())
+    }
+
+    /// Passes the first dead letters of `entries` if they are not to be sent again, and moves the kept ones to the end.
+    /// Returns how many it has passed, or else how many of the first are to be sent. `has_successor` names letters that
+    /// are at the end already.
+    pub async fn pass_unchosen(
+        &self,
+        connector: &Connector,
+        entries: &[StoredEntry],
+        has_successor: impl Fn(u64) -> bool,
+    ) -> Result<(usize, usize), Setback> {
+        let fate = |entry: &StoredEntry| connector.fate_of(entry.sequence);
+        let is_resent = |entry: &&StoredEntry| fate(entry) == Fate::Resent;
+        let passed = &entries[..entries.iter().take_while(|it| !is_resent(it)).count()];
+        let Some(last) = passed.last() else {
+            return Ok((0, entries.iter().take_while(is_resent).count()));
+        };
+        let mut kept = Vec::new();
+        for entry in passed {
+            if fate(entry) == Fate::Kept && !has_successor(entry.sequence) {
+                let letter = DeadLetter::parse(entry);
+                let letter = letter.map_err(|why| Setback::Failed(State::Misconfigured, why))?;
+                kept.push(DeadLetter {
+                    is_resent: true,
+                    ..letter
+                });
+            }
+        }
+        let pass = |progress: &mut Progress| progress.next_dead_letter = last.sequence + 1;
+        self.store(&kept, pass).await?;
+        Ok((passed.len(), 0))
     }
 
     /// Lets [`Recorder::follow`] record the last progress, and return.

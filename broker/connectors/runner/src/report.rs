@@ -78,7 +78,6 @@ impl Report {
     }
 
     pub fn sent(&self, messages: u64, bytes: u64) {
-        self.works();
         let mut status = self.status.lock();
         status.last_sent_ms = wall_clock_ms();
         status.counts.sent += messages;
@@ -96,10 +95,12 @@ impl Report {
         );
     }
 
+    pub fn throttled(&self, text: String) {
+        self.failed(State::Retrying, text);
+        self.status.lock().is_throttled = true;
+    }
+
     pub fn dead_letter(&self, reason: &str) {
-        if self.state() != Some(State::Held) {
-            self.works();
-        }
         self.count(|counts| counts.dead_letters += 1);
         let text = format!("a message became a dead letter: {reason}");
         self.error(
@@ -109,9 +110,8 @@ impl Report {
         );
     }
 
-    pub fn missed(&self, messages: u64) {
+    pub fn missed(&self, messages: u64, text: String) {
         self.count(|counts| counts.missed += messages);
-        let text = format!("the stream dropped {messages} messages before they were sent");
         self.error(Line::Missed, "the connector has lost messages", text);
     }
 
@@ -123,6 +123,7 @@ impl Report {
     /// Returns the state before.
     fn enter(&self, state: Option<State>) -> Option<State> {
         let mut status = self.status.lock();
+        status.is_throttled = false;
         if status.state != state {
             status.since_ms = wall_clock_ms();
         }

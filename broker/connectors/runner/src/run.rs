@@ -2,19 +2,12 @@
 
 use crate::{
     Connector, Ledger, LedgerError, calls, inbound, outbound::Outbound, recorder::Recorder,
-    report::Report, secrets, status::State,
+    report::Report, secrets, status::State, turns::Turns,
 };
-use raftmq_connector_api::{Direction, Failure, Setup, Target};
+use raftmq_connector_api::{Direction, Failure, Room, Setup, Target};
 use raftmq_engine::Engine;
-use raftmq_store::{ReadLimits, StreamReadError};
-use std::{
-    convert::Infallible,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use raftmq_store::{ReadLimits, StreamReadError, streams::StreamId};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
 /// The default of `batch_messages`. With fewer, the commits of a database take much of its time.
@@ -29,6 +22,8 @@ const MESSAGE_BYTES_MIN: usize = 128;
 /// The first pause after a failure. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// The longest pause that a target can ask for. A wrong header must not stop a connector for a day.
+const ASKED_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long a run that must stop waits for the answer to its last batch. Without the answer, the batch is sent again.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
 /// How often a run looks for the lease, or for room in the log, while it has none.
@@ -43,13 +38,18 @@ pub(crate) enum Setback {
     Superseded,
     /// The run tries again, and shows this state and cause meanwhile.
     Failed(State, String),
+    /// The target has asked for a pause of at least this time, for this cause.
+    Throttled(Duration, String),
 }
 
 impl From<Failure> for Setback {
     fn from(failure: Failure) -> Setback {
         let state = match failure {
+            Failure::Busy { wait, reason } => return Setback::Throttled(wait, reason),
             Failure::Unavailable(_) | Failure::Fenced => State::Retrying,
-            Failure::Misconfigured(_) | Failure::BadMessage { .. } => State::Misconfigured,
+            Failure::Misconfigured(_) | Failure::BadMessage { .. } | Failure::Unfit { .. } => {
+                State::Misconfigured
+            }
         };
         Setback::Failed(state, failure.to_string())
     }
@@ -79,8 +79,8 @@ pub(crate) struct Run {
     pub target: Arc<dyn Target>,
     pub connector: Connector,
     pub report: Arc<Report>,
-    /// The number of runs on this node.
-    pub neighbours: Arc<AtomicUsize>,
+    pub room: Room,
+    pub turns: Turns,
     pub stop: watch::Receiver<bool>,
 }
 
@@ -93,8 +93,13 @@ impl Run {
             if self.report.state() == Some(State::Running) {
                 pause = PAUSE_MIN;
             }
+            let mut asked = Duration::ZERO;
             match setback {
                 Setback::Stop => return,
+                Setback::Throttled(wait, why) => {
+                    asked = wait.min(ASKED_PAUSE_MAX);
+                    self.report.throttled(why);
+                }
                 Setback::Failed(state, why) => self.report.failed(state, why),
                 // The table usually explains it within moments.
                 Setback::Superseded if pause < PAUSE_MAX => {}
@@ -103,7 +108,7 @@ impl Run {
                     self.report.failed(State::Retrying, why.to_owned());
                 }
             }
-            if self.unless_stopped(sleep(pause)).await.is_err() {
+            if self.unless_stopped(sleep(pause.max(asked))).await.is_err() {
                 return;
             }
             pause = (pause * 2).min(PAUSE_MAX);
@@ -112,9 +117,10 @@ impl Run {
 
     async fn attempt(&self, outbound: &mut Outbound) -> Result<Infallible, Setback> {
         self.permission().await?;
-        let setup = self.unless_stopped(self.setup()).await??;
+        let mut setup = self.unless_stopped(self.setup()).await??;
         let ledger = Ledger::begin(self.engine.clone(), &self.connector);
         let recorder = Recorder::new(self.unless_stopped(ledger).await??);
+        setup.next = recorder.progress().next;
         let working = async {
             match self.connector.definition.direction {
                 Direction::Out => outbound.send(self, &setup, &recorder).await,
@@ -149,12 +155,33 @@ impl Run {
             secrets: secrets?,
             id: self.connector.target_id(&self.engine.cluster_id()),
             epoch: self.connector.epoch,
+            next: 0,
             timeout,
+            room: self.room.clone(),
         })
     }
 
+    /// The setback for a read from `sequence` on that has failed. Messages that no node has need an operator.
+    pub fn unreadable(&self, stream: StreamId, sequence: u64, error: StreamReadError) -> Setback {
+        let Some(end) = self.engine.store.queues().lost_until(stream, sequence) else {
+            return error.into();
+        };
+        let (name, last) = (&self.connector.definition.name, end - 1);
+        let why = match self.connector.dead_letters == Some(stream) {
+            true => format!(
+                "no node has the dead letters {sequence} to {last} intact; to give all waiting letters up: raftmq ctl \
+                 connector discard {name}"
+            ),
+            false => format!(
+                "no node has the messages {sequence} to {last} intact; to go on without them: raftmq ctl connector \
+                 rewind {name} --to {end}"
+            ),
+        };
+        Setback::Failed(State::Held, why)
+    }
+
     pub fn batch_limits(&self) -> ReadLimits {
-        limits_among(self.neighbours.load(Relaxed), self.batch_messages())
+        limits_in(&self.room, self.batch_messages())
     }
 
     fn batch_messages(&self) -> usize {
@@ -201,8 +228,9 @@ impl Run {
     }
 }
 
-fn limits_among(runs: usize, batch_messages: usize) -> ReadLimits {
-    let bytes = (NODE_BATCH_BYTES_MAX / runs.max(1)).min(BATCH_BYTES_MAX);
+fn limits_in(room: &Room, batch_messages: usize) -> ReadLimits {
+    let useful = (NODE_BATCH_BYTES_MAX / room.connectors()).min(BATCH_BYTES_MAX);
+    let bytes = useful.min(room.batch_bytes()).max(MESSAGE_BYTES_MIN);
     ReadLimits {
         messages: batch_messages.min(bytes / MESSAGE_BYTES_MIN),
         bytes,
@@ -215,7 +243,11 @@ mod tests {
 
     #[test]
     fn many_runs_share_the_memory_for_batches() {
-        let limits = [0, 4, 64].map(|runs| limits_among(runs, 10_000));
+        let limits = [0, 4, 64].map(|runs| {
+            let room = Room::default();
+            room.divide_among(runs);
+            limits_in(&room, 10_000)
+        });
         let expected = [(10_000, 2 << 20), (10_000, 2 << 20), (1_024, 128 << 10)];
         assert_eq!(limits.map(|it| (it.messages, it.bytes)), expected);
     }

@@ -14,7 +14,8 @@ pub enum State {
     Retrying,
     /// The target refuses the login or lacks a table or topic, or a secret is missing. The runner keeps trying.
     Misconfigured,
-    /// The target refuses nearly all messages, or the dead letters have reached their limit. The runner keeps trying.
+    /// The target refuses nearly all messages or its only one, the dead letters have reached their limit, or no node has
+    /// the next message intact. The runner keeps trying.
     Held,
 }
 
@@ -42,12 +43,14 @@ pub struct Counts {
     pub dead_letters: u64,
     /// The failed attempts, apart from bad messages.
     pub errors: u64,
-    /// The messages that the stream dropped before the connector had sent them.
+    /// The messages that the stream, or the target of an inbound connector, dropped before their turn.
     pub missed: u64,
     /// The messages that the target had confirmed and then lost, as after a restore of a database.
     pub forgotten: u64,
     /// The messages that were not sent, because they had come back from the target through an inbound connector.
     pub looped: u64,
+    /// The messages among `sent` of which a condition has left nothing for the target.
+    pub skipped: u64,
     /// How often this node has begun to run the connector.
     pub starts: u64,
 }
@@ -64,6 +67,8 @@ pub struct Status {
     pub state: Option<State>,
     /// When `state` began, in Unix milliseconds.
     pub since_ms: u64,
+    /// Whether the state is due to a target that has asked for patience.
+    pub is_throttled: bool,
     /// The latest error. It stays after the connector has recovered.
     pub last_error: Option<LastError>,
     /// When the latest batch was confirmed, in Unix milliseconds; 0: never.

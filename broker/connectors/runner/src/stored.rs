@@ -28,6 +28,12 @@ pub struct Connector {
     pub start: u64,
     /// The dead letters below this number are to be sent again.
     pub resend_before: u64,
+    /// The dead letters below this number are gone, whether or not they were sent again.
+    pub discard_before: u64,
+    /// Single dead letters that are given up, ascending.
+    pub discarded_letters: Vec<u64>,
+    /// The only dead letters below `resend_before` that are to be sent again, ascending; empty: all are.
+    pub chosen_letters: Vec<u64>,
     /// The stream that it reads. An inbound connector has none.
     pub stream: Option<StreamId>,
     /// The stream of its dead letters. It exists from the first claim on.
@@ -40,7 +46,30 @@ pub struct Connector {
     pub epoch: u64,
 }
 
+/// The operator's order for a dead letter below [`Connector::resend_before`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It is sent again.
+    Resent,
+    /// It moves to the end under a new number, because the position must pass it to reach a chosen one.
+    Kept,
+    /// It is given up.
+    Discarded,
+}
+
 impl Connector {
+    /// The order for the dead letter with this number.
+    pub fn fate_of(&self, number: u64) -> Fate {
+        let is_in = |numbers: &[u64]| numbers.binary_search(&number).is_ok();
+        if is_in(&self.discarded_letters) {
+            Fate::Discarded
+        } else if self.chosen_letters.is_empty() || is_in(&self.chosen_letters) {
+            Fate::Resent
+        } else {
+            Fate::Kept
+        }
+    }
+
     /// Decodes a connector.
     ///
     /// # Errors
@@ -67,6 +96,9 @@ impl Connector {
             generation: connector.generation,
             start: connector.start,
             resend_before: connector.resend_before,
+            discard_before: connector.discard_before,
+            discarded_letters: connector.discarded_letters.clone(),
+            chosen_letters: connector.chosen_letters.clone(),
             stream: some(stored.stream_id).map(StreamId),
             dead_letters: some(stored.dead_letters_id).map(StreamId),
             node: some(stored.node_id),

@@ -4,29 +4,28 @@
 //! | --- | --- |
 //! | a connector has no claim, or its node is down | claims it if it has the fewest; otherwise a little later |
 //! | a definition changes | lets the run finish its batch, and starts a new one |
-//! | it is drained, stops, or has two more than another node | lets the run finish its batch, and releases the claim |
+//! | it is drained, stops, lacks segments of streams, or has two more than another node | lets the run finish its batch, and releases the claim |
 //! | it loses the claim or the lease | ends the run |
+//! | another node has taken a connector that failed here | claims it only after all others, for ten minutes |
 
 use crate::{
     Connector,
-    placement::Loads,
+    placement::{Loads, complete_ones},
     report::Report,
     run::{Run, STOP_GRACE},
     status::{State, Status},
+    turns::Turns,
 };
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use raftmq_connector_api::Target;
+use raftmq_connector_api::{Room, Target};
 use raftmq_engine::Engine;
 use raftmq_proto::v1;
 use raftmq_store::table::Table;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::Duration,
 };
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::Instant};
@@ -44,6 +43,10 @@ const LEASE_PATIENCE: Duration = Duration::from_millis(500);
 const RECORD_PATIENCE: Duration = Duration::from_millis(500);
 /// An imbalance must last this long, so that a node that keeps restarting gets no connectors.
 const BALANCE_AFTER: Duration = Duration::from_secs(5);
+/// How long a node lets the others go first for a connector that has failed on it alone.
+const UNFIT_TIME: Duration = Duration::from_secs(600);
+/// The turns that it then waits: more than a cluster has nodes.
+const UNFIT_TURNS: u32 = 7;
 /// The pause before a run that could not start, or has panicked, starts again.
 const RESTART_PAUSE: Duration = Duration::from_secs(3);
 
@@ -94,10 +97,17 @@ pub struct Supervisor {
     statuses: Statuses,
     runs: BTreeMap<u64, Running>,
     /// The number of this node's connectors, for their runs.
-    run_count: Arc<AtomicUsize>,
+    room: Room,
+    turns: Turns,
     /// Since when each connector has had no owner.
     free_since: BTreeMap<u64, Instant>,
     not_before: BTreeMap<u64, Instant>,
+    /// The connectors that another node has taken while they failed here, with the end of [`UNFIT_TIME`].
+    unfit_until: BTreeMap<u64, Instant>,
+    /// The connector that this node has last released for the balance, until a node has claimed it.
+    offered: Option<(u64, u64)>,
+    /// The further wait for the balance. It doubles each time that no other node has taken the offer.
+    balance_pause: Duration,
     /// The connectors with a claim or release under way, and those commands.
     proposed: BTreeSet<u64>,
     proposals: FuturesUnordered<BoxFuture<'static, u64>>,
@@ -113,15 +123,20 @@ impl Supervisor {
         targets: Vec<Arc<dyn Target>>,
         runtime: impl Fn() -> io::Result<Handle> + Send + 'static,
     ) -> Supervisor {
+        let room = Room::new(&engine.budget);
         Supervisor {
             engine,
             targets,
             runtime: Box::new(runtime),
             statuses: Statuses::default(),
             runs: BTreeMap::new(),
-            run_count: Arc::default(),
+            turns: Turns::new(&room),
+            room,
             free_since: BTreeMap::new(),
             not_before: BTreeMap::new(),
+            unfit_until: BTreeMap::new(),
+            offered: None,
+            balance_pause: Duration::ZERO,
             proposed: BTreeSet::new(),
             proposals: FuturesUnordered::new(),
             lease_seen_at: Instant::now(),
@@ -177,6 +192,8 @@ impl Supervisor {
         if has_lease {
             self.lease_seen_at = now;
         }
+        let copies = engine.store.queues().stream_copies();
+        let incomplete = Vec::from_iter(copies.iter().map(|it| it.node_id));
         let (wanted, mut loads) = {
             let table = engine.store.table().read();
             self.statuses
@@ -184,22 +201,27 @@ impl Supervisor {
                 .lock()
                 .retain(|id, _| table.connector_by_id(*id).is_some());
             let wanted = wanted(&table);
-            let loads = Loads::new(takers(&table), wanted.iter().filter_map(|it| it.owner));
+            let takers = complete_ones(takers(&table), &incomplete);
+            let loads = Loads::new(takers, wanted.iter().filter_map(|it| it.owner));
             (wanted, loads)
         };
         let is_stopping = *engine.stopping.borrow();
         let mut own: Vec<_> = wanted.iter().filter(|it| it.owner == Some(me)).collect();
         let is_all_placed = wanted.iter().all(|it| it.owner.is_some());
         if !is_all_placed || !loads.is_overloaded(me) {
-            self.balanced_at = now;
+            self.balanced_at = self.balanced_at.max(now);
         }
+        self.note_takeovers(&wanted, now);
         let surplus = match is_stopping || !loads.includes(me) {
             true => own.len(),
             false => usize::from(now.duration_since(self.balanced_at) >= BALANCE_AFTER),
         };
         let leaving = own.split_off(own.len().saturating_sub(surplus));
+        if let ([one], true) = (&leaving[..], loads.includes(me)) {
+            self.offered = Some((one.id, one.epoch));
+        }
         self.end_runs(&own, now);
-        self.run_count.store(own.len(), Relaxed);
+        self.room.divide_among(own.len());
         self.not_before.retain(|_, at| now < *at);
         if has_lease {
             own.iter().for_each(|connector| self.start(connector, now));
@@ -216,15 +238,40 @@ impl Supervisor {
         {
             let since = self.free_since.get(&connector.id).copied().unwrap_or(now);
             free_since.insert(connector.id, since);
+            let last = UNFIT_TURNS * u32::from(self.unfit_until.contains_key(&connector.id));
             if loads
                 .place(me)
-                .is_some_and(|rank| now >= since + TURN * rank)
+                .is_some_and(|rank| now >= since + TURN * (rank + last))
             {
                 self.propose(connector, Claiming::Take);
             }
         }
         self.free_since = free_since;
         !wanted.is_empty() || !self.runs.is_empty()
+    }
+
+    /// Learns where connectors do not work, so that the balance neither moves them there nor keeps trying to.
+    fn note_takeovers(&mut self, wanted: &[Wanted], now: Instant) {
+        let me = self.engine.node_id;
+        self.unfit_until.retain(|_, until| now < *until);
+        for (connector, owner) in wanted.iter().filter_map(|it| Some((it, it.owner?))) {
+            let run = self
+                .runs
+                .get(&connector.id)
+                .filter(|it| it.stopped_at.is_none());
+            let state = run.and_then(|it| it.report.state());
+            if owner != me && matches!(state, Some(State::Retrying | State::Misconfigured)) {
+                self.unfit_until.insert(connector.id, now + UNFIT_TIME);
+            }
+            let is_claimed = |(id, epoch): &mut _| *id == connector.id && *epoch != connector.epoch;
+            if self.offered.take_if(is_claimed).is_some() {
+                self.balanced_at = now + self.balance_pause;
+                self.balance_pause = match owner == me {
+                    true => (2 * self.balance_pause).clamp(BALANCE_AFTER, UNFIT_TIME),
+                    false => Duration::ZERO,
+                };
+            }
+        }
     }
 
     /// Stops the runs that are not those of `own`, and forgets the ended ones.
@@ -319,7 +366,8 @@ impl Supervisor {
             target,
             connector,
             report: report.clone(),
-            neighbours: self.run_count.clone(),
+            room: self.room.clone(),
+            turns: self.turns.clone(),
             stop: stopped,
         };
         report.started();

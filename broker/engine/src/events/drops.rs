@@ -1,4 +1,4 @@
-//! Drops come in bursts, so they are aggregated: one event a second for each client, topic and reason, with a count.
+//! Drops and denials come in bursts, so they are aggregated: one event a second for each client, topic and reason, with a count.
 //! Each shard keeps a tally while there are listeners.
 
 use raftmq_telemetry::event::{Event, EventKind};
@@ -32,7 +32,9 @@ impl DropTally {
         (client_id, topic, reason).hash(&mut hasher);
         let key = hasher.finish();
         if let Some(known) = self.events.get_mut(&key) {
-            if let EventKind::Dropped { count: sum, .. } = &mut known.kind {
+            if let EventKind::Dropped { count: sum, .. } | EventKind::Denied { count: sum, .. } =
+                &mut known.kind
+            {
                 *sum += count;
             }
         } else if self.events.len() < EVENTS_MAX {

@@ -13,6 +13,7 @@ mod client_log;
 mod drops;
 mod listener;
 mod losses;
+mod trace;
 mod watch;
 
 use crate::engine::Engine;
@@ -27,7 +28,7 @@ use raftmq_telemetry::{
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Instant,
 };
@@ -38,6 +39,8 @@ pub(crate) use client_log::{ClientLog, RefusedClient};
 pub use drops::DropTally;
 pub use listener::EventStream;
 pub(crate) use losses::{LossTally, Losses};
+pub use trace::Trace;
+pub(crate) use trace::shown_payload;
 pub(crate) use watch::Tap;
 pub use watch::{Watch, Watched};
 
@@ -76,6 +79,8 @@ pub fn count_loss(engine: &Engine, client_id: &str, reason: LossReason, messages
 pub struct EventSink {
     /// The number of listeners, readable without the lock.
     count: AtomicUsize,
+    /// Whether one of them is a trace.
+    is_tracing: AtomicBool,
     listeners: Mutex<Listeners>,
     /// Clients refused and connections closed, for the log.
     pub(crate) client_log: ClientLog,
@@ -165,14 +170,20 @@ impl EventSink {
             queue_bytes_max: terms.queue_bytes_max,
             ledger: ledger.clone(),
         });
-        self.count.store(listeners.all.len(), Relaxed);
+        self.recount(&listeners);
         Ok(EventStream::new(self.clone(), id, queue, ledger))
+    }
+
+    fn recount(&self, listeners: &Listeners) {
+        self.count.store(listeners.all.len(), Relaxed);
+        let is_tracing = listeners.all.iter().any(|it| it.filter.is_trace());
+        self.is_tracing.store(is_tracing, Relaxed);
     }
 
     fn unsubscribe(&self, id: u64) {
         let mut listeners = self.listeners.lock();
         listeners.all.retain(|listener| listener.id != id);
-        self.count.store(listeners.all.len(), Relaxed);
+        self.recount(&listeners);
     }
 }
 

@@ -158,6 +158,7 @@ pub fn loss_reason(reason: DropReason) -> LossReason {
         DropReason::SlowReader => LossReason::SlowReader,
         DropReason::TooLarge => LossReason::TooLarge,
         DropReason::Expired => LossReason::Expired,
+        DropReason::SetAside => LossReason::SetAside,
     }
 }
 

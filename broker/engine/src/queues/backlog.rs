@@ -8,6 +8,7 @@ use raftmq_store::{
     queues::{Growth, Queue, Queues},
     table::{Session, Table},
 };
+use std::sync::Arc;
 
 /// Sessions read per lock, so that neither log waits for long.
 const PIECE_SESSIONS: usize = 1_024;
@@ -16,12 +17,19 @@ pub const PIECES_PER_SECOND: usize = 16;
 /// A session is about to expire when less than its expiry interval divided by this is left.
 const EXPIRING_DIVISOR: u64 = 4;
 
+/// The most sessions whose progress is watched at once.
+const WATCHED_MAX: usize = 4096;
+/// A session is watched once its oldest message has this age, unless its client has been away for the second time.
+const WATCHED_AGE_MS: u64 = 500;
+const AWAY_MS: u64 = 60_000;
+
 /// One round over all sessions, and the extremes that it has found so far.
 #[derive(Default)]
 pub struct BacklogScan {
     /// The last session that this round has visited.
     after: Option<String>,
     so_far: Backlog,
+    waiting: Vec<Arc<str>>,
 }
 
 impl BacklogScan {
@@ -41,6 +49,11 @@ impl BacklogScan {
         is_complete.then(|| std::mem::take(&mut self.so_far))
     }
 
+    /// After a complete round: the clients that are connected, or were a moment ago, and for which messages wait.
+    pub fn take_waiting(&mut self) -> Vec<Arc<str>> {
+        std::mem::take(&mut self.waiting)
+    }
+
     fn visit(&mut self, session: &Session, queue: &Queue, queues: &Queues, now_ms: u64) {
         let Some(first) = queue.after(0).next() else {
             return;
@@ -51,6 +64,12 @@ impl BacklogScan {
             Some(QueueMark { client_id, value })
         };
         let age_ms = now_ms.saturating_sub(queues.message(first).at_ms);
+        found.messages += counts.deliveries();
+        let is_present =
+            session.connected || now_ms.saturating_sub(session.disconnected_at_ms) < AWAY_MS;
+        if is_present && age_ms >= WATCHED_AGE_MS && self.waiting.len() < WATCHED_MAX {
+            self.waiting.push(session.client_id.clone());
+        }
         let percent = match queue.limits().growth {
             // The budget warns for such a queue.
             Growth::Auto => 0,

@@ -80,7 +80,13 @@ impl Step {
             publication_in(&self.message).map_or("", |publication| publication.topic),
             engine.extensions.current(),
         );
+        let found = slice.subscribers.len();
         slice.subscribers = readers(engine, &extensions, topic, slice.subscribers);
+        let withheld = (found - slice.subscribers.len()) as u64;
+        engine.counters.add(
+            raftmq_telemetry::counters::Metric::MessagesWithheld,
+            withheld,
+        );
         Some(self.record(slice))
     }
 }

@@ -18,7 +18,7 @@ use raftmq_store::{
     queues::{Queues, Record, Records, Room, SessionId},
     table::{Countable, Table, TableEvent, accounts::Concerned},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -55,6 +55,7 @@ impl Work {
         (queues, table): (&Queues, &Table),
         records: &mut Records,
     ) {
+        stream_limits::follow_calendar(queues, table, calendar_offset_ms(), records);
         if table.streams_version() == 0 {
             return;
         }
@@ -62,7 +63,8 @@ impl Work {
             Instant::now(),
             engine.store.queues().stream_shortfall_bytes(),
         );
-        stream_limits::enforce(queues, table, wall_clock_ms(), records);
+        crate::streams::budget_readers(queues, table, records);
+        stream_limits::enforce(queues, table, steady_ms(), records);
         self.freeing.step(queues, missing_bytes, now, records);
         self.holders.check(queues, table, now, records);
         self.readers.advance(queues, table, now, records);
@@ -76,7 +78,7 @@ impl Work {
             self.room_set_at = Some(Instant::now());
             records.push(&Record::Room {
                 room,
-                at_ms: wall_clock_ms(),
+                at_ms: steady_ms(),
             });
         }
     }
@@ -208,7 +210,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
                 &table,
                 &engine.listeners,
                 rules,
-                wall_clock_ms(),
+                steady_ms(),
                 &mut records,
             )
         {

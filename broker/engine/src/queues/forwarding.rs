@@ -19,7 +19,7 @@ use raftmq_store::{
     streams::StreamId,
     table::{Outgoing, OutgoingKind, Table},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::sync::Arc;
 
 /// A round carries no further message when its records have this size.
@@ -149,9 +149,9 @@ pub(super) fn reassign(
     let (mut unwanted, mut targets) = (Vec::new(), Vec::new());
     let is_fresh = |p: &Publication<'_>| {
         p.expiry
-            .is_none_or(|expiry| expiry.remaining_seconds(wall_clock_ms()).is_some())
+            .is_none_or(|expiry| expiry.remaining_seconds(steady_ms()).is_some())
     };
-    let mut heirs = Heirs::new(queues, table, listeners, wall_clock_ms(), usize::MAX);
+    let mut heirs = Heirs::new(queues, table, listeners, steady_ms(), usize::MAX);
     for orphan in queues.orphans().take(ROUND_ORPHANS) {
         let message = queues.message(orphan);
         targets.clear();

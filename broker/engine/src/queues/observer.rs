@@ -6,11 +6,13 @@ use crate::{
     events::EventSink,
     ids::shard_of,
     shard::event_loop::{mailbox::Mailbox, visit::Budget},
+    streams::interests::Interests,
 };
 use raftmq_plugin_api::{ExtensionsView, NoticeKind};
 use raftmq_store::{
     QueueObserver,
     queues::{Effects, Loss, Message, Options, Path, Queue, SessionId, Target},
+    streams::{ReaderKey, StreamId},
     table::SharedTable,
 };
 use raftmq_telemetry::counters::LossReason;
@@ -87,6 +89,8 @@ pub(super) struct Observer {
     duties: Arc<Duties>,
     broadcast_begun: Arc<Notify>,
     events: Arc<EventSink>,
+    strikes: Arc<crate::strikes::Strikes>,
+    interests: Arc<Interests>,
     offline: OfflineWatch,
     extensions: ExtensionsView,
     mailboxes: Vec<Arc<Mailbox>>,
@@ -107,6 +111,8 @@ impl Observer {
             duties: engine.queue_duties.clone(),
             broadcast_begun,
             events: engine.events.clone(),
+            strikes: engine.strikes.clone(),
+            interests: engine.readers.interests.clone(),
             offline: OfflineWatch::new(engine),
             extensions: ExtensionsView::new(engine.extensions.clone()),
             mailboxes: engine.mailboxes.clone(),
@@ -237,12 +243,37 @@ impl Effects for Observer {
         self.news_for(client_id).pass(target, message);
     }
 
+    fn struck(&mut self, pair: u64, at_ms: u64) {
+        self.strikes.add(pair, at_ms);
+    }
+
     fn orphaned(&mut self) {
         self.duties.wake();
     }
 
     fn broadcast_begun(&mut self) {
         self.broadcast_begun.notify_one();
+    }
+
+    fn stream_appended(
+        &mut self,
+        stream: StreamId,
+        segment: u64,
+        _: u64,
+        sequence: u64,
+        _: &str,
+        message: &Message,
+    ) {
+        self.interests
+            .appended(stream, segment, sequence, &message.frame);
+    }
+
+    fn stream_dropped(&mut self, stream: StreamId, before: u64) {
+        self.interests.dropped(stream, before);
+    }
+
+    fn reader_changed(&mut self, stream: StreamId, reader: ReaderKey<'_>) {
+        self.interests.reader_changed(stream, reader);
     }
 }
 

@@ -1,6 +1,7 @@
-//! Finds the leases of connections that have ended, and the readers of subscriptions that have gone.
+//! Finds the leases of connections that have ended, the readers of subscriptions that have gone, and the private groups
+//! of users that were removed.
 //!
-//! A client's node records both ends itself. These checks cover a node that has failed before it could.
+//! A client's node records the first two itself. These checks cover a node that has failed before it could.
 
 use raftmq_store::{
     queues::{Claim, Queues, Record, Records, SessionId},
@@ -31,6 +32,8 @@ fn has_applied(table: &Table, epoch: u64) -> bool {
 #[derive(Default)]
 pub(super) struct Holders {
     checked_at: Option<Instant>,
+    /// The version of the accounts, and the number of groups, at the last search for groups without a user.
+    searched: (u64, usize),
 }
 
 impl Holders {
@@ -46,6 +49,30 @@ impl Holders {
                     stream,
                     reader,
                     claim,
+                }));
+            }
+        }
+        let groups = queues.streams().map(|(_, it)| it.group_count()).sum();
+        let present = (table.accounts().version(), groups);
+        if std::mem::replace(&mut self.searched, present) != present {
+            end_groups_without_user(queues, table, records);
+        }
+    }
+}
+
+/// Nobody else reads below the topic prefix of a removed user, and its groups would hold up a stream that refuses.
+fn end_groups_without_user(queues: &Queues, table: &Table, records: &mut Records) {
+    for (id, stream) in queues.streams() {
+        for (reader, group) in stream.groups() {
+            let private = group.members().filter(|it| it.is_private());
+            if let Some(user) = private
+                .map(|it| it.user())
+                .filter(|it| table.accounts().login(it).is_none())
+            {
+                tracing::info!(?reader, user, "a group ends, because its user was removed");
+                records.push(&Record::Stream(StreamRecord::ReaderEnded {
+                    stream: id,
+                    reader,
                 }));
             }
         }

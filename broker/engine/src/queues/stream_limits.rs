@@ -3,6 +3,7 @@
 //! The state itself keeps the limit in bytes, because that needs neither a clock nor a disk.
 
 use crate::streams::push_definitions;
+use raftmq_proto::versions::WITH_CALENDAR;
 use raftmq_store::{
     queues::{Queues, Record, Records},
     streams::{Stream, StreamId, StreamRecord},
@@ -18,20 +19,32 @@ const FREED_BYTES_MAX: u64 = 512 << 20;
 
 static FREED: LogLimit = LogLimit::new(1);
 
-/// Appends the definitions if the queues lack the latest, and drops the segments that are too old.
+/// Appends the definitions if the queues lack the latest, and drops the segments that are too old at the steady time `now_ms`.
 pub(super) fn enforce(queues: &Queues, table: &Table, now_ms: u64, records: &mut Records) {
     if table.streams_version() > queues.streams_version() {
         // The old limits must not drop anything more.
-        return push_definitions(table, records);
+        return push_definitions(queues, table, records);
     }
     for (id, stream) in queues.streams() {
         let age_ms = stream.limits().max_age_ms;
         let segments = stream.segments().iter();
-        let old =
-            segments.take_while(|it| age_ms > 0 && now_ms.saturating_sub(it.last_ms) >= age_ms);
+        let old = segments
+            .take_while(|it| age_ms > 0 && now_ms.saturating_sub(it.last_steady_ms()) >= age_ms);
         if let Some(last) = old.last() {
             trim(id, last.end(), records);
         }
+    }
+}
+
+/// Makes the times of further messages follow a jump of the calendar.
+pub(super) fn follow_calendar(
+    queues: &Queues,
+    table: &Table,
+    offset_ms: i64,
+    records: &mut Records,
+) {
+    if queues.calendar_offset_ms() != offset_ms && table.protocol_in_use() >= WITH_CALENDAR {
+        records.push(&Record::Stream(StreamRecord::Calendar { offset_ms }));
     }
 }
 
@@ -144,6 +157,28 @@ mod tests {
                 [brief, ageless].map(|id| first(&cluster, id)),
                 [expected, 1]
             );
+        }
+    }
+
+    #[test]
+    fn a_jump_of_the_calendar_changes_the_times_of_further_messages_and_no_age() {
+        let mut cluster = Cluster::up().formed();
+        let brief = cluster.add_stream("brief", |_| {});
+        enforce_at(&mut cluster, 0);
+        for (offset_ms, steady_ms) in [(0, 1_000), (900_000, 2_000), (-500, 3_000)] {
+            cluster.record(Record::Stream(StreamRecord::Calendar { offset_ms }));
+            cluster.capture(brief, steady_ms);
+        }
+        let mut snapshot = Vec::new();
+        cluster.queues.write_to(&mut snapshot).expect("a snapshot");
+        cluster.queues = Queues::read_from(&mut &snapshot[..]).expect("a state");
+        let segments = cluster.queues.stream(brief).expect("a stream").segments();
+        let times = Vec::from_iter(segments.iter().map(|it| it.last_ms));
+        assert_eq!(times, [1_000, 902_000, 902_001]);
+        assert_eq!(cluster.queues.calendar_offset_ms(), -500);
+        for (now_ms, expected) in [(16_999, 1), (17_000, 2), (18_000, 3), (19_000, 4)] {
+            enforce_at(&mut cluster, now_ms);
+            assert_eq!(first(&cluster, brief), expected);
         }
     }
 

@@ -142,7 +142,14 @@ impl Cluster {
         };
         change(&mut stream);
         let (stream, is_new) = (Some(stream), true);
-        self.run(1, Kind::SetStream(v1::SetStream { stream, is_new }));
+        self.run(
+            1,
+            Kind::SetStream(v1::SetStream {
+                stream,
+                is_new,
+                replaces: None,
+            }),
+        );
         self.table.stream(name).expect("a stream").0
     }
 

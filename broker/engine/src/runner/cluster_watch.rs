@@ -2,7 +2,7 @@
 
 use crate::engine::Engine;
 use raftmq_proto::versions::{
-    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CONNECTORS, WITH_HOLDERS, WITH_MISSED_JOBS,
+    WITH_ACCOUNTS, WITH_BUDGETS, WITH_CALENDAR, WITH_CONNECTORS, WITH_HOLDERS, WITH_MISSED_JOBS,
     WITH_PUBLISHER_EPOCHS, WITH_SLICES, WITH_STREAMS, WITH_USER_GUARDS,
 };
 use std::{
@@ -54,6 +54,7 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         raise_to(WITH_MISSED_JOBS).await;
         raise_to(WITH_HOLDERS).await;
         engine.names_holders.store(true, Ordering::Relaxed);
+        raise_to(WITH_CALENDAR).await;
         let version = store.table().read().protocol_in_use();
         tracing::info!(
             version,

@@ -74,6 +74,7 @@ pub(crate) use admin::live_sessions::{
     subscribe as subscribe_in_session, unsubscribe as unsubscribe_in_session,
 };
 pub use admin::{
+    consumers::Consumer,
     explain::ReceiverState,
     live_sessions::{DrainLoad, LiveSession, SubscribeRefusal},
 };
@@ -122,6 +123,8 @@ pub struct Shard {
     read_buffer: Vec<u8>,
     fanout: Scratch,
     stopping: bool,
+    /// The life of the node that the connections belong to.
+    life: u64,
     /// Whether any listener limits the number of topic levels.
     limits_levels: bool,
     /// Whether any listener has a mount point or its own highest QoS, or any client has had a topic prefix.
@@ -153,6 +156,9 @@ const READ_BUFFER_BYTES: usize = 256 * 1024;
 
 impl Shard {
     fn new(id: ShardId, engine: Arc<Engine>, me: handle::Handle) -> Shard {
+        // So the first turn under a lease takes the cluster's time.
+        let mut sessions = Sessions::default();
+        sessions.withhold_output();
         Shard {
             timers: event_loop::timers::Timers::default(),
             arrivals: connect::old_connection::Arrivals::default(),
@@ -170,7 +176,7 @@ impl Shard {
             output: output::Output::new(id, &engine.mailboxes),
             records: records::RecordBuffer::default(),
             record_sender: records::RecordSender::new(&engine),
-            sessions: Sessions::default(),
+            sessions,
             memory: sessions::memory::Memory::new(&engine),
             id,
             me,
@@ -180,13 +186,14 @@ impl Shard {
             read_buffer: vec![0; READ_BUFFER_BYTES],
             fanout: Scratch::default(),
             stopping: false,
+            life: engine.life(),
             limits_levels: engine.limits_levels(),
             listeners_differ: engine.listeners_differ(),
             engine,
         }
     }
 
-    /// Locks the shard for a task. Refreshes the clock, plugins, accounts and links, and schedules the flusher.
+    /// Locks the shard for a task. Refreshes the clock, plugins, accounts, links and lease, and schedules the flusher.
     pub(crate) fn enter(shard: &ShardRef) -> Turn<'_> {
         Shard::begin_turn(shard.lock())
     }
@@ -194,7 +201,9 @@ impl Shard {
     #[inline(always)]
     fn begin_turn(mut shard: MutexGuard<'_, Shard>) -> Turn<'_> {
         shard.clock.tick();
-        Shard::continue_turn(shard)
+        let mut turn = Shard::continue_turn(shard);
+        turn.follow_lease();
+        turn
     }
 
     /// Like `begin_turn`, for a clock that the caller has set a moment ago.
@@ -228,6 +237,17 @@ impl Shard {
         };
         self.routes.forget_all();
         self.subscriptions().revoke_all(change);
+    }
+
+    /// Lets a new trace see the messages of this shard, and the output for its client.
+    pub(crate) fn begin_trace(&mut self, client_id: Option<&str>) {
+        self.reports.plugins_changed();
+        let entry = client_id.and_then(|id| self.sessions.get_mut(self.sessions.find(id)?));
+        if let Some(entry) = entry
+            && let Some(connection) = &mut entry.connection
+        {
+            connection.begin_trace(&entry.client_id, &self.engine);
+        }
     }
 
     /// Applies the changed accounts to the clients that they concern, and to the cached routes.

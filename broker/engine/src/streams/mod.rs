@@ -4,6 +4,8 @@
 //! | --- | --- |
 //! | `operations` | the handle [`Streams`]: changes of definitions, messages and positions |
 //! | `counts` | the messages that streams did not take |
+//! | `joined_groups` | the groups that a member has joined lately |
+//! | `readers`, `interests`, `lines` | the memory of this node's readers; which of them a message wakes; the turns of workers |
 //! | `storage` | the stream of `rmqtt-message-storage`, and its index |
 //! | `error` | why an operation failed |
 //! | `message` | a stored message, decoded |
@@ -12,34 +14,69 @@
 
 mod counts;
 mod error;
+pub(crate) mod interests;
+mod joined_groups;
+pub(crate) mod lines;
 mod message;
 mod operations;
+mod readers;
 pub(crate) mod storage;
 
 pub use crate::shard::connect::stream_login::{LoginError, StreamLogin, StreamRights};
 pub use counts::StreamCounts;
 pub(crate) use counts::Uncaptured;
 pub use error::StreamError;
+pub use joined_groups::JoinedGroups;
 pub use message::StreamMessage;
 pub use operations::Streams;
+pub(crate) use readers::Readers;
 
+use raftmq_proto::versions::WITH_TENANT_LIMITS;
 use raftmq_store::{
-    queues::{Record, Records},
-    streams::{Limits, StreamRecord, encode_connectors, encode_limits},
+    queues::{Queues, Record, Records},
+    streams::{Limits, StreamRecord, When, encode_connectors, encode_limits},
     table::Table,
 };
 
+/// The only topic filter of a stream whose import is not complete.
+pub const INCOMPLETE: &str = "$SYS/import-in-progress";
+
 /// Appends the records that give the table's streams and connectors to the group of the queues.
-pub fn push_definitions(table: &Table, records: &mut Records) {
+///
+/// A subscription outlives its stream, and reads a new stream of that name from the beginning. So its reader comes with the
+/// definition, whether or not its client is connected. An imported stream gets the positions of its backup instead.
+pub fn push_definitions(queues: &Queues, table: &Table, records: &mut Records) {
+    budget_readers(queues, table, records);
     let limits = table.streams().map(|(id, it)| (id, Limits::from(it)));
     records.push(&Record::Stream(StreamRecord::Defined {
         version: table.streams_version(),
         streams: &encode_limits(limits),
     }));
+    for (stream, new) in table
+        .streams()
+        .filter(|(id, it)| id.0 > queues.streams_version() && it.filters != [INCOMPLETE])
+    {
+        table.for_each_durable_reader(&new.name, |reader, start| {
+            records.push(&Record::Stream(StreamRecord::ReaderSet {
+                stream,
+                reader,
+                next: 1,
+                start,
+                when: When::New,
+            }));
+        });
+    }
     if table.connectors_version() != 0 {
         records.push(&Record::Stream(StreamRecord::Connectors {
             version: table.streams_version(),
             connectors: &encode_connectors(table.connectors()),
         }));
+    }
+}
+
+/// Gives the readers a room of their own, as soon as all nodes know it.
+pub(crate) fn budget_readers(queues: &Queues, table: &Table, records: &mut Records) {
+    if !queues.are_readers_budgeted() && table.protocol_in_use() >= WITH_TENANT_LIMITS {
+        records.push(&Record::Stream(StreamRecord::Budgeted));
     }
 }

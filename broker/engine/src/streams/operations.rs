@@ -2,18 +2,25 @@
 
 use super::{StreamCounts, StreamError, StreamMessage, push_definitions};
 use crate::engine::Engine;
-use raftmq_proto::{v1, versions::WITH_STREAMS};
+use raftmq_proto::versions::WITH_DELIVERY_LIMITS;
+use raftmq_proto::{
+    v1,
+    versions::{WITH_CALENDAR, WITH_STREAMS},
+};
+use raftmq_store::streams::LetterOrder;
 use raftmq_store::{
     Readiness, Urgency,
     queues::{Record, Records},
     streams::{self, Entry, ReaderKey, STREAMS_MAX, StreamId, StreamRecord, When},
     table::{Outcome, Refusal},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::{calendar_offset_ms, steady_ms, wall_clock_ms};
 use std::{sync::Arc, time::Duration};
 
 /// How long an operation waits for a record. Proposals have no timeout of their own.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
+/// Of the changes that meet, one succeeds in each round. So this many can be made at once.
+const CHANGE_ATTEMPTS_MAX: usize = 32;
 
 /// Changes the streams of the cluster. Clones are handles to the same engine.
 ///
@@ -30,6 +37,28 @@ impl Engine {
 }
 
 impl Streams {
+    /// Refuses the valid filters that no message can match, apart from the `earlier` ones.
+    ///
+    /// # Errors
+    /// [`StreamError::Invalid`].
+    pub fn check_filters(&self, filters: &[String], earlier: &[String]) -> Result<(), StreamError> {
+        for filter in filters.iter().filter(|it| !earlier.contains(it)) {
+            let why = match filter.split_once('/').map(|(first, _)| first) {
+                Some("$queue" | "$exclusive" | "$limit") => {
+                    "its first level is for subscriptions, so leave that prefix out"
+                }
+                Some("$delayed") => "a delayed message has its own topic when it is due",
+                _ if !self.0.settings.allows_levels(filter.trim_end_matches("/#")) => {
+                    "it has more levels than mqtt.max_topic_levels"
+                }
+                _ => continue,
+            };
+            let text = format!("no message can match the topic filter {filter:?}: {why}");
+            return Err(StreamError::Invalid(text));
+        }
+        Ok(())
+    }
+
     /// Adds a stream. It captures every message that a node receives from now on. A `created_at_ms` of 0 becomes the
     /// present time.
     ///
@@ -37,6 +66,10 @@ impl Streams {
     /// [`StreamError::NotUpgraded`] until the cluster can use the protocol of streams, and others.
     pub async fn add(&self, mut stream: v1::Stream) -> Result<StreamId, StreamError> {
         streams::check(&stream).map_err(StreamError::Invalid)?;
+        // The stream of a backup keeps the filters that its version took.
+        if stream.created_at_ms == 0 {
+            self.check_filters(&stream.filters, &[])?;
+        }
         if let Err(obstacle) = self.0.store.use_protocol(WITH_STREAMS).await {
             return Err(match self.0.store.readiness() {
                 Readiness::NotReady(why) if !self.0.lease.is_held() => {
@@ -52,31 +85,67 @@ impl Streams {
         let set = v1::SetStream {
             stream: Some(stream),
             is_new: true,
+            replaces: None,
         };
         self.define(&name, v1::op::Kind::SetStream(set), "added")
             .await
     }
 
-    /// Lets `change` edit the filters and limits of a stream. Of two changes at the same time, the later one replaces
-    /// the whole definition.
+    /// Lets `change` edit the filters and limits of a stream. If another change comes in between, `change` gets its
+    /// result and edits that.
     ///
     /// # Errors
     /// [`StreamError`].
     pub async fn change(
         &self,
         name: &str,
-        change: impl FnOnce(&mut v1::Stream),
+        change: impl Fn(&mut v1::Stream),
     ) -> Result<StreamId, StreamError> {
-        let (_, mut stream) = self.find(name).await?;
-        change(&mut stream);
-        name.clone_into(&mut stream.name);
-        streams::check(&stream).map_err(StreamError::Invalid)?;
-        let set = v1::SetStream {
-            stream: Some(stream),
-            is_new: false,
-        };
-        self.define(name, v1::op::Kind::SetStream(set), "changed")
-            .await
+        for _ in 0..CHANGE_ATTEMPTS_MAX {
+            let (_, read) = self.find(name).await?;
+            let mut stream = read.clone();
+            change(&mut stream);
+            name.clone_into(&mut stream.name);
+            streams::check(&stream).map_err(StreamError::Invalid)?;
+            self.check_filters(&stream.filters, &read.filters)?;
+            let is_checked = self.0.store.table().read().protocol_in_use() >= WITH_CALENDAR;
+            let kind = v1::op::Kind::SetStream(v1::SetStream {
+                stream: Some(stream),
+                is_new: false,
+                replaces: is_checked.then_some(read),
+            });
+            match self.0.propose(v1::Op { kind: Some(kind) }).await? {
+                Outcome::Refused(Refusal::StreamChanged) => {}
+                outcome => return self.defined(name, outcome, "changed").await,
+            }
+        }
+        let why = "other changes of the stream keep coming in between; try again";
+        Err(StreamError::Full(why.to_owned()))
+    }
+
+    /// Gives the present time to each message whose time is in the future, in all streams. Further messages then get their
+    /// true times again.
+    ///
+    /// # Errors
+    /// [`StreamError::NotUpgraded`] while a member is older, and others.
+    pub async fn repair_times(&self) -> Result<(), StreamError> {
+        // Only a node that has served has the cluster's time.
+        if let Readiness::NotReady(why) = self.0.store.readiness() {
+            return Err(StreamError::Unavailable(format!(
+                "this node does not serve: {why}"
+            )));
+        }
+        let upgraded = self.0.store.use_protocol(WITH_CALENDAR).await;
+        upgraded.map_err(StreamError::NotUpgraded)?;
+        // The leader of the queues may not have recorded the last jump of the calendar yet.
+        let (mut records, offset_ms) = (Records::default(), calendar_offset_ms());
+        let repair = StreamRecord::Retimed { at_ms: steady_ms() };
+        for record in [StreamRecord::Calendar { offset_ms }, repair] {
+            records.push(&Record::Stream(record));
+        }
+        self.propose(records).await?;
+        tracing::info!("the times of the streams are repaired");
+        Ok(())
     }
 
     /// Removes a stream with its messages and readers.
@@ -127,6 +196,56 @@ impl Streams {
             .map_or(1, |it| it.first());
         self.set_reader(stream, reader, next.max(first), "", When::Always)
             .await
+    }
+
+    /// Sets a group's limit on the deliveries of one job; 0: none. Adds the `dead_letters` of a backup.
+    ///
+    /// # Errors
+    /// [`StreamError::NoReader`], [`StreamError::NotUpgraded`] while a member is older, and others.
+    pub async fn limit(
+        &self,
+        name: &str,
+        reader: ReaderKey<'_>,
+        deliveries_max: u32,
+        dead_letters: &[u64],
+    ) -> Result<(), StreamError> {
+        let stream = self.with_limits(name, reader).await?;
+        let dead_letters = &Vec::from_iter(dead_letters.iter().flat_map(|it| it.to_le_bytes()));
+        self.record(StreamRecord::Limited {
+            stream,
+            reader,
+            deliveries_max,
+            dead_letters,
+        })
+        .await
+    }
+
+    /// Sends all dead letters of a group again, or discards them.
+    ///
+    /// # Errors
+    /// As for [`Streams::limit`].
+    pub async fn order_letters(
+        &self,
+        name: &str,
+        reader: ReaderKey<'_>,
+        order: LetterOrder,
+    ) -> Result<(), StreamError> {
+        let stream = self.with_limits(name, reader).await?;
+        self.record(StreamRecord::LettersOrdered {
+            stream,
+            reader,
+            order,
+        })
+        .await
+    }
+
+    /// The stream, if it has this group and all members know limits on deliveries.
+    async fn with_limits(&self, name: &str, group: ReaderKey<'_>) -> Result<StreamId, StreamError> {
+        check_is_of_clients(group)?;
+        let stream = self.current(name).await?;
+        self.position(stream, group).ok_or(StreamError::NoReader)?;
+        let upgraded = self.0.store.use_protocol(WITH_DELIVERY_LIMITS).await;
+        upgraded.map(|_| stream).map_err(StreamError::NotUpgraded)
     }
 
     /// The messages that a stream has captured, and those that it did not take from this node. Locks the queues.
@@ -223,11 +342,12 @@ impl Streams {
             when,
         };
         self.record(set).await?;
-        match self.0.store.queues().read().stream(stream) {
+        let queues = self.0.store.queues().read();
+        match queues.stream(stream) {
             Some(state) if state.reader(reader).is_some() => Ok(()),
-            Some(state) if !state.has_room_for(reader) => Err(StreamError::Full(
-                "the stream has as many readers as it may have".to_owned(),
-            )),
+            Some(state) if queues.check_reader(state, reader, None).is_err() => Err(
+                StreamError::Full("the streams have as many readers as they may have".to_owned()),
+            ),
             _ => Err(StreamError::NoReader),
         }
     }
@@ -266,7 +386,17 @@ impl Streams {
         kind: v1::op::Kind,
         verb: &str,
     ) -> Result<StreamId, StreamError> {
-        let id = match self.0.propose(v1::Op { kind: Some(kind) }).await? {
+        let outcome = self.0.propose(v1::Op { kind: Some(kind) }).await?;
+        self.defined(name, outcome, verb).await
+    }
+
+    async fn defined(
+        &self,
+        name: &str,
+        outcome: Outcome,
+        verb: &str,
+    ) -> Result<StreamId, StreamError> {
+        let id = match outcome {
             Outcome::StreamSet(id) | Outcome::StreamDeleted(id) => id,
             Outcome::Refused(Refusal::StreamExists) => {
                 return Err(StreamError::Exists(name.into()));
@@ -302,7 +432,8 @@ impl Streams {
     /// [`StreamError::Unavailable`].
     pub async fn record_definitions(&self) -> Result<(), StreamError> {
         let mut records = Records::default();
-        push_definitions(&self.0.store.table().read(), &mut records);
+        let store = &self.0.store;
+        push_definitions(&store.queues().read(), &store.table().read(), &mut records);
         self.propose(records).await
     }
 

@@ -56,16 +56,19 @@ pub enum DropReason {
     TooLarge,
     /// The Message Expiry Interval has passed [MQTT-3.3.2-5].
     Expired,
+    /// Earlier connections have ended on its [questionable](crate::questionable) text.
+    SetAside,
 }
 
 impl DropReason {
     /// All variants, indexed by discriminant.
-    pub const ALL: [DropReason; 5] = [
+    pub const ALL: [DropReason; 6] = [
         DropReason::Offline,
         DropReason::QueueFull,
         DropReason::SlowReader,
         DropReason::TooLarge,
         DropReason::Expired,
+        DropReason::SetAside,
     ];
 }
 

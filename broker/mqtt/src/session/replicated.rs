@@ -89,6 +89,11 @@ impl Outbound {
             .filter(|number| *number != 0)
     }
 
+    /// The packet identifiers in flight, the oldest first.
+    pub fn packet_ids_in_flight(&self) -> impl Iterator<Item = u16> {
+        self.inflight.iter().map(|delivery| delivery.packet_id)
+    }
+
     /// Forgets the deliveries in flight when the connection ends. The replicated queue still has them.
     pub fn abandon_inflight(&mut self) {
         self.inflight = Default::default();

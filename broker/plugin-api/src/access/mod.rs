@@ -46,7 +46,7 @@ pub struct Principal<'a> {
 
 /// The hash by which rules compare a password, so that the plain text is not kept for the whole connection.
 #[derive(Clone, PartialEq, Eq)]
-pub struct PasswordMark([u8; 32]);
+pub struct PasswordMark(pub(crate) [u8; 32]);
 
 impl PasswordMark {
     /// Hashes a password.

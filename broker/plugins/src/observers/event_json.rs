@@ -9,6 +9,7 @@ use raftmq_mqtt::{
 };
 use raftmq_plugin_api::{Copied, Introduction, KnownClient, Notice, What, worded};
 use raftmq_proto::v1;
+use raftmq_telemetry::clock::on_calendar;
 use raftmq_telemetry::event::EventClient;
 use serde_json::{Map, Value, json};
 
@@ -70,7 +71,11 @@ pub(crate) fn body(notice: &Notice, compatibility: Compatibility, look_up: LookU
         What::Publish(copy) => {
             add_publisher(&mut body, notice, copy, client, look_up);
             add_message(&mut body, copy);
-            add(&mut body, "ts", json!(copy.message.taken_at_ms));
+            add(
+                &mut body,
+                "ts",
+                json!(on_calendar(copy.message.taken_at_ms)),
+            );
         }
         What::Delivered(copy) | What::Acked(copy) | What::Offline(copy) => {
             add_copy(&mut body, notice, copy, look_up);
@@ -156,7 +161,7 @@ fn origin(origin: Origin) -> &'static str {
 fn add_copy(body: &mut Body, notice: &Notice, copy: &Copied, look_up: LookUp<'_>) {
     add_publisher(body, notice, copy, None, look_up);
     add_message(body, copy);
-    add(body, "pts", json!(copy.message.taken_at_ms));
+    add(body, "pts", json!(on_calendar(copy.message.taken_at_ms)));
     add(body, "ts", json!(notice.at_ms));
 }
 

@@ -30,7 +30,7 @@ pub fn hash_password(password: &[u8]) -> Result<String, String> {
 pub fn check_hash(hash: &str) -> Result<(), String> {
     match secret::verify(hash, b"") {
         Some(_) => Ok(()),
-        None => PasswordHash::parse_any(hash).map(drop),
+        None => super::room::check(PasswordHash::parse_any(hash)?.memory_kib()),
     }
 }
 

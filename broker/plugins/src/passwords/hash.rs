@@ -5,7 +5,7 @@
 //! and `$6$<salt>$<hash>` of versions 1.x, which is one round of SHA-512. The cost parameters come from the file, so
 //! they are limited: one line must not be able to stall the node.
 
-use super::imported::ImportedHash;
+use super::{imported::ImportedHash, room};
 use argon2::{
     Argon2, Params,
     password_hash::{PasswordHasher, PasswordVerifier, phc},
@@ -56,7 +56,9 @@ impl PasswordHash {
     /// # Errors
     /// The system's random number generator failed.
     pub fn of(password: &[u8]) -> Result<PasswordHash, String> {
-        let hashed = Argon2::default().hash_password(password);
+        let hashing = || Argon2::default().hash_password(password);
+        let hashed =
+            room::within(Params::DEFAULT_M_COST, hashing).ok_or("there is no memory for a hash")?;
         let hashed = hashed.map_err(|error| error.to_string())?;
         Ok(PasswordHash::Argon2id(Box::new(hashed)))
     }
@@ -112,6 +114,15 @@ impl PasswordHash {
         CHECK_TIME + hashing
     }
 
+    /// The memory of [`Self::is_of`].
+    pub fn memory_kib(&self) -> u32 {
+        match self {
+            PasswordHash::Argon2id(hash) => Params::try_from(&**hash).unwrap_or_default().m_cost(),
+            PasswordHash::Imported(hash) => hash.memory_kib(),
+            PasswordHash::Pbkdf2Sha512 { .. } | PasswordHash::SaltedSha512 { .. } => 0,
+        }
+    }
+
     /// Whether this may be only the beginning of a hash. An Argon2 result can have any length.
     pub fn is_short(&self) -> bool {
         let PasswordHash::Argon2id(hash) = self else {
@@ -121,8 +132,15 @@ impl PasswordHash {
         result.is_some_and(|result| result.len() < ARGON2_RESULT_BYTES)
     }
 
-    /// Verifies a password. Slow by design: from milliseconds to a second.
+    /// Verifies a password. Slow by design: from milliseconds to a second. A hash that does not fit the memory has none.
     pub fn is_of(&self, password: &[u8]) -> bool {
+        match self.memory_kib() {
+            0 => self.matches(password),
+            kib => room::within(kib, || self.matches(password)).unwrap_or(false),
+        }
+    }
+
+    fn matches(&self, password: &[u8]) -> bool {
         match self {
             PasswordHash::Argon2id(hash) => {
                 Argon2::default().verify_password(password, &**hash).is_ok()

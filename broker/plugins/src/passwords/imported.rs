@@ -124,6 +124,13 @@ impl ImportedHash {
         }))
     }
 
+    pub fn memory_kib(&self) -> u32 {
+        match &self.method {
+            Method::Argon2id(params) => params.m_cost(),
+            _ => 0,
+        }
+    }
+
     /// Verifies a password.
     pub fn is_of(&self, password: &[u8]) -> bool {
         let (salt, mut found) = (self.salt.as_slice(), vec![0; self.result.len()]);

@@ -11,6 +11,7 @@
 //! | `watched` | reading a file again when it changes |
 //! | `checks` | running password checks: their workers, queue and limits |
 //! | `demand` | the order in which checks wait |
+//! | `room` | the memory that hashes may take at one time |
 //! | `verdicts` | remembered outcomes of checks |
 //! | `edit` | changing one line of a file |
 //! | `command` | `raftmq passwd` |
@@ -29,6 +30,7 @@ pub(crate) mod file;
 pub(crate) mod hash;
 mod imported;
 pub mod prompt;
+mod room;
 mod verdicts;
 pub(crate) mod watched;
 
@@ -37,3 +39,4 @@ pub use command::{Change, PasswdError, PasswdRequest, change};
 pub(crate) use edit::replace as replace_file;
 pub use emqx::EmqxHash;
 pub use file::Passwords;
+pub use room::limit_memory;

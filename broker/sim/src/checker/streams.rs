@@ -9,7 +9,7 @@ use super::Checker;
 use crate::{
     fleet::{Session, Topics, Work},
     history::{ClientIndex, ConnectorHistory, Delivery, Item, Place, Start, StreamHistory},
-    machine::{SKEW_MS_MAX, unix_ms_at},
+    machine::{SKEW_MS_MAX, unix_ms_at, without_jump},
 };
 use raftmq_store::streams::StreamId;
 use rumqttc::v5::mqttbytes::QoS;
@@ -21,6 +21,10 @@ use std::{
 
 /// Above the size of the largest message in a segment.
 const ENTRY_BYTES_MAX: u64 = 7000;
+/// The cluster's time is within this of the true time: the skew of the clocks, and their drift while faults hide them.
+const TIME_ERROR_MS_MAX: u64 = SKEW_MS_MAX + 2000;
+/// A trim can follow the reports of full disks by this much: their age, and the faults that hold up its commit.
+const TRIM_DELAY_MS_MAX: u64 = 12_000;
 
 /// A delivery with its time.
 type Arrival = (Place, u64);
@@ -45,6 +49,7 @@ pub(super) fn check(checker: &mut Checker<'_>) {
     readers().for_each(|reader| checker.numbers(reader));
     checker.content();
     checker.completeness();
+    checker.times();
     checker.trims();
     let (workers, readers): (Vec<_>, Vec<_>) =
         readers().partition(|reader| roles[*reader].work == Work::StreamJob);
@@ -179,6 +184,39 @@ impl StreamChecker<'_, '_> {
         }
     }
 
+    /// Each message has a time between its sending and its numbering, whatever a minority of the clocks shows.
+    fn times(&mut self) {
+        for (sequence, stored) in &self.stream.messages {
+            let made_at_ms = match stored.item {
+                Item::Message(from, number) => self.checker.sent(from, number).at_ms,
+                Item::Will(from, number) => {
+                    self.checker.record(from).connections[number as usize].opened_at_ms
+                }
+            };
+            let numbered = self.stream.growth.iter().find(|(_, next)| next > sequence);
+            let latest_ms = numbered.map_or(u64::MAX / 2, |(at_ms, _)| *at_ms) + TIME_ERROR_MS_MAX;
+            let possible = unix_ms_at(made_at_ms) - TIME_ERROR_MS_MAX..=unix_ms_at(latest_ms);
+            let unix_ms = self.true_time(stored.unix_ms);
+            // The stamps follow the clocks within a few seconds of their jump.
+            let ignores_jump = (self.checker.history.jumped_at_ms)
+                .is_some_and(|at_ms| made_at_ms > at_ms + TIME_ERROR_MS_MAX)
+                && unix_ms == stored.unix_ms;
+            if !possible.contains(&unix_ms) || ignores_jump {
+                return self.report(format!(
+                    "message {sequence}, from {made_at_ms} ms, has the wrong time {}",
+                    stored.unix_ms
+                ));
+            }
+        }
+    }
+
+    fn true_time(&self, stamp_ms: u64) -> u64 {
+        match self.checker.history.jumped_at_ms {
+            Some(_) => without_jump(stamp_ms),
+            None => stamp_ms,
+        }
+    }
+
     /// Only a limit drops messages.
     fn trims(&mut self) {
         let definition = &self.stream.definition;
@@ -190,10 +228,12 @@ impl StreamChecker<'_, '_> {
             let newest = self.stream.messages.range(..trim.first).next_back();
             let was_old = age_ms > 0
                 && newest.is_none_or(|(_, it)| {
-                    it.unix_ms + age_ms <= unix_ms_at(trim.at_ms) + SKEW_MS_MAX
+                    self.true_time(it.unix_ms) + age_ms
+                        <= unix_ms_at(trim.at_ms) + TIME_ERROR_MS_MAX
                 });
-            // Exception: a full disk trims.
-            if !was_full && !was_old && !self.checker.history.has_lacked_space {
+            // Exception: streams drop early if a majority of the disks is nearly full.
+            let lately = trim.at_ms.saturating_sub(TRIM_DELAY_MS_MAX)..trim.at_ms;
+            if !was_full && !was_old && !self.checker.history.was_majority_tight(lately) {
                 self.report(format!("no limit explains {trim:?}"));
             }
         }

@@ -7,7 +7,7 @@ mod wire;
 use crate::{
     accounts::{Login, USERS},
     fleet::{Role, Session, Work},
-    history::{ClientIndex, Connection, History, Sent},
+    history::{ClientIndex, Connection, History, Sent, tag_of},
     machine::now_ms,
     network::{CLIENTS, Network},
 };
@@ -26,6 +26,8 @@ use wire::{Closed, Wire};
 /// a fault find the most.
 pub const STIR_MS: u64 = 15;
 const STAY_MS: u64 = 100;
+/// No client waits longer for an answer.
+const PATIENCE_MS_MAX: u64 = 5000;
 const IN_FLIGHT_MAX: usize = 4;
 const PING_INTERVAL_MS: u64 = 1000;
 /// The packet identifier of SUBSCRIBE and UNSUBSCRIBE. Messages have lower ones.
@@ -141,6 +143,13 @@ impl Client {
         }
     }
 
+    pub fn be_patient(&mut self) {
+        if let Some(link) = &mut self.link {
+            link.leave_at_ms = link.leave_at_ms.max(now_ms() + 2 * STAY_MS);
+            link.patience_ms = link.patience_ms.max(PATIENCE_MS_MAX);
+        }
+    }
+
     /// Makes the client leave this node.
     pub fn avoid(&mut self, node: usize) {
         if let Some(link) = self.link.as_mut().filter(|link| link.node == node) {
@@ -227,7 +236,7 @@ impl Client {
             asked_at_ms: Some(now_ms()),
             heard_at_ms: now_ms(),
             leave_at_ms: now_ms() + self.dice.random_range(50..2 * self.stay_ms),
-            patience_ms: self.dice.random_range(700..5000),
+            patience_ms: self.dice.random_range(700..PATIENCE_MS_MAX),
         });
     }
 
@@ -319,12 +328,9 @@ impl Client {
         if flight.is_released {
             return Packet::PubRel(PubRel::new(flight.packet_id(), None));
         }
-        let payload = format!(
-            "{} {} {}",
-            self.index,
-            flight.number,
-            "x".repeat(flight.padding)
-        );
+        let tag = tag_of(self.index, flight.number);
+        let padding: String = tag.chars().cycle().take(flight.padding).collect();
+        let payload = format!("{} {} {padding}", self.index, flight.number);
         let properties = (self.role.work == Work::Expire).then(|| PublishProperties {
             message_expiry_interval: Some(1),
             ..PublishProperties::default()

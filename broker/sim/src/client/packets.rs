@@ -191,10 +191,12 @@ impl Client {
             publish.pkid
         );
         history.delivered_at_ms = now_ms();
+        let written_at_ms = Some(link.wire.written_at_ms());
         let delivery = Delivery {
             item,
             connection: link.number,
             at_ms: now_ms(),
+            unleased_at_ms: written_at_ms.filter(|at_ms| history.lacked_lease(link.node, *at_ms)),
             is_retained: publish.retain,
             qos: publish.qos,
             place,

@@ -4,7 +4,7 @@ use super::{Client, Link};
 use crate::{
     fleet::{Session, Topics, Work},
     history::{History, Place, Start},
-    machine::{now_ms, unix_ms_at},
+    machine::{JUMP_MS, now_ms, unix_ms_at},
     streams::NAME,
 };
 use rand::RngExt;
@@ -25,7 +25,10 @@ impl Client {
         let start = match (self.dice.random_range(0..8), last) {
             _ if self.role.is_durable_reader() => Start::Earliest,
             (0, _) => Start::Latest,
-            (1, _) => Start::UnixMs(unix_ms_at(now_ms()) - self.dice.random_range(0..3000)),
+            (1, _) => {
+                let jump_ms = history.jumped_at_ms.map_or(0, |_| JUMP_MS);
+                Start::UnixMs(unix_ms_at(now_ms()) + jump_ms - self.dice.random_range(0..3000))
+            }
             (2, _) | (_, None) => Start::Earliest,
             (_, Some(last)) => Start::Sequence(last.sequence + 1),
         };

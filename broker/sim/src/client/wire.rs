@@ -29,6 +29,11 @@ impl Wire {
         }
     }
 
+    /// The node has written the end of the last packet at this time or later.
+    pub fn written_at_ms(&self) -> u64 {
+        self.socket.written_at_ms()
+    }
+
     pub fn send(&mut self, packet: &Packet) {
         packet
             .write(&mut self.output, None)

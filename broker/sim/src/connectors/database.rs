@@ -1,5 +1,5 @@
-//! A target with transactions, as the contract describes it. It lives outside the nodes, so a request can outlive its
-//! sender.
+//! A target with or without transactions, as the contract describes it. It lives outside the nodes, so a request can
+//! outlive its sender.
 
 use crate::{
     history::{Item, Row},
@@ -22,6 +22,11 @@ const BAD_EVERY: u32 = 17;
 /// The longest delay of a late request, and the longest outage. Both exceed a takeover.
 const LATE_MS_MAX: u64 = 5000;
 
+/// The most messages in a batch for a database that misleads.
+const BATCH_MESSAGES_MAX: usize = 11;
+/// The least time between two periods in which it refuses all messages. A hearing ends within it.
+const WHOLE_MS: u64 = 15_000;
+
 type Answer = Result<Option<Position>, Failure>;
 
 /// Clones are the same database.
@@ -32,12 +37,19 @@ pub struct Server {
     /// Requests fail, hang and come late.
     pub has_faults: bool,
     pub refuses_some: bool,
+    /// Its errors point the wrong way, it has a limit on batches, and at times it refuses all messages as bad.
+    pub misleads: bool,
+    /// It has no fence and no position, like an HTTP server. Its rows are the first copies of the messages.
+    pub is_plain: bool,
+    broken_ms: std::ops::Range<u64>,
     /// In the order of their commits.
     pub rows: Vec<Row>,
     /// The sequence numbers of the messages that it has ever refused.
     pub refused: BTreeSet<u64>,
     epoch: u64,
     position: Option<Position>,
+    /// The number of rows and the position after each commit.
+    commits: Vec<(usize, Position)>,
     down_until_ms: u64,
     /// By the time of their arrival.
     requests: BTreeMap<(u64, u64), Request>,
@@ -55,7 +67,8 @@ struct Request {
 
 struct Transaction {
     expected: Option<Position>,
-    position: Position,
+    /// `None`: it is rolled back.
+    position: Option<Position>,
     rows: Result<Vec<Row>, Failure>,
 }
 
@@ -68,10 +81,14 @@ impl Database {
         Database(Arc::new(Mutex::new(Server {
             has_faults: false,
             refuses_some: false,
+            misleads: false,
+            is_plain: false,
+            broken_ms: 0..0,
             rows: Vec::new(),
             refused: BTreeSet::new(),
             epoch: 0,
             position: None,
+            commits: Vec::new(),
             down_until_ms: 0,
             requests: BTreeMap::new(),
             requests_sent: 0,
@@ -114,6 +131,19 @@ impl Database {
 }
 
 impl Server {
+    /// Loses up to `count` commits, as in a failover to a replica that is behind. A connector cannot notice the loss of
+    /// the first one.
+    pub fn go_back(&mut self, count: usize) {
+        let kept = self.commits.len().saturating_sub(count).max(1);
+        self.commits.truncate(kept);
+        if let Some(&(rows, position)) = self.commits.last() {
+            tracing::info!("the database goes back to {position:?}");
+            self.rows.truncate(rows);
+            self.position = Some(position);
+            self.requests.clear();
+        }
+    }
+
     /// The receiver of a request that hangs has no sender.
     fn send(
         &mut self,
@@ -155,6 +185,14 @@ impl Server {
     }
 
     fn execute(&mut self, epoch: u64, transaction: Option<Transaction>) -> Answer {
+        if self.is_plain {
+            for row in transaction.map_or(Ok(Vec::new()), |it| it.rows)? {
+                if self.rows.iter().all(|it| it.sequence != row.sequence) {
+                    self.rows.push(row);
+                }
+            }
+            return Ok(None);
+        }
         if epoch < self.epoch {
             return Err(Failure::Fenced);
         }
@@ -163,14 +201,45 @@ impl Server {
             if transaction.expected != self.position {
                 return Err(unavailable("another connection has changed the position"));
             }
-            self.rows.extend(transaction.rows?);
-            self.position = Some(transaction.position);
+            let rows = transaction.rows?;
+            if let Some(position) = transaction.position {
+                self.rows.extend(rows);
+                self.position = Some(position);
+                self.commits.push((self.rows.len(), position));
+            }
         }
         Ok(self.position)
     }
 
+    /// Refuses messages that are good.
+    fn mislead(&mut self, messages: usize) -> Result<(), Failure> {
+        // A plain one breaks like a gateway, which also refuses an empty batch.
+        if !self.misleads || (messages == 0 && !self.is_plain) {
+            return Ok(());
+        }
+        if self.has_faults
+            && now_ms() > self.broken_ms.end + WHOLE_MS
+            && self.dice.random_ratio(1, 20)
+        {
+            self.broken_ms = now_ms()..now_ms() + self.dice.random_range(1..2 * LATE_MS_MAX);
+        }
+        let (index, reason) = (
+            Some(self.dice.random_range(0..messages.max(1))),
+            "a pretext".to_owned(),
+        );
+        match (
+            self.broken_ms.contains(&now_ms()),
+            messages > BATCH_MESSAGES_MAX,
+        ) {
+            (false, false) => Ok(()),
+            (false, true) if messages.is_multiple_of(2) => Err(Failure::Misconfigured(reason)),
+            _ => Err(Failure::BadMessage { index, reason }),
+        }
+    }
+
     /// The statements run at once. Only the commit can be late.
     fn rows_of(&mut self, batch: Batch<'_>) -> Result<Vec<Row>, Failure> {
+        self.mislead(batch.messages.len())?;
         let mut rows = Vec::new();
         for (index, message) in batch.messages.iter().enumerate() {
             let publication = message.publication;
@@ -180,10 +249,17 @@ impl Server {
                 && matches!(item, Item::Message(_, number) if number % BAD_EVERY == 5)
             {
                 self.refused.insert(message.sequence);
-                let index = self.dice.random::<bool>().then_some(index);
-                return Err(Failure::BadMessage {
-                    index,
-                    reason: "a constraint".to_owned(),
+                let (index, reason) = (
+                    self.dice.random::<bool>().then_some(index),
+                    "a constraint".to_owned(),
+                );
+                return Err(match self.misleads.then_some(message.sequence % 4) {
+                    Some(0) => Failure::Unavailable(reason),
+                    Some(1) => Failure::BadMessage {
+                        index: Some(0),
+                        reason,
+                    },
+                    _ => Failure::BadMessage { index, reason },
                 });
             }
             let (generation, sequence) = (batch.position.generation, message.sequence);
@@ -237,16 +313,41 @@ struct Connection {
     position: Option<Position>,
 }
 
+impl Connection {
+    /// Commits at `position`, or rolls back.
+    async fn transact(
+        &mut self,
+        messages: &[Message<'_>],
+        position: Option<Position>,
+    ) -> Result<(), Failure> {
+        let batch = Batch {
+            messages,
+            position: position.unwrap_or_default(),
+        };
+        let transaction = Transaction {
+            expected: self.position,
+            position,
+            rows: self.database.0.lock().rows_of(batch),
+        };
+        self.position = self.database.ask(self.epoch, Some(transaction)).await?;
+        Ok(())
+    }
+}
+
 impl Sink for Connection {
     fn write<'a>(&'a mut self, batch: Batch<'a>) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(async move {
-            let transaction = Transaction {
-                expected: self.position,
-                position: batch.position,
-                rows: self.database.0.lock().rows_of(batch),
-            };
-            self.position = self.database.ask(self.epoch, Some(transaction)).await?;
-            Ok(())
-        })
+        Box::pin(self.transact(batch.messages, Some(batch.position)))
+    }
+
+    fn knock(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.transact(&[], None))
+    }
+
+    fn is_transactional(&self) -> bool {
+        !self.database.0.lock().is_plain
+    }
+
+    fn rehearse<'a>(&'a mut self, message: Message<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move { self.transact(&[message], None).await })
     }
 }

@@ -70,15 +70,23 @@ impl ConnectorOperator {
         };
         tracing::info!(max_bytes, "{definition:?}");
         cluster.database.0.lock().refuses_some = dice.random_ratio(3, 4);
+        // Not from the dice, so that they change no other choice of a seed.
+        let class = definition.batch_messages.map_or(0, u32::ilog2);
+        let is_plain = (5..7).contains(&class);
+        let mut server = cluster.database.0.lock();
+        (server.misleads, server.is_plain) = (class % 2 == 1, is_plain);
+        drop(server);
+        let rewinds = dice.random_ratio(1, 3) && !is_plain;
         cluster.history.connector = Some(ConnectorHistory {
             is_small,
             is_filtered,
+            goes_back: !rewinds && !is_small && dice.random() && !is_plain,
             ..ConnectorHistory::default()
         });
         ConnectorOperator {
             definition,
             max_bytes,
-            rewinds: dice.random_ratio(1, 3),
+            rewinds,
             answer: Arc::default(),
             act_at_ms: 0,
         }
@@ -141,6 +149,9 @@ impl ConnectorOperator {
         if roll == 0 {
             database.0.lock().refuses_some = false;
         }
+        if (9..15).contains(&roll) && cluster.history.database_goes_back() {
+            database.0.lock().go_back(back as usize);
+        }
         let (Some(process), rewinds) = (cluster.any_ready(), self.rewinds) else {
             return;
         };
@@ -151,9 +162,13 @@ impl ConnectorOperator {
                 _ if known.connector.is_paused => connectors.resume(NAME).await,
                 _ if known.dead_letters_are_full && !has_faults => {
                     database.0.lock().refuses_some = false;
-                    connectors.resend(NAME).await.map(drop)
+                    connectors.resend(NAME, &[]).await.map(drop)
                 }
-                0..5 => connectors.resend(NAME).await.map(drop),
+                0..3 => connectors.resend(NAME, &[]).await.map(drop),
+                3..5 => {
+                    let number = known.progress.next_dead_letter + back % 4;
+                    connectors.resend(NAME, &[number]).await.map(drop)
+                }
                 5..7 => connectors.pause(NAME).await,
                 7..9 => {
                     connectors

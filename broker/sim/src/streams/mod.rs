@@ -3,14 +3,16 @@
 //! [`NAME`] keeps its definition, so that the checker knows which messages it must have. [`SCRATCH`] is added, changed,
 //! emptied and deleted at any moment. Its files only have to be equal on all nodes.
 
+mod copies;
 mod watch;
 
+pub use copies::check_copies;
 pub use watch::{StreamWatch, await_equal_files};
 
 use crate::{cluster::Cluster, history::StreamHistory, machine::now_ms};
 use raftmq_engine::streams::StreamError;
 use raftmq_proto::v1;
-use raftmq_store::streams::{MAX_BYTES_MIN, StreamId};
+use raftmq_store::streams::{DELIVERIES_MIN, LetterOrder, MAX_BYTES_MIN, ReaderKey, StreamId};
 use rand::{RngExt, rngs::StdRng};
 use std::sync::{Arc, OnceLock};
 
@@ -47,6 +49,8 @@ pub struct StreamOperator {
     /// The result of the latest attempt to create [`NAME`].
     answer: Arc<OnceLock<Option<StreamId>>>,
     act_at_ms: u64,
+    /// The next command for the limit of the workers' group, if the run has one.
+    limit_at_ms: Option<u64>,
 }
 
 impl StreamOperator {
@@ -65,11 +69,15 @@ impl StreamOperator {
             has_scratch: cluster.dice.random(),
             answer: Arc::default(),
             act_at_ms: 0,
+            limit_at_ms: cluster.dice.random::<bool>().then_some(0),
         }
     }
 
     /// Returns `true` once, when the command that creates [`NAME`] has returned.
     pub fn step(&mut self, cluster: &mut Cluster, is_calm: bool) -> bool {
+        if self.limit_at_ms.is_some_and(|at_ms| now_ms() >= at_ms) {
+            self.limit_workers(cluster, is_calm);
+        }
         let stream = cluster.history.stream.as_mut().expect("set by `new`");
         match self.answer.get().copied() {
             Some(id) => {
@@ -86,6 +94,48 @@ impl StreamOperator {
             None => {}
         }
         false
+    }
+
+    /// Makes dead letters of the jobs whose connections end twice, and has them sent again. So the workers must still
+    /// get every message.
+    fn limit_workers(&mut self, cluster: &mut Cluster, is_calm: bool) {
+        let pause_ms = if is_calm {
+            300
+        } else {
+            cluster.dice.random_range(1..5000)
+        };
+        self.limit_at_ms = Some(now_ms() + pause_ms);
+        let Some(process) = cluster.any_ready() else {
+            return;
+        };
+        process.begin(|engine| async move {
+            let (streams, group) = (
+                engine.streams(),
+                ReaderKey::Group {
+                    name: "clerks",
+                    filter: "",
+                },
+            );
+            let id = engine.store.table().read().stream(NAME)?.0;
+            let (limit, letters) = {
+                let queues = engine.store.queues().read();
+                let (stream, known) = queues
+                    .stream(id)
+                    .and_then(|it| Some((it, it.reader(group)?)))?;
+                (known.deliveries_max(), known.dead_letters(stream).len())
+            };
+            if limit == 0 {
+                streams.limit(NAME, group, DELIVERIES_MIN, &[]).await.ok()?;
+            }
+            if letters > 0 {
+                tracing::info!("the workers have {letters} dead letters");
+                streams
+                    .order_letters(NAME, group, LetterOrder::Resend)
+                    .await
+                    .ok()?;
+            }
+            Some(())
+        });
     }
 
     fn create(&mut self, cluster: &mut Cluster, definition: v1::Stream) {
@@ -119,7 +169,10 @@ impl StreamOperator {
             let answer = match roll {
                 0 => streams.delete(SCRATCH).await,
                 1 => streams.empty(SCRATCH).await,
-                2 => streams.change(SCRATCH, |old| *old = new).await.map(drop),
+                2 => streams
+                    .change(SCRATCH, |old| *old = new.clone())
+                    .await
+                    .map(drop),
                 _ => streams.add(new).await.map(drop),
             };
             tracing::info!("command {roll} for the second stream: {answer:?}");

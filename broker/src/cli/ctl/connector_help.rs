@@ -16,6 +16,9 @@ pub(super) fn with_settings(command: Command) -> Command {
         for (flag, direction) in [("--to", Direction::Out), ("--from", Direction::In)] {
             if let Some(settings) = target.settings(direction) {
                 text += &format!("\n\n{flag} {schemes}://");
+                if schemes.starts_with("kafka") {
+                    text += " (experimental)";
+                }
                 text.extend(settings.iter().map(line));
             }
         }

@@ -1,4 +1,4 @@
-//! The arguments of commands about messages and events: `explain`, `publish`, `tail` and `top`.
+//! The arguments of commands about messages and events: `explain`, `publish`, `tail`, `trace` and `top`.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -106,6 +106,30 @@ impl TailArgs {
             ("topic", self.topic),
             ("event", self.event),
             ("node", text(self.node)),
+        ]))
+    }
+}
+
+#[derive(Args)]
+pub(super) struct TraceArgs {
+    /// This client, on whichever node it connects
+    #[arg(long, value_name = "CLIENTID", required_unless_present = "topic")]
+    client: Option<String>,
+    /// The messages whose topic matches this filter
+    #[arg(long, value_name = "FILTER")]
+    topic: Option<String>,
+    /// End after this time, 1 to 3600
+    #[arg(long, value_name = "SECONDS", default_value_t = 300,
+          value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+}
+
+impl TraceArgs {
+    pub(super) fn command(self) -> Command {
+        Command::Trace(given([
+            ("clientid", self.client),
+            ("topic", self.topic),
+            ("seconds", text(Some(self.seconds))),
         ]))
     }
 }

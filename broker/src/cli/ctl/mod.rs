@@ -79,6 +79,13 @@ enum CtlCommand {
     Explain(messages::ExplainArgs),
     /// Follow events of clients on all nodes: connects, disconnects, subscriptions, lost messages
     Tail(messages::TailArgs),
+    /// Follow the packets of a client or the messages of a topic, with the fate of each message
+    #[command(
+        after_help = "It needs a full token, and slows all nodes down until it ends.\n\nExamples:\n  \
+        raftmq ctl trace --client sensor-17\n  \
+        raftmq ctl trace --topic 'dev/+/climate' --seconds 30"
+    )]
+    Trace(messages::TraceArgs),
     /// Watch the rates of all nodes; q or Ctrl-C ends it
     Top(messages::TopArgs),
     /// Print the messages that are published on any node
@@ -258,6 +265,7 @@ impl CtlCommand {
             Self::Routes(args) => args.command(),
             Self::Explain(args) => args.command(),
             Self::Tail(args) => args.command(),
+            Self::Trace(args) => args.command(),
             Self::Sub(wish) => Command::Sub(wish),
             Self::Top(args) => args.command(),
             Self::Publish(args) => args.command(),

@@ -5,7 +5,7 @@ use crate::node::{client_row, queue_view};
 use futures::future::join_all;
 use raftmq_api::node::{ClientPage, ClientQuery, ClientRow, Direction, PageBuilder};
 use raftmq_engine::{LiveSession, shard_of};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -46,11 +46,7 @@ impl LocalNode {
             if u64::from(session.node) != self.engine.node_id {
                 return None;
             }
-            [client_row::from_table(
-                session,
-                &self.engine,
-                wall_clock_ms(),
-            )]
+            [client_row::from_table(session, &self.engine, steady_ms())]
         };
         self.complete(&mut found).await;
         let [found] = found;
@@ -59,7 +55,7 @@ impl LocalNode {
 
     /// The next batch of this node's sessions after `after`, and the cursor for the following batch.
     fn piece(&self, direction: Direction, after: Option<&str>) -> (Vec<ClientRow>, Option<String>) {
-        let now_ms = wall_clock_ms();
+        let now_ms = steady_ms();
         let table = self.engine.store.table().read();
         let mut rows = Vec::new();
         let mut last = None;
@@ -84,7 +80,9 @@ impl LocalNode {
             false => Some(self.connected(rows).await),
         };
         let dropped = self.dropped_recently();
+        let mut traffic = self.traffic(rows).await;
         for row in rows {
+            row.traffic = traffic.remove(row.client_id.as_str());
             row.dropped_recently = dropped.get(row.client_id.as_str()).copied().unwrap_or(0);
             if let Some(live) = live.get(row.client_id.as_str()) {
                 client_row::add_live(row, live);
@@ -102,6 +100,21 @@ impl LocalNode {
             *dropped.entry(loss.client_id).or_default() += loss.messages;
         }
         dropped
+    }
+
+    async fn traffic(
+        &self,
+        rows: &[ClientRow],
+    ) -> HashMap<Arc<str>, raftmq_proto::v1::ClientTraffic> {
+        let asked = self.by_shard(rows).map(|(shard, client_ids)| {
+            self.engine.mailboxes[shard].ask(move |shard| shard.inspector().traffic(client_ids))
+        });
+        join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
     }
 
     async fn live_sessions(&self, rows: &[ClientRow]) -> HashMap<Arc<str>, LiveSession> {

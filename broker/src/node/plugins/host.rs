@@ -11,7 +11,7 @@ use raftmq_plugin_api::{
     Counters, Host, KnownClient, KnownRetained, LocalClient, Message, NodeState, NodeStatus,
     PublishError, Receipt, StorageCounts,
 };
-use raftmq_telemetry::{clock::wall_clock_ms, counters::LossReason};
+use raftmq_telemetry::{clock::steady_ms, counters::LossReason};
 use std::{
     io,
     sync::{Arc, OnceLock, Weak},
@@ -163,7 +163,7 @@ impl Host for NodeHost {
             retain: message.retain && settings.retain_available,
             expiry: message.expiry_seconds.map(|seconds| Expiry {
                 seconds,
-                received_at_ms: wall_clock_ms(),
+                received_at_ms: steady_ms(),
             }),
             origin: Origin::System,
             publisher: "",

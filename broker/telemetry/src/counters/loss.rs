@@ -93,6 +93,9 @@ reasons! {
         "its session expired while they were queued",
         "Let the client connect sooner, or give it a longer Session Expiry Interval; before MQTT 5 that is \
          mqtt.session_expiry_default.";
+    SetAside, MessagesDroppedSetAside, Grave,
+        "their topic or a property has a control character, on which its connection has ended three times",
+        "Correct the publisher, which raftmq ctl trace --client CLIENTID names, or set mqtt.refuse_control_characters.";
     ShardFull, MessagesDroppedShardFull, Passing,
         "it published them with QoS 0, and the node was overloaded",
         "Publish with QoS 1, or add nodes.";

@@ -119,6 +119,8 @@ named_indices! {
         MessagesDroppedSessionEnded = "messages.dropped.session_ended",
         /// Queued messages of sessions that expired.
         MessagesDroppedSessionExpired = "messages.dropped.session_expired",
+        /// Messages dropped because a subscriber's connection had ended three times on a control character in them.
+        MessagesDroppedSetAside = "messages.dropped.set_aside",
         /// Messages with QoS 0 dropped because the node was overloaded.
         MessagesDroppedShardFull = "messages.dropped.shard_full",
         /// Messages with QoS 0 dropped because the client read slower than they arrived.
@@ -153,6 +155,10 @@ named_indices! {
         MessagesPublishRetain = "messages.publish.retain",
         /// See the enum.
         MessagesPublishSystem = "messages.publish.system",
+        /// Messages of streams that a reader has skipped because they had expired.
+        MessagesSkipped = "messages.skipped",
+        /// Messages that an access rule has kept from a subscriber or a reader of a stream.
+        MessagesWithheld = "messages.withheld",
         /// Sessions created.
         SessionCreated = "session.created",
         /// Sessions that a client came back to, on whichever node.

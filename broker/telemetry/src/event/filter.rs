@@ -2,36 +2,47 @@
 
 use raftmq_mqtt::topic;
 
-use super::{Event, EventName};
+use super::{Event, EventKind, EventName};
 
-/// An event matches if it meets all given conditions. The default matches every event.
+/// An event matches if it meets all given conditions. The default matches every event outside of traces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventFilter {
-    /// Only events of this client.
+    /// Only events of this client, and the steps of its messages.
     pub client_id: Option<String>,
     /// Only events whose topic matches this topic filter. A subscribed topic filter is treated as a topic name: `a/#`
     /// matches subscriptions to `a/b`, `a/+` and `a/#`.
     pub topic: Option<String>,
-    /// Only events of these kinds; `None`: all kinds.
+    /// Only events of these kinds; `None`: [`EventName::ALL`].
     pub names: Option<Vec<EventName>>,
 }
 
 impl EventFilter {
     /// Whether the event matches.
     pub fn wants(&self, event: &Event) -> bool {
-        let is_kind = |names: &Vec<EventName>| names.contains(&event.kind.name());
-        let has_topic = |wanted: &String| {
-            event
-                .kind
-                .topic()
-                .is_some_and(|t| topic::matches(wanted, t))
+        let publisher = match &event.kind {
+            EventKind::Traced(step) => step.publisher.as_deref(),
+            _ => None,
         };
-        self.names.as_ref().is_none_or(is_kind)
-            && self
-                .client_id
-                .as_ref()
-                .is_none_or(|id| **id == *event.client.client_id)
-            && self.topic.as_ref().is_none_or(has_topic)
+        let names = self.names.as_deref().unwrap_or(&EventName::ALL);
+        names.contains(&event.kind.name())
+            && self.concerns(
+                [Some(&*event.client.client_id), publisher],
+                event.kind.topic(),
+            )
+    }
+
+    /// Whether one of the clients, and the topic, meet the conditions.
+    pub fn concerns(&self, clients: [Option<&str>; 2], topic: Option<&str>) -> bool {
+        let has_topic = |wanted: &str| topic.is_some_and(|it| topic::matches(wanted, it));
+        let client_id = self.client_id.as_deref();
+        (client_id.is_none() || clients.contains(&client_id))
+            && self.topic.as_deref().is_none_or(has_topic)
+    }
+
+    /// Whether the filter asks for the steps of a trace.
+    pub fn is_trace(&self) -> bool {
+        let names = self.names.as_deref().unwrap_or_default();
+        names.contains(&EventName::Traced)
     }
 }
 

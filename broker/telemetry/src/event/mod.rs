@@ -38,6 +38,8 @@ impl Event {
             EventKind::Disconnected { reason, .. } | EventKind::Refused { reason, .. } => {
                 reason.len()
             }
+            EventKind::Denied { topic, reason, .. } => topic.len() + reason.len(),
+            EventKind::Traced(step) => step.size_bytes(),
             kind => kind.topic().map_or(0, str::len),
         };
         size_of::<Self>() + self.client.client_id.len() + username + texts
@@ -114,6 +116,48 @@ pub enum EventKind {
         /// Share group.
         share: Option<String>,
     },
+    /// Access rules have denied messages. Reported at most once a second for each client, topic and action.
+    Denied {
+        /// `publish` or `receive`.
+        action: Cow<'static, str>,
+        /// Topic name.
+        topic: String,
+        /// The rule, in words.
+        reason: String,
+        /// Number of messages.
+        count: u64,
+    },
+    /// A packet, or a step of a message. Only a filter that names this kind gets it, because it can have a payload.
+    Traced(Box<TraceStep>),
+}
+
+/// See [`EventKind::Traced`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TraceStep {
+    /// `received` or `sent` for a packet. For a message: `routed`, `queued`, `delivered`, `acknowledged`, `withheld` or
+    /// `dropped`.
+    pub step: Cow<'static, str>,
+    /// The topic name of the message.
+    pub topic: Option<String>,
+    /// The publisher, if the event's client is a subscriber.
+    pub publisher: Option<String>,
+    /// The packet or the result, in words.
+    pub detail: String,
+    /// The start of the payload.
+    pub payload: Option<Vec<u8>>,
+}
+
+impl TraceStep {
+    fn size_bytes(&self) -> usize {
+        let texts = self
+            .topic
+            .iter()
+            .chain(&self.publisher)
+            .chain([&self.detail]);
+        size_of::<Self>()
+            + texts.map(String::len).sum::<usize>()
+            + self.payload.as_ref().map_or(0, Vec::len)
+    }
 }
 
 /// A claim of a session: its node, and its position in the replicated log.
@@ -136,11 +180,13 @@ pub enum EventName {
     Subscribed,
     Unsubscribed,
     Refused,
+    Denied,
+    Traced,
 }
 
 impl EventName {
-    /// All kinds.
-    pub const ALL: [EventName; 7] = [
+    /// All kinds, except the steps of a trace.
+    pub const ALL: [EventName; 8] = [
         Self::Connected,
         Self::Disconnected,
         Self::TakenOver,
@@ -148,6 +194,7 @@ impl EventName {
         Self::Subscribed,
         Self::Unsubscribed,
         Self::Refused,
+        Self::Denied,
     ];
 
     /// The name used in filters and rows.
@@ -160,10 +207,12 @@ impl EventName {
             Self::Dropped => "dropped",
             Self::Subscribed => "subscribed",
             Self::Unsubscribed => "unsubscribed",
+            Self::Denied => "denied",
+            Self::Traced => "traced",
         }
     }
 
-    /// The kind with this name.
+    /// The kind with this name, among [`EventName::ALL`].
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
@@ -180,6 +229,8 @@ impl EventKind {
             Self::Dropped { .. } => EventName::Dropped,
             Self::Subscribed { .. } => EventName::Subscribed,
             Self::Unsubscribed { .. } => EventName::Unsubscribed,
+            Self::Denied { .. } => EventName::Denied,
+            Self::Traced(_) => EventName::Traced,
         }
     }
 
@@ -187,6 +238,8 @@ impl EventKind {
     pub fn topic(&self) -> Option<&str> {
         match self {
             Self::Dropped { topic, .. } => topic.as_deref(),
+            Self::Denied { topic, .. } => Some(topic),
+            Self::Traced(step) => step.topic.as_deref(),
             Self::Subscribed { filter, .. } | Self::Unsubscribed { filter, .. } => Some(filter),
             _ => None,
         }

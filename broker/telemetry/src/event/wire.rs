@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raftmq_proto::v1::{self, event_row};
 
-use super::{ClaimName, Event, EventClient, EventFilter, EventKind, EventName};
+use super::{ClaimName, Event, EventClient, EventFilter, EventKind, EventName, TraceStep};
 
 impl From<&EventFilter> for v1::EventFilter {
     fn from(filter: &EventFilter) -> Self {
@@ -21,7 +21,11 @@ impl From<&EventFilter> for v1::EventFilter {
 
 impl From<v1::EventFilter> for EventFilter {
     fn from(filter: v1::EventFilter) -> Self {
-        let known = |names: &[String]| names.iter().filter_map(|n| EventName::parse(n)).collect();
+        let known = |names: &[String]| {
+            let all = EventName::ALL.into_iter().chain([EventName::Traced]);
+            let named = |name: &String| all.clone().find(|kind| kind.as_str() == name);
+            names.iter().filter_map(named).collect()
+        };
         Self {
             client_id: filter.client_id,
             topic: filter.topic,
@@ -97,6 +101,24 @@ fn kind_to_wire(kind: &EventKind) -> event_row::Kind {
                 qos: 0,
             })
         }
+        EventKind::Denied {
+            action,
+            topic,
+            reason,
+            count,
+        } => event_row::Kind::Denied(v1::DeniedEvent {
+            action: action.into_owned(),
+            topic,
+            reason,
+            count,
+        }),
+        EventKind::Traced(it) => event_row::Kind::Traced(v1::TracedEvent {
+            step: it.step.into_owned(),
+            topic: it.topic,
+            publisher: it.publisher,
+            detail: it.detail,
+            payload: it.payload.map(Into::into),
+        }),
     }
 }
 
@@ -156,6 +178,19 @@ fn kind_from_wire(kind: event_row::Kind) -> EventKind {
             filter: it.filter,
             share: it.share,
         },
+        event_row::Kind::Denied(it) => EventKind::Denied {
+            action: it.action.into(),
+            topic: it.topic,
+            reason: it.reason,
+            count: it.count,
+        },
+        event_row::Kind::Traced(it) => EventKind::Traced(Box::new(TraceStep {
+            step: it.step.into(),
+            topic: it.topic,
+            publisher: it.publisher,
+            detail: it.detail,
+            payload: it.payload.map(Into::into),
+        })),
     }
 }
 
@@ -197,12 +232,26 @@ mod tests {
                 filter: "a/#".into(),
                 share: None,
             },
+            EventKind::Denied {
+                action: "publish".into(),
+                topic: "a/b".into(),
+                reason: "a rule".into(),
+                count: 2,
+            },
+            EventKind::Traced(Box::new(TraceStep {
+                step: "delivered".into(),
+                topic: Some("a/b".into()),
+                publisher: Some("p".into()),
+                detail: "QoS 0".into(),
+                payload: Some(vec![0xff]),
+            })),
         ]
     }
 
     #[test]
     fn every_kind_arrives_as_it_was_sent() {
-        assert_eq!(kinds().len(), EventName::ALL.len());
+        // Only a trace gets the last one.
+        assert_eq!(kinds().len(), EventName::ALL.len() + 1);
         for kind in kinds() {
             let event = Event {
                 node_id: 3,

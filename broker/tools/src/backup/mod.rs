@@ -4,7 +4,9 @@ mod contents;
 pub mod file;
 mod partial;
 mod source;
+mod times;
 
 pub use contents::Contents;
 pub use partial::{Partial, folder_of};
 pub use source::{ReadStream, Source};
+pub use times::shift_times;

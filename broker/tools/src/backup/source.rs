@@ -3,8 +3,10 @@
 use super::{
     Contents,
     file::{ENTRIES_ID, Format, Writer},
+    shift_times,
 };
 use raftmq_api::BackupExtent;
+use raftmq_connector_api::shown_url;
 use raftmq_proto::v1::{self, backup_item::Kind, backup_stream::Part};
 use raftmq_store::{
     Batch, ReadLimits, StreamReadError,
@@ -12,6 +14,7 @@ use raftmq_store::{
     streams::{Entry, StreamId, connector_of},
     table::Frozen,
 };
+use raftmq_telemetry::clock::calendar_offset_ms;
 use std::{io, ops::Range};
 
 /// [`Source::write`] passes on its output at this size.
@@ -35,7 +38,7 @@ pub struct Source<'a> {
     pub read_stream: ReadStream<'a>,
     /// Without messages, a backup still has those that wait in the own streams of connectors, as it has the queues.
     pub extent: BackupExtent,
-    /// The time of the export, in Unix milliseconds.
+    /// The steady time of the export.
     pub now_ms: u64,
 }
 
@@ -44,7 +47,9 @@ impl Source<'_> {
     pub fn write(&self, mut out: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<Contents> {
         let mut writer = Writer::begin(Format::of(self.table));
         let mut contents = Contents::default();
-        let mut push = |item: Kind| {
+        let offset_ms = calendar_offset_ms();
+        let mut push = |mut item: Kind| {
+            shift_times(&mut item, offset_ms).map_err(io::Error::other)?;
             contents.add(&item);
             writer.push(item)?;
             match writer.bytes.len() >= CHUNK_BYTES {
@@ -80,6 +85,7 @@ impl Source<'_> {
     ) -> io::Result<()> {
         let mut connector = stored.connector.clone().unwrap_or_default();
         connector.secrets.clear();
+        connector.definition = without_keys(&connector.definition)?;
         let progress = self.queues.connector(stored.id).map(|state| state.progress);
         if let Some(progress) = progress {
             connector.discard_before = connector.discard_before.max(progress.next_dead_letter);
@@ -168,4 +174,17 @@ fn push_messages(
         numbers.start = batch.next;
     }
     Ok(())
+}
+
+/// The JSON of a connector's definition, without the secret parameters of its URL.
+fn without_keys(json: &str) -> io::Result<String> {
+    // The other fields stay as they were written, because the order in a mapping counts.
+    #[derive(serde::Deserialize)]
+    struct Target {
+        #[serde(default)]
+        url: String,
+    }
+    let Target { url } = serde_json::from_str(json)?;
+    let [whole, shown] = [&url, &shown_url(&url)].map(serde_json::to_string);
+    Ok(json.replace(&whole?, &shown?))
 }

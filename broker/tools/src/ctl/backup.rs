@@ -2,7 +2,7 @@
 
 use super::{
     Failure,
-    output::note,
+    output::{note, warn},
     request::{Server, json},
 };
 use crate::backup::{
@@ -37,6 +37,9 @@ const EXPIRED_ADVICE: &str =
     "To get the expired sessions, too, import again with --restart-expiry.\n";
 const PAUSED_ADVICE: &str = "Imported connectors are paused. Set their stored secrets again, and start each with: \
     raftmq ctl connector resume NAME\n";
+
+const REPEATS: &str = "Subscribers and targets get the messages again that they have had since the export. Messages \
+    that the old cluster acknowledged after the export are not in the backup.\n";
 
 fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(&format!("{}: {error}", path.display()))
@@ -103,6 +106,24 @@ async fn download(
     Ok(())
 }
 
+/// Warns if the cluster has taken messages that the backup's sessions, streams and connectors should have got.
+async fn gap_warning(server: &Server) -> Option<String> {
+    let answer = json(&server.try_get("/metrics/sum").await.ok()?).ok()?;
+    let kinds = ["custom", "admin", "bridge", "lastwill"];
+    let counts = kinds.map(|kind| {
+        answer[format!("messages.publish.{kind}")]
+            .as_u64()
+            .unwrap_or(0)
+    });
+    let taken: u64 = counts.iter().sum();
+    (taken > 0).then(|| {
+        format!(
+            "the nodes have taken messages before the end of this import: {taken}. The imported sessions, streams and \
+             connectors lack them. For a restore without this gap, start the nodes with mqtt.closed"
+        )
+    })
+}
+
 pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Result<(), Failure> {
     let input = open(path).map_err(about(path))?;
     let contents = Contents::of(&input).map_err(about(path))?;
@@ -142,6 +163,11 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
             }
         }
     }
+    let is_new = |kind: &&str| totals.get(kind).is_some_and(|it| it["imported"] > 0);
+    let has_receivers = ["sessions", "streams", "connectors"].iter().any(is_new);
+    if has_receivers && let Some(gap) = gap_warning(server).await {
+        warn(&gap);
+    }
     server.show(&serde_json::json!(totals), |totals| {
         let lines = kinds.iter().map(|&kind| {
             let (name, of) = (kind.replace('_', " "), &totals[kind]);
@@ -154,6 +180,9 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
             "{}queued messages in the backup: {queued}\n",
             lines.collect::<String>()
         );
+        if has_receivers {
+            text += REPEATS;
+        }
         if totals["connectors"]["imported"].as_u64() > Some(0) {
             text += PAUSED_ADVICE;
         }

@@ -2,7 +2,7 @@
 
 use super::{
     Extent, Failure, Format, Parameters,
-    output::{generic::cell, name, note, shown_ms, table::Table},
+    output::{generic::cell, name, note, printable, shown_ms, table::Table},
     request::Server,
 };
 use serde_json::Value;
@@ -26,14 +26,11 @@ pub async fn list(server: &Server, parameters: &Parameters, extent: Extent) -> R
     })
 }
 
-/// The limits, the expiry and the losses of one client.
+/// The traffic, the limits, the expiry and the losses of one client.
 fn details(row: &Value) -> String {
     let fields = [
-        (
-            "queue limit",
-            "max_mqueue",
-            " messages, or more with max_queued_messages = \"auto\"",
-        ),
+        ("messages in", "messages_in", " on this connection"),
+        ("messages out", "messages_out", " on this connection"),
         ("queue size", "mqueue_bytes", " bytes"),
         ("in-flight limit", "max_inflight", " messages"),
         ("lost recently", "dropped_recently", " messages"),
@@ -46,7 +43,22 @@ fn details(row: &Value) -> String {
         .filter(|(_, field, _)| !row[field].is_null() && row[field] != "");
     let lines =
         given.map(|(label, field, unit)| format!("{label:<17}{}{unit}\n", cell(&row[field])));
-    lines.collect()
+    let limit = match row["mqueue_grows"] == true {
+        true => "none but the memory of all queues".to_owned(),
+        false => format!("{} messages", cell(&row["max_mqueue"])),
+    };
+    let denied = row["denied"].as_array().into_iter().flatten().map(|it| {
+        let [action, count, topic, reason] =
+            ["action", "count", "last_topic", "reason"].map(|name| cell(&it[name]));
+        let (label, at) = (format!("denied {action}"), time(it, "last_at"));
+        printable(&format!(
+            "{label:<17}{count}, the last at {at} on {topic}: {reason}"
+        )) + "\n"
+    });
+    denied
+        .chain([format!("queue limit      {limit}\n")])
+        .chain(lines)
+        .collect()
 }
 
 /// The state of a client's session. It is unknown if the session's node does not answer.

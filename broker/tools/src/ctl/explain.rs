@@ -57,6 +57,13 @@ fn text(explanation: &Value, detail: Detail, page: Page) -> String {
             text += &line(member, page);
         }
     }
+    for stream in list(explanation, "streams") {
+        let readers = list(stream, "readers");
+        if !readers.is_empty() {
+            text += &format!("\nReaders of stream {}:\n", name(&cell(&stream["name"])));
+        }
+        text.extend(readers.iter().map(|reader| reader_line(reader, page)));
+    }
     if detail == Detail::Full {
         text += &format!("\n{}", generic::render(explanation));
     }
@@ -83,8 +90,12 @@ fn conclusions(explanation: &Value) -> Vec<String> {
         1 => "1 subscriber".to_owned(),
         number => format!("{number}{or_more} subscribers"),
     };
+    let has_readers = list(explanation, "streams")
+        .iter()
+        .any(|it| !list(it, "readers").is_empty());
     let verb = if getting == 1 { "gets" } else { "get" };
     let mut sentences = vec![match all.is_empty() {
+        true if has_readers => format!("No client subscribes to {topic}, except through a stream."),
         true => format!("No client subscribes to {topic}."),
         false => format!(
             "{getting} of {subscribers} {verb} a message on {topic} (QoS {qos}, published at node {node})."
@@ -128,6 +139,24 @@ fn line(subscriber: &Value, page: Page) -> String {
     };
     let lead = format!("{outcome:LABEL_COLUMNS$}");
     page.paragraph(&lead, &format!("{who}{why}"))
+}
+
+/// `no       worker w1 of group billing: its roles do not allow the topic`
+fn reader_line(reader: &Value, page: Page) -> String {
+    let (kind, who) = (cell(&reader["kind"]), name(&cell(&reader["name"])));
+    let group = reader["group"]
+        .as_str()
+        .map(|it| format!(" of group {}", name(it)));
+    let why = (outcome(reader) != "yes").then(|| format!(": {}", cell(&reader["why"])));
+    let lead = format!("{:LABEL_COLUMNS$}", outcome(reader));
+    page.paragraph(
+        &lead,
+        &format!(
+            "{kind} {who}{}{}",
+            group.unwrap_or_default(),
+            why.unwrap_or_default()
+        ),
+    )
 }
 
 fn outcome(subscriber: &Value) -> &'static str {

@@ -130,7 +130,8 @@ async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Remove { node, wish } => membership::remove(server, node, wish).await,
         Command::Publish(publication) => publish::publish(server, publication).await,
         Command::Sub(wish) => Box::pin(wish.run(server)).await,
-        Command::Tail(parameters) => tail::follow(server, &parameters).await,
+        Command::Tail(parameters) => tail::follow(server, "/tail", &parameters).await,
+        Command::Trace(parameters) => tail::follow(server, "/trace", &parameters).await,
         Command::Top(watch) => top::watch(server, watch).await,
     }
 }

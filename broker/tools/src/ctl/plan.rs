@@ -166,6 +166,8 @@ pub enum Command {
     Sub(super::Sub),
     /// Follows events.
     Tail(Parameters),
+    /// Follows the packets and messages of a client or a topic filter.
+    Trace(Parameters),
     /// Rates of each node.
     Top(Watch),
 }

@@ -1,4 +1,4 @@
-//! `tail`: one line for each event, until the server or the user ends it.
+//! `tail` and `trace`: one line for each event, until the server or the user ends it.
 
 use super::{
     Failure, Format, Parameters,
@@ -16,13 +16,18 @@ use std::collections::BTreeSet;
 /// escapes make JSON six times as long.
 const EVENT_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-pub async fn follow(server: &Server, parameters: &Parameters) -> Result<(), Failure> {
-    let path = format!("/tail{}", query(pairs(parameters)));
+/// `route` is `/tail` or `/trace`.
+pub async fn follow(server: &Server, route: &str, parameters: &Parameters) -> Result<(), Failure> {
+    let path = format!("{route}{}", query(pairs(parameters)));
     let mut incoming = server.follow(&path).await?;
     let mut events = EventSource::new(EVENT_BYTES_MAX);
     let mut silent = Silent::default();
     while let Some(chunk) = incoming.chunk().await? {
         for event in events.feed(&chunk)? {
+            if event.name == "ended" {
+                note("The trace has ended. --seconds sets its time.");
+                return Ok(());
+            }
             tell(server.format(), &event.data, &mut silent)?;
         }
     }
@@ -41,6 +46,7 @@ fn tell(format: Format, data: &str, silent: &mut Silent) -> Result<(), Failure> 
     match event["event"].as_str() {
         Some("unreachable" | "listening") => silent.notice(&event).map_or((), |text| note(&text)),
         Some("skipped") => warn(&format!("{} events were left out", cell(&event["count"]))),
+        Some("traced") => print(&(step(&event) + "\n"))?,
         _ => print(&(line(&event) + "\n"))?,
     }
     Ok(())
@@ -65,6 +71,21 @@ impl Silent {
             "warning: node {node} does not answer, and its events are missing: {error}"
         ))
     }
+}
+
+/// `2026-11-25 04:00:00+00:00  node 2  received      sensor-1  dev/1  PUBLISH 7, QoS 1, 4 bytes  payload="21.5"`
+fn step(event: &Value) -> String {
+    let [node, step, client, detail] =
+        ["node_id", "step", "clientid", "detail"].map(|it| cell(&event[it]));
+    let given =
+        |name: &str, shown: fn(&str) -> String| event[name].as_str().map(shown).unwrap_or_default();
+    let topic = given("topic", |it| format!("{it}  "));
+    let publisher = given("publisher", |it| format!("  publisher={it}"));
+    let payload = given("payload", |it| format!("  payload={it:?}"));
+    let at = time(event, "at");
+    printable(&format!(
+        "{at}  node {node}  {step:<12}  {client}  {topic}{detail}{publisher}{payload}"
+    ))
 }
 
 /// `2026-11-25 04:00:00+00:00  node 2  connected  clientid  name=value ...`

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::Failure;
-use crate::packet::{FIRST_ERROR, Packet, Publish, Version, connect, kind, subscribe};
+use crate::packet::{FIRST_ERROR, Packet, Publish, Version, acknowledge, connect, kind, subscribe};
 
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
@@ -66,6 +66,26 @@ impl Client {
     /// Time from PUBLISH to PUBACK.
     pub(super) async fn publish(&mut self, packet: &[u8]) -> Result<Duration, Failure> {
         self.request(packet, kind::PUBACK).await
+    }
+
+    /// Acknowledges each message, and calls `count` for it, until the connection ends.
+    pub(super) async fn receive(mut self, count: impl Fn()) -> Option<()> {
+        let (mut received, mut answers) = (Vec::with_capacity(4_096), Vec::new());
+        while self.stream.read_buf(&mut received).await.ok()? > 0 {
+            let mut used = 0;
+            while let Some((packet, bytes)) = Packet::split(&received[used..]).ok()? {
+                let message = packet.publish(Version::V3)?;
+                if message.qos > 0 {
+                    acknowledge(kind::PUBACK, message.id.to_be_bytes(), &mut answers);
+                }
+                used += bytes;
+                count();
+            }
+            received.drain(..used);
+            self.stream.write_all(&answers).await.ok()?;
+            answers.clear();
+        }
+        None
     }
 
     async fn request(&mut self, request: &[u8], kind: u8) -> Result<Duration, Failure> {

@@ -7,6 +7,7 @@ mod curves;
 mod generator;
 mod page;
 mod plot;
+mod readers;
 
 use rustix::process::{Resource, getrlimit};
 
@@ -42,7 +43,7 @@ pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<(), Failure> {
             None => clusters(bench).await?,
         }
     }
-    Ok(())
+    readers::measure(bench).await
 }
 
 /// The arguments of `mqload` for a curve.

@@ -99,6 +99,41 @@ async fn each_limit_binds_one_user_and_changes_without_a_reconnect() {
     a_changed_limit_reaches_an_offline_session(&cluster).await;
     an_ordinary_session_that_does_not_acknowledge_loses_messages(&cluster).await;
     retained_messages_count_for_the_user_that_set_them(&cluster).await;
+    subscriptions_offline_sessions_and_delayed_messages_are_counted(&cluster).await;
+}
+
+async fn subscriptions_offline_sessions_and_delayed_messages_are_counted(cluster: &Cluster) {
+    let limits = json!({"subscriptions": 1, "offline_sessions": 2, "delayed_messages": 2});
+    let few = Tenant::add(cluster, "few", limits.clone()).await;
+    let other = Tenant::add(cluster, "free", limits).await;
+    few.leave_session(1, "a").await;
+    few.leave_session(2, "b").await;
+    let third = super::refusal(few.connect(1, "c").persistent()).await;
+    assert_eq!(third, Some(QUOTA_EXCEEDED));
+    other.leave_session(3, "a").await;
+
+    let resumed = few.connect(3, "a").persistent().open().await;
+    let filters = ["few/a", "few/more"].map(|it| raftmq_cluster_tests::Filter::new(it, 1));
+    assert_eq!(
+        resumed.subscribe(&filters).await,
+        Ok(vec![1, QUOTA_EXCEEDED])
+    );
+
+    let (ordinary, free) = (
+        few.connect(2, "c").open().await,
+        other.connect(2, "c").open().await,
+    );
+    for (client, topic, code) in [
+        (&resumed, "few/t", 0),
+        (&ordinary, "few/t", 0),
+        (&ordinary, "few/t", QUOTA_EXCEEDED),
+        (&free, "free/t", 0),
+    ] {
+        let answer = client
+            .publish(&format!("$delayed/600/{topic}"), 1, "x")
+            .await;
+        assert_eq!(answer.or_else(|closed| closed.code.ok_or(closed)), Ok(code));
+    }
 }
 
 async fn the_rate_slows_all_connections_of_a_user_and_loses_nothing(cluster: &Cluster) {

@@ -190,7 +190,13 @@ async fn secrets_reach_only_their_server_and_changes_are_audited() {
     for answer in answers {
         assert!(!answer.contains("s3cret"), "{answer}");
     }
-    let audit = http.json("/api/v1/accounts/audit").await;
+    let mut audit = http.json("/api/v1/accounts/audit").await;
+    let is_change = |it: &Value| {
+        !["tested", "exported"]
+            .iter()
+            .any(|deed| it["action"].to_string().contains(deed))
+    };
+    audit.as_array_mut().expect("a list").retain(is_change);
     let actions = [
         "removed connector \"other\"",
         "created connector \"other\"",
@@ -214,10 +220,12 @@ async fn only_a_full_token_reaches_connectors_and_their_messages() {
     add_connector(&cluster, hook(&url)).await;
     server.reject(&["private"]);
     let publisher = cluster.connect(1, "writer").open().await;
-    publisher
-        .publish("a/x", 1, "private")
-        .await
-        .expect("a PUBACK");
+    for payload in ["public", "private"] {
+        publisher
+            .publish("a/x", 1, payload)
+            .await
+            .expect("a PUBACK");
+    }
     dead_letters(&cluster, 1, "hook", 1).await;
     let token = async |http: &Http, scope: &str| {
         let made = http

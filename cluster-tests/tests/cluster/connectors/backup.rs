@@ -1,6 +1,6 @@
 //! Connectors in backups and after a recovery, against a database that has the position of the old cluster.
 
-use raftmq_cluster_tests::{Cluster, Postgres, Ran, run_program};
+use raftmq_cluster_tests::{Cluster, Postgres, Ran, Setup, run_program};
 use serde_json::json;
 
 use super::{add_connector, connector_when, dead_letters};
@@ -137,4 +137,61 @@ async fn a_recovered_node_that_lacks_the_last_messages_is_neither_fenced_nor_ski
     server
         .shows(ROWS, &["1:1", "2:2", "3:3", "4:4", "5:5", "3:30"])
         .await;
+}
+
+/// The steps at the top of `docs/backup.md`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn closed_nodes_keep_devices_out_until_the_restore_is_complete() {
+    let Some((old, server)) = with_rows(1).await else {
+        return;
+    };
+    let folder = tempfile::tempdir().expect("a folder");
+    let [file, password] =
+        ["backup", "password"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&password, Postgres::PASSWORD).expect("a file");
+    ctl(&old, &["export", &file]).await;
+    drop(old);
+
+    let open = Cluster::start(1).await;
+    let early = open.connect(1, "device").v4().open().await;
+    assert_eq!(early.publish("a", 1, "3").await, Ok(0));
+    let warning = try_ctl(&open, &["import", &file]).await.stderr;
+    assert!(
+        warning.contains("before the end of this import: 1"),
+        "{warning}"
+    );
+    drop(open);
+
+    let setup = Setup::nodes(3).set("RAFTMQ_MQTT_CLOSED", "true");
+    let mut new = setup.start().await;
+    assert!(new.connect(2, "device").try_open().await.is_err());
+    let body = json!({"topic": "a", "payload": "3"});
+    let answer = new.node(1).http().post("/api/v1/mqtt/publish", &body).await;
+    assert_eq!(answer.status, 503, "{answer:?}");
+    let imported = try_ctl(&new, &["import", &file]).await;
+    assert!(
+        imported.stdout.contains("get the messages again"),
+        "{imported:?}"
+    );
+    assert!(!imported.stderr.contains("before the end"), "{imported:?}");
+    let secret = format!("password={password}");
+    ctl(
+        &new,
+        &["connector", "set", "readings", "--secret-file", &secret],
+    )
+    .await;
+    let resumed = try_ctl(&new, &["connector", "resume", "readings"]).await;
+    assert!(
+        format!("{resumed:?}").contains("After an import"),
+        "{resumed:?}"
+    );
+    let doctor = try_ctl(&new, &["doctor"]).await.stdout;
+    assert!(doctor.contains("mqtt.closed"), "{doctor}");
+    for id in new.ids() {
+        new.node_mut(id).set("RAFTMQ_MQTT_CLOSED", "false");
+        new.node_mut(id).restart();
+        new.all_ready().await;
+    }
+    publish(&new, 3..=3).await;
+    server.shows(ROWS, &["1:1", "2:2", "3:3"]).await;
 }

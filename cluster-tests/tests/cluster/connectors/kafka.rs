@@ -1,5 +1,7 @@
 //! Connectors to and from Kafka. The server is librdkafka's mock cluster, and kcat is the other client.
 
+mod gaps;
+
 use super::{
     CONNECTORS, add_connector, connector_when, dead_letters, error_with, refusal_of, runner_of,
 };

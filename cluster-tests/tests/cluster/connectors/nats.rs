@@ -1,5 +1,6 @@
 //! The connectors to and from nats-server.
 
+mod faults;
 mod inbound;
 mod logins;
 mod outbound;

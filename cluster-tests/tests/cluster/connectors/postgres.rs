@@ -1,10 +1,13 @@
 //! The connector to PostgreSQL, against a real server.
 
 mod connecting;
+mod failover;
 mod faults;
 mod mapping;
 mod tables;
 mod timed;
+mod trying;
+mod values;
 
 use raftmq_cluster_tests::{Cluster, Postgres, Ran, run_program};
 use serde_json::{Value, json};

@@ -49,7 +49,7 @@ pub(super) async fn gets_once(server: &HookServer, last: u64) {
     assert_eq!(taken.numbers(), Vec::from_iter(1..=last));
 }
 
-async fn publish_all(publisher: &Client, payloads: impl IntoIterator<Item = String>) {
+pub(super) async fn publish_all(publisher: &Client, payloads: impl IntoIterator<Item = String>) {
     let mut waiting = Vec::new();
     for payload in payloads {
         waiting.push(
@@ -64,14 +64,22 @@ async fn publish_all(publisher: &Client, payloads: impl IntoIterator<Item = Stri
     }
 }
 
+/// Waits for `count` different payloads, and returns their first copies. The search for a bad message can repeat one.
 async fn payloads(server: &HookServer, count: usize) -> Vec<String> {
-    let taken = server
-        .taken_when("all messages", START, |taken| taken.len() >= count)
-        .await;
-    taken
-        .iter()
-        .map(|it| it["payload"].as_str().expect("a text").to_owned())
-        .collect()
+    let distinct = |taken: &[Value]| {
+        let mut seen = std::collections::HashSet::new();
+        let all = taken
+            .iter()
+            .map(|it| it["payload"].as_str().expect("a text").to_owned());
+        Vec::from_iter(all.filter(|it| seen.insert(it.clone())))
+    };
+    distinct(
+        &server
+            .taken_when("all messages", START, |taken| {
+                distinct(taken).len() >= count
+            })
+            .await,
+    )
 }
 
 #[tokio::test]
@@ -164,7 +172,11 @@ async fn a_bad_message_becomes_one_dead_letter_and_can_be_sent_again() {
         payloads(&server, 299).await[296..],
         ["bad-1", "bad-150", "bad-300"]
     );
-    assert_eq!(server.taken()[297]["sequence"], 150);
+    let resent = server
+        .taken()
+        .into_iter()
+        .find(|it| it["payload"] == "bad-150");
+    assert_eq!(resent.expect("taken")["sequence"], 150);
     assert_eq!(
         dead_letters(&cluster, 1, "out", 1).await[0]["payload"],
         "bad-151"
@@ -177,34 +189,28 @@ async fn a_run_of_bad_messages_from_one_device_does_not_block() {
     server.reject(&["bad-"]);
     publish_all(&publisher, (1..=220).map(|number| format!("bad-{number}"))).await;
     publish_numbers(&publisher, "t/1", 1..=1).await;
-    gets_once(&server, 1).await;
+    assert_eq!(payloads(&server, 1).await, ["1"]);
     shows(&cluster, "dead_letters", json!(220)).await;
     assert!(!cluster.node(1).log_text().contains("nearly all"));
 }
 
 #[tokio::test]
-async fn a_target_that_refuses_every_client_holds_the_connector() {
+async fn a_target_that_refuses_nearly_all_clients_holds_the_connector() {
     let (cluster, server, first) = start(json!({})).await;
     let second = cluster.connect(1, "other").open().await;
-    server.reject(&["payload"]);
-    publish_numbers(&first, "t/1", 1..=50).await;
-    publish_numbers(&second, "t/2", 51..=1_000).await;
+    server.reject(&["bad-"]);
+    publish_numbers(&first, "t/1", 1..=1).await;
+    for publisher in [&first, &second] {
+        publish_all(publisher, (1..=60).map(|number| format!("bad-{number}"))).await;
+    }
     let row = shows(&cluster, "state", json!("held")).await;
     assert!(
         row["last_error"].to_string().contains("nearly all"),
         "{row}"
     );
     server.reject(&[]);
-    let taken = numbers_taken(&server, 1_000).await;
-    // 100 for each hold that has begun.
-    let refused = taken.numbers()[0] - 1;
-    assert!([100, 200].contains(&refused), "{refused}");
     order(&cluster, "dead-letters/resend", json!({})).await;
-    let taken = numbers_taken(&server, refused).await;
-    assert_eq!(
-        taken.numbers(),
-        Vec::from_iter((refused + 1..=1_000).chain(1..=refused))
-    );
+    shows(&cluster, "sent", json!(121)).await;
     shows(&cluster, "state", json!("running")).await;
 }
 
@@ -212,6 +218,7 @@ async fn a_target_that_refuses_every_client_holds_the_connector() {
 async fn full_dead_letters_hold_the_connector_and_drop_nothing() {
     let (cluster, server, publisher) = start(json!({"max_bytes": 65_536})).await;
     server.reject(&["bad-"]);
+    publish_all(&publisher, ["a witness".to_owned()]).await;
     // Each letter also has its reason, so these fit the stream but not the dead letters.
     publish_all(
         &publisher,
@@ -227,7 +234,7 @@ async fn full_dead_letters_hold_the_connector_and_drop_nothing() {
     );
     server.reject(&[]);
     order(&cluster, "dead-letters/resend", json!({})).await;
-    let mut taken = payloads(&server, 300).await;
+    let mut taken = payloads(&server, 301).await.split_off(1);
     taken.sort();
     assert_eq!(
         taken,

@@ -49,10 +49,10 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
 
     server.reject(&["harmed"]);
     let publisher = cluster.connect(1, "thermometer").open().await;
-    publisher
-        .publish("house/door", 1, HOSTILE)
-        .await
-        .expect("a PUBACK");
+    for payload in ["shut", HOSTILE] {
+        let published = publisher.publish("house/door", 1, payload).await;
+        published.expect("a PUBACK");
+    }
     page.wait_for_text(
         "[data-connector=hook] [data-label='Dead letters']",
         "1",
@@ -82,7 +82,7 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
     page.click("[data-action=change]", SOON).await;
     page.submit("dialog [name=setting_payload]", "json", SOON)
         .await;
-    page.wait_for_text("[aria-label=State]", "payload = json", START)
+    page.wait_for_text("[aria-label=Definition]", "payload = json", START)
         .await;
     let row = cluster.node(1).http().json("/api/v1/connectors/hook").await;
     assert_eq!(row["definition"]["topics"], json!(["house/#"]));
@@ -102,7 +102,7 @@ async fn a_connector_is_tested_added_watched_changed_and_removed() {
         .await;
 
     page.click("[data-action=remove]", SOON).await;
-    page.wait_for_text("dialog[open]", "All nodes delete 2 unsent messages", SOON)
+    page.wait_for_text("dialog[open]", "All nodes delete 3 unsent messages", SOON)
         .await;
     page.click(CONFIRM, SOON).await;
     page.wait_for_text(".empty", "This cluster has no connectors", START)

@@ -82,7 +82,7 @@ async fn ending_a_session_warns_of_the_loss_also_while_its_node_is_down() {
     cluster.node_mut(3).kill9();
     row(&page, "truck", "Unknown").await;
     page.click("[data-client='truck'] a", SOON).await;
-    let queue = "5 of 1";
+    let queue = "5, limited by memory";
     page.wait_for_text(".view .facts", queue, POLLED).await;
     page.click(".view [data-action=kick]", SOON).await;
     page.wait_for_text("dialog [data-action=confirm]", known, SOON)
@@ -113,4 +113,44 @@ async fn a_page_that_has_lost_its_node_keeps_old_values_and_links_to_other_nodes
     let unknown = "document.querySelectorAll('tr[data-node]').length === 3 && [...document.querySelectorAll('[data-node]')].every((node) => node.dataset.state === 'unknown')";
     page.wait_for(unknown, SOON).await;
     pictures(&page, "lost").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_that_is_opened_in_an_outage_shows_all_queues_and_no_wrong_past() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let mut cluster = Cluster::start(3).await;
+    let _publisher = with_a_queue(&cluster).await;
+    let page = dashboard(&browser, &cluster, 1).await;
+    let (queued, past) = (
+        "dt:has(a[href*=mqueue_len]) + dd",
+        "document.querySelector('[data-series=in] path.sum')?.getAttribute('d')",
+    );
+    page.wait_for_text(queued, "5", POLLED).await;
+    page.wait_for(&format!("{past}?.includes('L')"), 3 * POLLED)
+        .await;
+    drop(page);
+
+    cluster.node_mut(3).kill9();
+    cluster.node_mut(2).kill9();
+    let page = dashboard(&browser, &cluster, 1).await;
+    page.wait_for_text(".alarm.bad", "Out of service", POLLED)
+        .await;
+    page.wait_for_text(queued, "5", POLLED).await;
+    view(&page, "rates").await;
+    page.wait_for_text(
+        "[data-series=in] .tint:not([hidden])",
+        "A node is missing",
+        POLLED,
+    )
+    .await;
+    let points = |line: &str| {
+        format!(
+            "(document.querySelector('[data-series=connections] path.{line}')?.getAttribute('d') ?? '').split('L').length"
+        )
+    };
+    page.wait_for(&format!("{} > {}", points("n1"), points("sum")), POLLED)
+        .await;
+    pictures(&page, "opened-in-outage").await;
 }

@@ -58,6 +58,9 @@ async fn the_tree_has_the_topics_of_all_nodes_with_values_rates_and_a_chart() {
     chart_has_points(&page, 3).await;
     page.wait_for_text(".detail .axis", "-4", SOON).await;
     pictures(&page, "topics").await;
+    sensor.publish("house/a\r\nb", 1, "x").await.unwrap();
+    page.wait_for_text("[data-path=house]", r"a\r\nb", SOON)
+        .await;
 
     lamp.publish("house/raw", 1, vec![0, 0xff, 0x41])
         .await

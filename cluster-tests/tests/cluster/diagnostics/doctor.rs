@@ -21,7 +21,7 @@ async fn found(cluster: &Cluster, asked: u64, code: &str) -> Value {
 }
 
 /// Waits for a finding, checks that its advice contains `advice`, and returns the finding.
-pub(super) async fn advised(cluster: &Cluster, asked: u64, code: &str, advice: &str) -> Value {
+pub(crate) async fn advised(cluster: &Cluster, asked: u64, code: &str, advice: &str) -> Value {
     let finding = found(cluster, asked, code).await;
     let fix = finding["fix"].as_str().unwrap_or_default();
     assert!(fix.contains(advice), "{finding}");

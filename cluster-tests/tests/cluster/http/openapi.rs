@@ -23,6 +23,7 @@ async fn every_node_serves_the_same_document_which_describes_its_responses() {
             let is_plain = !item["get"].is_null() && !path.contains('{');
             let left_out = [
                 "/tail",
+                "/trace",
                 "/messages",
                 "/explain",
                 "/detail",

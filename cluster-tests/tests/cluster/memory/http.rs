@@ -2,12 +2,12 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::future::join_all;
-use raftmq_cluster_tests::{Cluster, SOON, START, Setup, run_program, within};
+use raftmq_cluster_tests::{Cluster, SOON, START, Setup, Tail, eventually, run_program, within};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::{capped, survives_and_restarts};
+use super::{capped, of_part, survives_and_restarts};
 
 /// Sends the start of a request, and leaves the connection open. The node may close it meanwhile.
 async fn begun(cluster: &Cluster, start: &[u8]) -> TcpStream {
@@ -131,6 +131,59 @@ async fn one_request_for_many_retained_topics_stops_at_the_share_and_a_full_tabl
     let deleted = cluster.node(1).http().delete(all).await.json();
     assert!(deleted["count"].as_u64() > Some(30), "{deleted}");
     assert_eq!(retain_pictures(&cluster, 4).await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mapping_of_too_many_objects_is_refused_before_it_is_parsed() {
+    let Some(mut cluster) = capped(Setup::nodes(1)).await else {
+        return;
+    };
+    let constant = vec![json!({"a": 1}); 250_000];
+    let definition = json!({"name": "x", "mapping": {"columns": {"c": {"constant": constant}}}});
+    for path in ["/api/v1/connector-test", "/api/v1/connectors"] {
+        let answer = cluster.node(1).http().post(path, &definition).await;
+        assert!(
+            answer.status == 413 && answer.body.contains("objects"),
+            "{answer:?}"
+        );
+    }
+    survives_and_restarts(&mut cluster).await;
+}
+
+/// The four together stay below the whole share, so only the rule for events limits them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watchers_of_topics_that_do_not_read_make_room_for_one_that_does() {
+    let Some(cluster) = capped(Setup::nodes(1)).await else {
+        return;
+    };
+    let (node, mut stalled) = (cluster.node(1), Vec::new());
+    for _ in 0..4 {
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.set_recv_buffer_size(4_096).expect("a size");
+        let mut watcher = socket.connect(node.http_address()).await.expect("open");
+        let request = b"GET /api/v1/messages?topic=large HTTP/1.1\r\nHost: localhost\r\n\r\n";
+        watcher.write_all(request).await.expect("sent");
+        stalled.push(watcher);
+    }
+    let mut reader = Tail::of(node.http_address(), "/messages?topic=small", None).await;
+    reader
+        .until("listening", START, |it| it["event"] == "listening")
+        .await;
+    let publisher = cluster.connect(1, "camera").open().await;
+    eventually("a watcher has waited for room", START, async || {
+        // JSON has six bytes for each of these.
+        publisher
+            .publish("large", 1, vec![1; 250_000])
+            .await
+            .expect("a PUBACK");
+        let limited = of_part(node, "limited_total", "http").await;
+        (limited > 0).then_some(()).ok_or(String::new())
+    })
+    .await;
+    publisher.publish("small", 1, "x").await.expect("a PUBACK");
+    reader
+        .until("the message", START, |it| it["topic"] == "small")
+        .await;
 }
 
 /// The HTTP threads have a low priority, so beside busy tests they would work through a flood ten times more slowly.

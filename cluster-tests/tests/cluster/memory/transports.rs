@@ -78,15 +78,15 @@ impl Capped {
     }
 }
 
-/// A node admits connections until their counted cost is two thirds of its budget, which takes too long for a test. So
+/// A node admits connections until their counted cost is 60 % of its budget, which takes too long for a test. So
 /// this one compares the counted cost with the real one.
 async fn idle_connections_cost_about_what_is_counted(over: Over) {
     let Some(mut capped) = Capped::start().await else {
         return;
     };
-    let _first = capped.subscribers(over, 0..200).await;
+    let _first = capped.subscribers(over, 0..100).await;
     let before = capped.memory().await;
-    let _more = capped.subscribers(over, 200..1_200).await;
+    let _more = capped.subscribers(over, 100..1_100).await;
     let after = capped.memory().await;
     let (counted, resident) = (after.0 - before.0, after.1.saturating_sub(before.1));
     println!("1,000 connections: {counted} bytes counted, {resident} resident");

@@ -270,7 +270,12 @@ async fn nodes_with_other_tokens_passwords_or_rules_are_critical_and_reveal_noth
         "The password file of rmqtt-auth-file differs between the nodes: one on nodes 1 and 2; another on node 3.",
         "The key of rmqtt-auth-jwt differs between the nodes: one on node 1; another on nodes 2 and 3.",
     ];
-    assert_eq!(found(http, "critical").await, expected.join("\n"));
+    // The doctor waits only briefly for the nodes, and a busy machine can exceed that.
+    eventually("the findings", START, async || {
+        let found = found(http, "critical").await;
+        (found == expected.join("\n")).then_some(()).ok_or(found)
+    })
+    .await;
     eventually("the log has the differences", START, async || {
         let log = cluster.node(1).log_text();
         let is_logged = |line: &&str| log.contains(&format!("critical: {line}"));

@@ -19,17 +19,25 @@ const REFUSAL_MIN: Duration = Duration::from_millis(700);
 const QUOTA_EXCEEDED: u8 = 0x97;
 
 /// A cluster whose nodes `small` have disks of [`DISK_BYTES`]. `None` if this user may not mount a disk.
-async fn start(nodes: u64, small: &[u64]) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
+pub(super) async fn start(nodes: u64, small: &[u64]) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
     start_with(nodes, small, DISK_BYTES).await
 }
 
-async fn start_with(
+pub(super) async fn start_with(
     nodes: u64,
     small: &[u64],
     disk_bytes: u64,
 ) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
+    start_from(Setup::nodes(nodes), small, disk_bytes).await
+}
+
+async fn start_from(
+    setup: Setup,
+    small: &[u64],
+    disk_bytes: u64,
+) -> Option<(TempDir, Vec<SmallDisk>, Cluster)> {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let (mut cluster, mut disks) = (Setup::nodes(nodes).build(), Vec::new());
+    let (mut cluster, mut disks) = (setup.build(), Vec::new());
     for &id in small {
         let disk = SmallDisk::mount(&folder.path().join(id.to_string()), disk_bytes)?;
         cluster.node_mut(id).set_data_dir(&disk.path().join("node"));
@@ -41,7 +49,7 @@ async fn start_with(
 }
 
 /// The files of a folder by name, without those that vanish meanwhile.
-fn files_in(folder: &Path) -> BTreeMap<String, Vec<u8>> {
+pub(super) fn files_in(folder: &Path) -> BTreeMap<String, Vec<u8>> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
@@ -94,7 +102,7 @@ async fn is_accepted(publisher: &Client, number: u64) -> bool {
     code == Ok(0)
 }
 
-async fn accepts(publisher: &Client, number: u64) {
+pub(super) async fn accepts(publisher: &Client, number: u64) {
     eventually("space for a message", START, async || {
         let is_taken = is_accepted(publisher, number).await;
         is_taken.then_some(()).ok_or(format!("{number} is refused"))
@@ -103,7 +111,7 @@ async fn accepts(publisher: &Client, number: u64) {
 }
 
 /// Publishes the numbers behind `last` until the node keeps refusing. Returns the last accepted number.
-async fn fill(publisher: &Client, mut last: u64) -> u64 {
+pub(super) async fn fill(publisher: &Client, mut last: u64) -> u64 {
     let mut accepted_at = Instant::now();
     eventually("a full disk", START * 2, async || {
         while is_accepted(publisher, last + 1).await {
@@ -116,7 +124,7 @@ async fn fill(publisher: &Client, mut last: u64) -> u64 {
 }
 
 /// Asserts that `node` serves the messages 1 to `last`, each with its own number at the start of the payload.
-async fn expect_all(cluster: &Cluster, node: u64, name: &str, last: u64) {
+pub(super) async fn expect_all(cluster: &Cluster, node: u64, name: &str, last: u64) {
     wait_for_last(cluster, node, name, last).await;
     let messages = read_all(cluster, node, name).await;
     let numbers = messages.iter().map(|message| {
@@ -371,8 +379,9 @@ fn formats([table, queues]: [Vec<u8>; 2]) -> [u8; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_writes_the_earlier_formats_until_it_has_a_stream() {
-    let Some((_folder, _disks, cluster)) = start(1, &[1]).await else {
+async fn a_cluster_of_protocol_14_writes_the_earlier_formats_until_it_has_a_stream() {
+    let setup = Setup::nodes(1).set("RAFTMQ_CLUSTER_MAX_PROTOCOL_VERSION", "14");
+    let Some((_folder, _disks, cluster)) = start_from(setup, &[1], DISK_BYTES).await else {
         return;
     };
     let session = cluster.connect(1, "session").persistent().open().await;

@@ -233,6 +233,9 @@ async fn the_options_of_subscription_message_and_connection_apply() {
         other.publish("a/fence", 0, &[], b"").await;
         assert_eq!(reader.take().await.topic, "a/fence");
     }
+    // The last probe and both readers have skipped the expired message.
+    let metrics = cluster.node(1).http().json("/api/v1/metrics/sum").await;
+    assert!(metrics["messages.skipped"].as_u64() >= Some(3), "{metrics}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

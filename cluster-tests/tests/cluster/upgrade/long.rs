@@ -160,7 +160,7 @@ async fn finding(cluster: &Cluster, code: &str) -> Result<Option<Value>, String>
     Ok(findings.iter().find(|it| it["code"] == code).cloned())
 }
 
-fn released_program(commit: &str) -> PathBuf {
+pub(crate) fn released_program(commit: &str) -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("released-program.sh");
     let mut command = Command::new(script);
     let output = command.arg(commit).stderr(Stdio::inherit()).output();

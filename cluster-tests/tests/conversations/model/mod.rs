@@ -49,6 +49,8 @@ pub struct Session {
     pub node: u64,
     pub is_connected: bool,
     outlives: bool,
+    /// The connection has a Receive Maximum, so retained messages can wait for its window.
+    is_narrow: bool,
     connection: u64,
     will: Option<(usize, bool)>,
     subscriptions: Vec<Subscription>,
@@ -161,6 +163,7 @@ impl Model {
         session.is_connected = true;
         session.connection = self.connections;
         session.outlives = connect.outlives;
+        session.is_narrow = connect.receive_maximum.is_some();
         // Reconnecting in time cancels a delayed will (MQTT-3.1.3-9).
         session.will =
             will.map(|number| (number, connect.will.as_ref().is_some_and(|w| w.is_delayed)));
@@ -307,7 +310,8 @@ impl Model {
     /// Records a SUBACK.
     pub fn subscribed(&mut self, client_id: &str, packet_id: u16) {
         let now = self.tick();
-        let session = self.sessions.get_mut(client_id);
+        // A replay that waits for the window has the retained messages of a later time.
+        let session = self.sessions.get_mut(client_id).filter(|it| !it.is_narrow);
         let subscriptions = session.into_iter().flat_map(|s| &mut s.subscriptions);
         for subscription in subscriptions {
             if subscription.packet_id == packet_id && subscription.answered == NEVER {

@@ -56,7 +56,8 @@ impl Renewal {
                     Ok(()) => { retry = RETRY; continue }
                     Err(_) => return,
                 },
-                () = self.greet(), if !serves => true,
+                // The time takes two requests, so the second one follows soon.
+                () = self.greet(), if !serves => self.leases.time.is_known(),
                 Ok(()) = lives.changed(), if !serves => continue,
             };
             let pause = match has_lease {
@@ -149,6 +150,7 @@ impl Renewal {
             copy: self.stream_copy.own_progress(),
             is_stalled: self.queue_health.is_stalled(),
             flush_us: u64::try_from(self.queue_health.flush_times().average.as_micros()).ok(),
+            clock: Some(self.leases.time.report()),
         };
         let asked_at = Moment::now();
         let reply = client
@@ -156,6 +158,7 @@ impl Renewal {
             .await
             .map_err(|status| status.message().to_owned())?
             .into_inner();
+        self.leases.time.follow(reply.time, asked_at);
         if let Some(report) = reply.queues {
             self.queue_health.heard(report, asked_at);
         }

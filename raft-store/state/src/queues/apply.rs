@@ -66,6 +66,7 @@ impl Queues {
                     self.sums.change(queue, |queue| {
                         queue.disconnect(sent_upto, &mut self.messages, self.id_space)
                     });
+                    self.give_back_if_short(claim.session);
                 }
             }
             Record::Published {
@@ -136,6 +137,7 @@ impl Queues {
                 self.import(&owner, unreleased, deliveries, effects)?;
                 self.keep_all();
             }
+            Record::Struck { pair, at_ms } => effects.struck(pair, at_ms),
             Record::Room { room, at_ms } => self.set_room(room, at_ms, effects),
             Record::Expired { claim, numbers } => self.expire(claim, numbers, effects),
             Record::Denied { claim, numbers } => self.deny(claim, numbers, effects),

@@ -78,6 +78,8 @@ pub(super) struct Sums {
     /// By node.
     offline: Vec<(u64, Counts)>,
     pub users: UserBytes,
+    /// The sum of [`Fed::bytes`](super::Fed::bytes) over the offline sessions.
+    pub offline_fed_bytes: u64,
 }
 
 impl Sums {
@@ -112,6 +114,7 @@ impl Sums {
 
     #[inline(never)]
     fn combine(&mut self, queue: &Queue, by: impl Fn(u64, u64) -> u64) {
+        self.offline_fed_bytes = by(self.offline_fed_bytes, queue.fed().bytes);
         match self
             .offline
             .iter_mut()

@@ -3,6 +3,7 @@
 //! The reader has moved past them, so no drop policy, quota or room rule removes one. They do not use up the queue's
 //! limit on messages either.
 
+use super::loans::Loans;
 use super::messages::Messages;
 use super::{Delivery, Queue};
 
@@ -18,10 +19,24 @@ pub struct Fed {
     pub(super) qos_0_count: usize,
 }
 
-impl Fed {
+/// The part of a queue that only readers of streams have.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FedPart {
+    pub counts: Fed,
+    pub loans: Loans,
+}
+
+impl FedPart {
+    pub fn none_after(last_number: u64) -> FedPart {
+        FedPart {
+            counts: Fed::none_after(last_number),
+            loans: Loans::default(),
+        }
+    }
+
     #[inline(never)]
-    pub(super) fn add(fed: &mut Option<Box<Fed>>, delivery: &Delivery, messages: &Messages) {
-        let fed = fed.get_or_insert_default();
+    pub fn add(part: &mut Option<Box<FedPart>>, delivery: &Delivery, messages: &Messages) {
+        let fed = &mut part.get_or_insert_default().counts;
         fed.count += 1;
         fed.bytes += messages.weight(delivery);
         fed.qos_0_count += usize::from(delivery.qos == 0);
@@ -30,18 +45,23 @@ impl Fed {
 
     /// Call this with all deliveries that leave the queue.
     #[inline(never)]
-    pub(super) fn subtract<'d>(
+    pub fn subtract<'d>(
         &mut self,
         leaving: impl IntoIterator<Item = &'d Delivery>,
         messages: &Messages,
     ) {
         for delivery in leaving.into_iter().filter(|delivery| delivery.is_fed) {
-            self.count -= 1;
-            self.bytes -= messages.weight(delivery);
-            self.qos_0_count -= usize::from(delivery.qos == 0);
+            self.counts.count -= 1;
+            self.counts.bytes -= messages.weight(delivery);
+            self.counts.qos_0_count -= usize::from(delivery.qos == 0);
+        }
+        if self.counts.count == 0 {
+            self.loans = Loans::default();
         }
     }
+}
 
+impl Fed {
     pub(super) fn none_after(last_number: u64) -> Fed {
         Fed {
             last_number,
@@ -53,11 +73,9 @@ impl Fed {
 impl Queue {
     /// The deliveries that come from streams.
     pub fn fed(&self) -> Fed {
-        self.held.fed.as_deref().copied().unwrap_or_default()
-    }
-
-    pub(super) fn push_fed(&mut self, mut delivery: Delivery, messages: &Messages) {
-        delivery.is_fed = true;
-        self.push(delivery, messages);
+        self.held
+            .fed
+            .as_ref()
+            .map_or_else(Fed::default, |part| part.counts)
     }
 }

@@ -12,10 +12,12 @@ pub struct Frame {
 
 impl Frame {
     pub(super) fn copy_of(bytes: &[u8]) -> Frame {
-        Frame {
-            block: bytes.into(),
-            range: 0..bytes.len() as u32,
-        }
+        Frame::whole(bytes.into())
+    }
+
+    pub(super) fn whole(block: Arc<[u8]>) -> Frame {
+        let range = 0..block.len() as u32;
+        Frame { block, range }
     }
 
     /// `block` is a copy of `records`, and `bytes` is a part of `records`.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::{Delivery, Fed};
+use super::Delivery;
+use super::fed::FedPart;
 use crate::collections::{Chunked, unshared};
 
 /// The deliveries of a queue, and the QoS 2 packet identifiers of its client.
@@ -16,7 +17,7 @@ pub(super) struct Content {
     pub bytes: u64,
     pub unreleased: BTreeSet<u16>,
     /// `None` until the first delivery from a stream.
-    pub fed: Option<Box<Fed>>,
+    pub fed: Option<Box<FedPart>>,
 }
 
 static NOTHING: Content = Content {

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::fed_frames::FedFrames;
 use super::reader::{Malformed, Reader};
 use super::{Frame, Options};
 use crate::collections::{Handle, Paged};
@@ -123,6 +124,7 @@ pub(super) struct Messages {
     /// The oldest first.
     blocks: VecDeque<Block>,
     blocks_bytes: usize,
+    pub fed: FedFrames,
 }
 
 /// A copy of a proposal, and the slots that were filled from it. They may hold later messages by now.
@@ -153,6 +155,13 @@ impl Messages {
     pub fn insert(&mut self, frame: &[u8], at_ms: u64) -> Slot {
         self.bytes += MESSAGE_BYTES + frame.len() as u64;
         let frame = Frame::copy_of(frame);
+        Slot(self.slots.insert((Message { frame, at_ms }, 1)))
+    }
+
+    /// Like `insert`, for the frame of another message.
+    pub fn insert_again(&mut self, other: Slot, at_ms: u64) -> Slot {
+        let frame = self.get(other).frame.clone();
+        self.bytes += MESSAGE_BYTES + frame.len() as u64;
         Slot(self.slots.insert((Message { frame, at_ms }, 1)))
     }
 
@@ -237,6 +246,14 @@ impl Messages {
         delivery
     }
 
+    /// Marks a new delivery as one from a stream. No other delivery has its message.
+    pub fn mark_as_fed(&mut self, delivery: &mut Delivery) {
+        delivery.is_fed = true;
+        let weight = self.weight(delivery);
+        self.fed
+            .add(&mut self.slots[delivery.slot.0].0.frame, weight);
+    }
+
     fn rare(
         &mut self,
         Options {
@@ -256,6 +273,11 @@ impl Messages {
 
     /// Returns the delivery's [`Messages::weight`].
     pub fn finish(&mut self, delivery: Delivery) -> u64 {
+        if delivery.is_fed {
+            let weight = self.weight(&delivery);
+            self.fed
+                .subtract(&self.slots[delivery.slot.0].0.frame, weight);
+        }
         let bytes = delivery.bytes();
         self.bytes -= bytes;
         bytes + self.release(delivery.slot)

@@ -14,6 +14,7 @@
 //! | `removal` | records that take waiting deliveries out of a queue |
 //! | `queue`, `limits` | one session: its claim, its limit, and the deliveries that its client may have seen |
 //! | [`streams`], `fed` | sequence numbers, segments and readers; the deliveries that a queue has from streams |
+//! | `fed_room`, `fed_frames`, `loans` | the memory for those deliveries; sharing their messages; giving them back |
 //! | `recent` | the bounded map of publishers |
 //! | `packet_ids` | packet identifiers, equal on all nodes |
 //! | `messages`, `frame` | message bodies, stored once for all their deliveries |
@@ -28,10 +29,13 @@ mod broadcasts;
 mod counts;
 mod enqueue;
 mod fed;
+mod fed_frames;
+mod fed_room;
 mod frame;
 mod held;
 mod largest;
 mod limits;
+mod loans;
 mod messages;
 mod packet_ids;
 mod queue;
@@ -58,6 +62,7 @@ pub use self::broadcasts::NextSlice;
 pub use self::counts::Counts;
 use self::counts::Sums;
 pub use self::fed::Fed;
+pub use self::fed_room::QUEUES_PER_READERS;
 pub use self::frame::Frame;
 pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
@@ -138,6 +143,8 @@ pub trait Effects {
     fn passed(&mut self, _target: Target<'_>, _message: &Message) {}
     /// A delivery was added to [`Queues::orphans`].
     fn orphaned(&mut self) {}
+    /// See [`Record::Struck`].
+    fn struck(&mut self, _pair: u64, _at_ms: u64) {}
     /// A broadcast waits for the leader: see [`Queues::next_slice`].
     fn broadcast_begun(&mut self) {}
     /// A stream has a new [`Entry`](streams::Entry). It belongs at `offset` in the segment that begins with the number
@@ -154,8 +161,10 @@ pub trait Effects {
     }
     /// A stream has no messages below `before` any more. `u64::MAX`: the stream has ended.
     fn stream_dropped(&mut self, _stream: StreamId, _before: u64) {}
-    /// Leases were granted or returned, or a reader was created, moved or removed.
-    fn group_changed(&mut self, _stream: StreamId) {}
+    /// No message of the stream counts as later than `latest_ms`, whatever time its entry has.
+    fn stream_retimed(&mut self, _stream: StreamId, _latest_ms: u64) {}
+    /// Leases were granted or returned, or the reader was created, moved or removed.
+    fn reader_changed(&mut self, _stream: StreamId, _reader: streams::ReaderKey<'_>) {}
 }
 
 impl Effects for () {}
@@ -223,8 +232,9 @@ impl Queues {
         self.has_refusing
     }
 
-    /// The memory of all messages and deliveries. Equal on all nodes.
+    /// The memory of the messages and deliveries that count against the room. Equal on all nodes.
+    #[inline]
     pub fn message_bytes(&self) -> u64 {
-        self.messages.bytes()
+        self.messages.bytes() - self.bytes_beside_room()
     }
 }

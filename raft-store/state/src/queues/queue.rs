@@ -9,11 +9,12 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::fed::FedPart;
 use super::held::Held;
 use super::messages::Messages;
 use super::packet_ids::IdCounter;
 use super::quota::StoredQuota;
-use super::{Delivery, DropPolicy, Fed, Growth, IdSpace, Owner, QueueLimits, Stage};
+use super::{Delivery, DropPolicy, Growth, IdSpace, Owner, QueueLimits, Stage};
 use crate::collections::Chunked;
 
 /// The queue of a client that keeps up may grow to this multiple of its limit. Messages arrive by the commit, and those
@@ -414,7 +415,7 @@ impl Queue {
         held.bytes += messages.weight(&delivery);
         held.qos_0_count += usize::from(delivery.qos == 0);
         if delivery.is_fed {
-            Fed::add(&mut held.fed, &delivery, messages);
+            FedPart::add(&mut held.fed, &delivery, messages);
         }
         held.deliveries.push_back(delivery);
     }
@@ -425,7 +426,7 @@ impl Queue {
             let held = self.held.change();
             (held.qos_0_count, held.bytes) = (0, 0);
             if let Some(fed) = &mut held.fed {
-                **fed = Fed::none_after(fed.last_number);
+                **fed = FedPart::none_after(fed.counts.last_number);
             }
             std::mem::swap(&mut all, &mut held.deliveries);
         }

@@ -70,6 +70,9 @@ pub enum Record<'a> {
     /// The leader's settings at `at_ms`. The rules for the memory of all queues apply from the first of these records
     /// on. Protocol version 7.
     Room { room: Room, at_ms: u64 },
+    /// A connection has ended on a message. `pair` stands for the subscriber and the text. It changes no state, and only
+    /// tells all nodes. Protocol version 15.
+    Struck { pair: u64, at_ms: u64 },
     /// The messages of the [unsent](super::Queue::unsent) deliveries with these ascending numbers, in little endian,
     /// have expired. Protocol version 7.
     Expired {
@@ -139,6 +142,7 @@ const DENIED: u8 = 15;
 const QUOTA: u8 = 16;
 const STREAM: u8 = 17;
 const DISTRIBUTED: u8 = 18;
+const STRUCK: u8 = 19;
 
 /// The encoding of an unknown `sent_upto`.
 const UNKNOWN: u64 = u64::MAX;
@@ -211,6 +215,11 @@ impl<'a> Record<'a> {
                 out.push(ENDING);
                 put_u64(out, session.0);
                 put_u64(out, upto);
+            }
+            Record::Struck { pair, at_ms } => {
+                out.push(STRUCK);
+                put_u64(out, pair);
+                put_u64(out, at_ms);
             }
             Record::Room { room, at_ms } => {
                 out.push(ROOM);
@@ -300,6 +309,10 @@ impl<'a> Record<'a> {
             ENDING => Record::Ending {
                 session: SessionId(from.u64()?),
                 upto: from.u64()?,
+            },
+            STRUCK => Record::Struck {
+                pair: from.u64()?,
+                at_ms: from.u64()?,
             },
             ROOM => Record::Room {
                 room: Room::read(from)?,

@@ -174,7 +174,7 @@ impl Queues {
             .pressure
             .as_ref()
             .map_or(0, |pressure| pressure.room.bytes / 2);
-        self.messages.bytes()
+        self.message_bytes()
             + self.broadcasts.bytes()
             + most.min(QUEUE_BYTES * self.sessions.len() as u64 + self.streams.readers_bytes)
     }

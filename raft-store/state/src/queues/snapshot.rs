@@ -9,6 +9,9 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use super::broadcasts::Waiting;
+use super::fed::FedPart;
+use super::fed_frames::SHARED_FRAME_BYTES_MIN;
+use super::loans::Loans;
 use super::messages::Slot;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
@@ -16,12 +19,15 @@ use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
 use super::recent::GENERATION_MAX;
 use super::room::Pressure;
 use super::{
-    Claim, Delivery, DropPolicy, Fed, Growth, IdSpace, Options, Owner, Queue, Queues, Quota,
-    SessionId, Stage,
+    Claim, Delivery, DropPolicy, Growth, IdSpace, Options, Owner, Queue, Queues, Quota, SessionId,
+    Stage,
 };
 
 /// The version of the records and of the snapshot.
-pub const QUEUES_FORMAT: u16 = 7;
+pub const QUEUES_FORMAT: u16 = 8;
+/// The format of a state without anything of protocol version 15. Nodes of
+/// version 14 read and hash only this one and lower ones.
+const WITHOUT_OFFSETS: u16 = 7;
 /// The format of a state that never had a broadcast. Nodes of protocol version 11 read and hash only this one and lower
 /// ones.
 const WITHOUT_BROADCASTS: u16 = 6;
@@ -49,6 +55,9 @@ const LAST_FED: u8 = 10;
 const FED_DELIVERY: u8 = 11;
 const BROADCASTS: u8 = 12;
 const WAITING: u8 = 13;
+const LOANS: u8 = 14;
+/// A message with the frame of an earlier one.
+const MESSAGE_AGAIN: u8 = 15;
 
 fn is_known(format: u16) -> bool {
     (WITHOUT_PUBLISHERS..=QUEUES_FORMAT).contains(&format)
@@ -69,10 +78,13 @@ impl Queues {
             out,
             item: Vec::new(),
             written: FxHashMap::default(),
+            shared: FxHashMap::default(),
         };
         let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
         let format = match self.publishers.is_empty() {
-            _ if self.broadcasts.is_used() => QUEUES_FORMAT,
+            _ if self.streams.is_budgeted => QUEUES_FORMAT,
+            _ if self.streams.has_offsets() || self.streams.has_delivery_limits() => QUEUES_FORMAT,
+            _ if self.broadcasts.is_used() => WITHOUT_OFFSETS,
             _ if self.streams.has_connectors() => WITHOUT_BROADCASTS,
             _ if self.streams.is_used() => WITHOUT_CONNECTORS,
             _ if self.iter().any(|(_, queue)| queue.quota().is_some()) => WITHOUT_STREAMS,
@@ -123,7 +135,10 @@ impl Queues {
                 writer.item(QUOTA, |out| Quota::append(queue.quota(), out))?;
             }
             if let Some(fed) = &queue.held.fed {
-                writer.item(LAST_FED, |out| put_u64(out, fed.last_number))?;
+                writer.item(LAST_FED, |out| put_u64(out, fed.counts.last_number))?;
+                if !fed.loans.is_empty() {
+                    writer.item(LOANS, |out| fed.loans.append_to(out))?;
+                }
             }
             queue
                 .after(0)
@@ -166,6 +181,8 @@ struct Writer<'w, W> {
     item: Vec<u8>,
     /// The position of each message among those written.
     written: FxHashMap<Slot, u32>,
+    /// The same for the frames that fed deliveries share, by their address.
+    shared: FxHashMap<usize, u32>,
 }
 
 impl<W: Write> Writer<'_, W> {
@@ -201,10 +218,20 @@ impl<W: Write> Writer<'_, W> {
         let position = *self.written.entry(delivery.slot).or_insert(next);
         if position == next {
             let message = queues.message(delivery);
-            self.item(MESSAGE, |out| {
-                put_u64(out, message.at_ms);
-                put_bytes(out, &message.frame);
-            })?;
+            let is_shared = delivery.is_fed
+                && queues.streams.is_budgeted
+                && message.frame.len() >= SHARED_FRAME_BYTES_MIN;
+            let address = message.frame.as_ptr().addr();
+            match is_shared.then(|| *self.shared.entry(address).or_insert(position)) {
+                Some(first) if first != position => self.item(MESSAGE_AGAIN, |out| {
+                    put_u64(out, message.at_ms);
+                    out.extend_from_slice(&first.to_le_bytes());
+                })?,
+                _ => self.item(MESSAGE, |out| {
+                    put_u64(out, message.at_ms);
+                    put_bytes(out, &message.frame);
+                })?,
+            }
         }
         Ok(position)
     }
@@ -300,7 +327,17 @@ impl Loader {
                     .as_mut()
                     .filter(|(_, queue)| queue.held.fed.is_none())
                     .ok_or(Malformed)?;
-                queue.held.change().fed = Some(Box::new(Fed::none_after(from.u64()?)));
+                queue.held.change().fed = Some(Box::new(FedPart::none_after(from.u64()?)));
+            }
+            LOANS => {
+                let (_, queue) = self.last.as_mut().ok_or(Malformed)?;
+                queue.held.change().fed.as_mut().ok_or(Malformed)?.loans = Loans::read(from)?;
+            }
+            MESSAGE_AGAIN => {
+                let at_ms = from.u64()?;
+                let first = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
+                self.slots
+                    .push(self.state.messages.insert_again(first, at_ms));
             }
             MESSAGE => {
                 let at_ms = from.u64()?;
@@ -363,7 +400,9 @@ impl Loader {
     fn delivery(&mut self, tag: u8, from: &mut Reader<'_>) -> Result<(), Malformed> {
         let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
         let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
-        delivery.is_fed = tag == FED_DELIVERY;
+        if tag == FED_DELIVERY {
+            self.state.messages.mark_as_fed(&mut delivery);
+        }
         delivery.number = from.u64()?;
         delivery.packet_id = from.u16()?;
         delivery.stage = Stage::read(from)?;

@@ -6,10 +6,10 @@ use raftmq_proto::v1::{BackupSession, ClientAttributes, Message, backup_item::Ki
 use super::Frozen;
 use super::snapshot::{in_order, stored_subscriptions};
 use crate::queues::Queues;
-use crate::streams::{Reader, ReaderKey};
+use crate::streams::{Reader, ReaderKey, Stream};
 
 /// The messages that members of a group have leased count as unread.
-fn position(stream: &v1::Stream, client_id: &str, reader: &Reader) -> Kind {
+fn position((stream, state): (&v1::Stream, &Stream), client_id: &str, reader: &Reader) -> Kind {
     let (group, filter) = match reader.key() {
         ReaderKey::Session { filter, .. } => ("", filter),
         ReaderKey::Group { name, filter } => (name, filter),
@@ -20,6 +20,8 @@ fn position(stream: &v1::Stream, client_id: &str, reader: &Reader) -> Kind {
         filter: filter.to_owned(),
         next: reader.position(),
         start: reader.start().to_owned(),
+        deliveries_max: reader.deliveries_max(),
+        dead_letters: reader.dead_letters(state).to_vec(),
     }))
 }
 
@@ -46,7 +48,7 @@ impl Frozen {
         let groups = streams().flat_map(|(stream, state)| {
             let is_of_clients = |(key, _): &(ReaderKey<'_>, _)| !key.is_of_connector();
             let groups = state.groups().filter(is_of_clients);
-            groups.map(move |(_, reader)| position(stream, "", reader))
+            groups.map(move |(_, reader)| position((stream, state), "", reader))
         });
         let bans = self.bans.iter().map(|ban| Kind::Ban(ban.stored()));
         let retained =
@@ -79,7 +81,8 @@ impl Frozen {
             let parts = queues.backup(session.id, &session.client_id);
             let readers = streams().flat_map(move |(stream, state)| {
                 let readers = state.readers_of(session.id);
-                readers.map(move |(_, reader)| position(stream, &session.client_id, reader))
+                readers
+                    .map(move |(_, reader)| position((stream, state), &session.client_id, reader))
             });
             let items = std::iter::once(Kind::Session(saved)).chain(parts.map(Kind::Queue));
             items.chain(readers)

@@ -150,6 +150,7 @@ impl Table {
             let end = letters.map_or(1, Stream::next);
             connector.resend_before = connector.resend_before.min(end);
             connector.discard_before = connector.discard_before.min(end);
+            connector.discarded_letters.retain(|number| *number < end);
             Arc::make_mut(&mut self.connectors).put(stored);
         }
     }

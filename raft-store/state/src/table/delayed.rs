@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raftmq_proto::v1::{Message, TableDelayed};
 
 use super::{NodeId, bytes::of_message};
-use crate::collections::{Paged, PagedMap};
+use crate::collections::{BytesByName, Paged, PagedMap};
 
 /// A message that is to be published later.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +22,7 @@ pub struct DelayedMessage {
     pub by_api: bool,
     /// Whether it is a will.
     pub is_will: bool,
-    /// The user name of the publisher, for streams; empty: none.
+    /// The user name of the publisher, for streams and for its limit; empty: none.
     pub user: Box<str>,
     pub(super) due: Due,
 }
@@ -47,6 +47,8 @@ pub(super) struct Delayed {
     waiting: Order,
     due: BTreeMap<Option<NodeId>, Order>,
     bytes: u64,
+    /// The number of messages of each user.
+    of_users: BytesByName,
     /// The last entry that changed `waiting`; `None` until that entry has been applied.
     pub changed_at: Option<u64>,
 }
@@ -56,6 +58,7 @@ impl Delayed {
     pub fn insert(&mut self, message: DelayedMessage) {
         self.remove(message.id);
         self.bytes += message.bytes();
+        self.of_users.add(&*message.user, 1);
         self.order_of(message.due)
             .insert((message.due_ms, message.id));
         self.all.insert((message.id, Arc::new(message)));
@@ -68,6 +71,7 @@ impl Delayed {
             .remove(&(message.due_ms, message.id));
         self.due.retain(|_, order| !order.is_empty());
         self.bytes -= message.bytes();
+        self.of_users.subtract(&message.user, 1);
         Some(message)
     }
 
@@ -131,6 +135,10 @@ impl Delayed {
     /// See [`super::Table::bytes`].
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    pub fn count_of(&self, user: &str) -> u64 {
+        self.of_users.get(user)
     }
 
     pub fn len(&self) -> usize {

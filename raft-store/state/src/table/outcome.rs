@@ -177,10 +177,14 @@ pub enum Refusal {
     LoginOutdated,
     /// The user has as many connections as its role allows.
     TooManyConnections,
+    /// The user has as many offline sessions as its role allows.
+    TooManySessions,
     /// The retained message exceeds the limit of its owner. Unlike other refusals, this deletes the topic's earlier message.
     RetainedQuota,
     /// A stream has this name already.
     StreamExists,
+    /// Another change of the stream has come in between.
+    StreamChanged,
     /// There is no such stream.
     NoStream,
     /// A connector reads the stream.

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use raftmq_mqtt::stream_filter::StreamFilter;
+use raftmq_mqtt::stream_filter::{PREFIX, StreamFilter};
 use raftmq_mqtt::topic::FilterTree;
 use raftmq_proto::v1;
 
 use super::subscribers::Entry;
-use super::{Epoch, Frozen, Refusal, Table, bytes};
-use crate::streams::{self, STREAMS_MAX, StreamId};
+use super::{Direction, Epoch, Frozen, Refusal, Table, bytes};
+use crate::streams::{self, ReaderKey, STREAMS_MAX, StreamId};
 
 #[derive(Clone, Default)]
 pub(super) struct Streams {
@@ -34,6 +34,18 @@ impl Streams {
     pub fn set(&mut self, epoch: Epoch, op: &v1::SetStream) -> Result<StreamId, Refusal> {
         let mut stream = op.stream.clone().ok_or(Refusal::Malformed)?;
         streams::check(&stream).map_err(|_| Refusal::Malformed)?;
+        let present = self
+            .by_name
+            .get(&*stream.name)
+            .and_then(|id| self.by_id.get(id));
+        if op
+            .replaces
+            .as_ref()
+            .zip(present)
+            .is_some_and(|(read, it)| read != it)
+        {
+            return Err(Refusal::StreamChanged);
+        }
         let id = match (op.is_new, self.by_name.contains_key(&*stream.name)) {
             (true, true) => return Err(Refusal::StreamExists),
             (true, false) if self.ordinary() >= STREAMS_MAX => return Err(Refusal::TooMany),
@@ -137,6 +149,70 @@ impl Table {
     pub fn stream_read_by(&self, filter: &str) -> Option<StreamId> {
         let name = StreamFilter::parse(filter)?.ok()?.name;
         self.streams.by_name.get(name).copied()
+    }
+
+    /// Visits the durable readers that the subscriptions to a stream of this name stand for, each with the start that its
+    /// filter names.
+    pub fn for_each_durable_reader(&self, name: &str, mut visit: impl FnMut(ReaderKey<'_>, &str)) {
+        let prefix = [PREFIX, name].concat();
+        let entries = self
+            .subscribers
+            .entries_from(Direction::Ascending, Some(&prefix));
+        for entry in entries.take_while(|it| it.filter.starts_with(&prefix)) {
+            let parsed = StreamFilter::parse(entry.filter).and_then(Result::ok);
+            let Some(parsed) = parsed.filter(|it| it.name == name) else {
+                continue;
+            };
+            let start = parsed.start.unwrap_or_default();
+            for group in entry.groups() {
+                let (name, filter) = (&*group.share, parsed.filter.unwrap_or_default());
+                visit(ReaderKey::Group { name, filter }, start);
+            }
+            for (_, clients) in entry.nodes() {
+                clients.for_each(|client_id, _| {
+                    if let Some(known) = self.session(client_id).filter(|it| it.is_persistent) {
+                        let (session, filter) = (known.id, &**entry.filter);
+                        visit(ReaderKey::Session { session, filter }, start);
+                    }
+                });
+            }
+        }
+    }
+
+    /// The first `count` subscriptions that get a message with this topic from the stream: each client, with the share
+    /// name or an empty one.
+    pub fn stream_subscribers(
+        &self,
+        name: &str,
+        topic: &str,
+        count: usize,
+    ) -> Vec<(String, String)> {
+        let (prefix, mut found) = ([PREFIX, name].concat(), Vec::new());
+        let entries = self
+            .subscribers
+            .entries_from(Direction::Ascending, Some(&prefix));
+        for entry in entries.take_while(|it| it.filter.starts_with(&prefix)) {
+            let parsed = StreamFilter::parse(entry.filter).and_then(Result::ok);
+            let matches = |filter| raftmq_mqtt::topic::matches(filter, topic);
+            if !parsed.is_some_and(|it| it.name == name && it.filter.is_none_or(matches)) {
+                continue;
+            }
+            let mut add = |client_id: &str, share: &str| {
+                if found.len() < count {
+                    found.push((client_id.to_owned(), share.to_owned()));
+                }
+            };
+            for group in entry.groups() {
+                let members = self.share_members(entry.filter, &group.share);
+                members
+                    .take(count)
+                    .for_each(|it| add(it.client_id, &group.share));
+            }
+            for (_, clients) in entry.nodes() {
+                clients.for_each(|client_id, _| add(client_id, ""));
+            }
+        }
+        found
     }
 
     /// Visits the filters that match a topic name, except those that read a stream.

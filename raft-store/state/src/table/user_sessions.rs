@@ -111,6 +111,12 @@ impl Table {
         found.map_or(0, |(_, count)| *count)
     }
 
+    /// The number of [`Table::sessions_of`].
+    pub(super) fn session_count_of(&self, user: &str) -> usize {
+        let user = self.sessions.users.by_name.get(user);
+        user.map_or(0, |(_, user)| user.client_ids.len())
+    }
+
     /// The sessions of a user of the table, connected or not, by client identifier.
     pub fn sessions_of<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Session> + use<'a> {
         let user = self.sessions.users.by_name.get(user);

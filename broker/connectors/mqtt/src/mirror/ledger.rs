@@ -5,7 +5,7 @@ use crate::settings::{Direction, Entry};
 use raftmq_mqtt::codec::Publish;
 use raftmq_net::connect_request::DELETION_COPY;
 use raftmq_plugin_api::Host;
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::{
     collections::{HashMap, HashSet},
     hash::{DefaultHasher, Hash, Hasher},
@@ -78,7 +78,7 @@ impl Ledger {
 
     pub(super) fn connected(&mut self, connection: Connection) {
         (self.connection, self.is_push_due) = (connection, true);
-        self.outage_ms.1 = wall_clock_ms();
+        self.outage_ms.1 = steady_ms();
     }
 
     /// Records that the local changes of the last outage have not been pushed.
@@ -96,7 +96,7 @@ impl Ledger {
     /// Records that an outage began this long ago.
     pub(super) fn begin_outage(&mut self, ago: Duration) {
         let ago_ms = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
-        self.outage_ms.0 = wall_clock_ms().saturating_sub(ago_ms);
+        self.outage_ms.0 = steady_ms().saturating_sub(ago_ms);
     }
 
     pub(super) fn enter(&mut self, phase: Phase, now: Instant) {

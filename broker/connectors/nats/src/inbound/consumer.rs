@@ -6,12 +6,12 @@
 
 use super::durable::{Consumer, State};
 use super::unreadable::Search;
-use super::{READ_BYTES, READ_WAIT, Translation};
+use super::{READ_WAIT, Translation, read_bytes};
 use crate::link::{Inbox, Link};
 use async_nats::{Message, Subject};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use raftmq_connector_api::{Failure, Incoming, Source};
+use raftmq_connector_api::{Break, Failure, Incoming, Source};
 use serde_json::{Value, json};
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -59,15 +59,23 @@ pub(super) struct ConsumerSource {
     ready: VecDeque<Delivery>,
     /// Read, and not yet committed.
     unacknowledged: Vec<Subject>,
+    /// The sequence numbers behind the committed messages, and behind those that were read.
+    committed: u64,
+    read: u64,
+    lost: Option<Break>,
 }
 
 impl ConsumerSource {
     pub(super) async fn new(
         mut link: Link,
-        consumer: Consumer,
+        (consumer, lost): (Consumer, Option<Break>),
         translation: Translation,
     ) -> Result<Self, Failure> {
         let state = state_of(&consumer, &mut link).await?;
+        let committed = 1 + match state.outstanding {
+            0 => state.last_delivered,
+            _ => state.ack_floor,
+        };
         Ok(Self {
             inbox: link.inbox().await?,
             link,
@@ -82,6 +90,9 @@ impl ConsumerSource {
             waiting: state.waiting,
             ready: VecDeque::new(),
             unacknowledged: Vec::new(),
+            committed,
+            read: committed,
+            lost,
         })
     }
 
@@ -92,7 +103,7 @@ impl ConsumerSource {
         let Some(stored) = found else {
             return Ok(None);
         };
-        let Consumer { stream, name } = &self.consumer;
+        let Consumer { stream, name, .. } = &self.consumer;
         // The server needs only the sequence number.
         let reply = format!("$JS.ACK.{stream}.{name}.1.{}.0.0.0", stored.sequence);
         self.unacknowledged.push(reply.into());
@@ -143,7 +154,7 @@ impl ConsumerSource {
     }
 
     async fn pull_in_step(&mut self, next: u64, messages_max: usize) -> Result<(), Failure> {
-        let bytes = READ_BYTES.max(self.link.client.max_payload() + SUBJECTS_BYTES);
+        let bytes = read_bytes(&self.link).max(self.link.client.max_payload() + SUBJECTS_BYTES);
         let count = messages_max.min(self.pull_max).clamp(1, PULL_MESSAGES_MAX);
         let pulled = self.pull(count, json!({"max_bytes": bytes})).await?;
         if !pulled
@@ -170,8 +181,8 @@ impl ConsumerSource {
         request["no_wait"] = json!(true);
         request["expires"] = json!(READ_WAIT.as_nanos() as u64);
         let subject = format!(
-            "$JS.API.CONSUMER.MSG.NEXT.{}.{}",
-            self.consumer.stream, self.consumer.name
+            "{}.CONSUMER.MSG.NEXT.{}.{}",
+            self.link.api, self.consumer.stream, self.consumer.name
         );
         let (number, reply) = (self.inbox.next, self.inbox.new_subject());
         let sent = self
@@ -224,11 +235,12 @@ impl ConsumerSource {
     fn take_ready(&mut self, messages_max: usize) -> Vec<Incoming> {
         let (mut messages, mut bytes) = (Vec::new(), 0);
         while messages.len() < messages_max
-            && bytes < READ_BYTES
+            && bytes < read_bytes(&self.link)
             && let Some(delivery) = self.ready.pop_front()
         {
             bytes += delivery.message.length;
             self.unacknowledged.push(delivery.reply);
+            self.read = self.read.max(delivery.sequence + 1);
             let place = (self.consumer.stream.as_str(), delivery.sequence);
             messages.extend(self.translation.of(delivery.message, Some(place)));
         }
@@ -265,12 +277,22 @@ impl Source for ConsumerSource {
             }
             // The server takes acknowledgements in order, so its answer to the last covers all.
             let answer = self.link.guard(client.request(last, Bytes::new())).await?;
-            answer.map(drop).map_err(|error| self.link.broken(&error))
+            answer.map_err(|error| self.link.broken(&error))?;
+            self.committed = self.read;
+            Ok(())
         })
     }
 
     fn waiting(&self) -> Option<u64> {
         Some(self.waiting + self.ready.len() as u64)
+    }
+
+    fn take_breaks(&mut self) -> Vec<Break> {
+        Vec::from_iter(self.lost.take())
+    }
+
+    fn bookmark(&self) -> Option<u64> {
+        Some(self.consumer.bookmark(self.committed))
     }
 }
 

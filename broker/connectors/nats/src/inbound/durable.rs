@@ -3,7 +3,7 @@
 use crate::link::Link;
 use crate::settings::{own_name, text};
 use async_nats::jetstream::ErrorCode;
-use raftmq_connector_api::{Definition, Failure};
+use raftmq_connector_api::{Break, Definition, Failure};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -12,6 +12,9 @@ use std::time::Duration;
 const ACK_WAIT: Duration = Duration::from_secs(1);
 /// Leaves room for the pulls of several runners that have died.
 const ACK_PENDING_MAX: u64 = 10_000;
+
+/// The low bits of a bookmark have the sequence number.
+const SEQUENCE_BITS: u32 = 48;
 
 /// The settings that name a consumer.
 pub(super) struct Durable {
@@ -25,6 +28,8 @@ pub(super) struct Durable {
 pub(super) struct Consumer {
     pub stream: String,
     pub name: String,
+    /// Marks its bookmarks. Those of another server, stream or subject mean nothing here.
+    tag: u16,
 }
 
 /// The state of a consumer, as its server shows it.
@@ -99,7 +104,7 @@ impl Durable {
 
     /// Returns a remark for the operator.
     pub(super) async fn probe(&self, link: &mut Link) -> Result<String, Failure> {
-        let (Consumer { stream, name }, state) = self.find(link).await?;
+        let (Consumer { stream, name, .. }, state) = self.find(link).await?;
         Ok(match state {
             Some(State { waiting, .. }) => {
                 format!(
@@ -110,39 +115,81 @@ impl Durable {
         })
     }
 
-    pub(super) async fn open(&self, link: &mut Link) -> Result<Consumer, Failure> {
+    /// `bookmark` is the cluster's last one. A consumer that has been lost is created again at its place.
+    pub(super) async fn open(
+        &self,
+        link: &mut Link,
+        bookmark: u64,
+    ) -> Result<(Consumer, Option<Break>), Failure> {
         let (consumer, state) = self.find(link).await?;
-        if state.is_none() {
-            let Consumer { stream, name } = &consumer;
-            let request = json!({"stream_name": stream, "config": {
-                "durable_name": name,
-                "filter_subject": self.subject.as_deref().unwrap_or(""),
-                "deliver_policy": self.deliver_policy,
-                "ack_policy": "explicit",
-                "ack_wait": ACK_WAIT.as_nanos() as u64,
-                "max_ack_pending": ACK_PENDING_MAX,
-            }});
-            let created = link
-                .ask(
-                    &format!("$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{name}"),
-                    &request,
-                )
-                .await?;
-            created
-                .map_err(|error| link.refusal(&format!("to create the consumer {name}"), &error))?;
-            tracing::info!(stream, consumer = name, "created a consumer in NATS");
+        if state.is_some() {
+            return Ok((consumer, None));
         }
-        Ok(consumer)
+        let anew = json!({"deliver_policy": self.deliver_policy});
+        let Some(next) = consumer.place_of(bookmark) else {
+            self.create(link, &consumer, anew).await?;
+            return Ok((consumer, None));
+        };
+        let from_there = json!({"deliver_policy": "by_start_sequence", "opt_start_seq": next});
+        match self.create(link, &consumer, from_there).await {
+            // A work queue has no other policy. It keeps only the unacknowledged messages.
+            Err(Failure::Misconfigured(_)) if self.deliver_policy == "all" => {
+                self.create(link, &consumer, anew).await?
+            }
+            created => created?,
+        }
+        let begins = consumer
+            .state(link)
+            .await?
+            .map_or(next, |it| it.last_delivered + 1);
+        let (name, missed) = (&consumer.name, begins.saturating_sub(next));
+        let text = format!(
+            "NATS had lost the consumer {name} at the sequence number {next}; the connector has created it again, and \
+             goes on at {begins}"
+        );
+        Ok((consumer, Some(Break { missed, text })))
+    }
+
+    /// `config` says where the consumer begins.
+    async fn create(
+        &self,
+        link: &mut Link,
+        consumer: &Consumer,
+        mut config: Value,
+    ) -> Result<(), Failure> {
+        let Consumer { stream, name, .. } = consumer;
+        config["durable_name"] = json!(name);
+        config["filter_subject"] = json!(self.subject.as_deref().unwrap_or(""));
+        config["ack_policy"] = json!("explicit");
+        config["ack_wait"] = json!(ACK_WAIT.as_nanos() as u64);
+        config["max_ack_pending"] = json!(ACK_PENDING_MAX);
+        let request = json!({"stream_name": stream, "config": config});
+        let created = link
+            .ask(
+                &format!("CONSUMER.DURABLE.CREATE.{stream}.{name}"),
+                &request,
+            )
+            .await?;
+        created.map_err(|error| link.refusal(&format!("to create the consumer {name}"), &error))?;
+        tracing::info!(stream, consumer = name, "created a consumer in NATS");
+        Ok(())
     }
 
     async fn find(&self, link: &mut Link) -> Result<(Consumer, Option<State>), Failure> {
-        let consumer = Consumer {
-            stream: self.find_stream(link).await?,
-            name: self.name.clone(),
-        };
+        let (stream, name) = (self.find_stream(link).await?, self.name.clone());
+        let identity = json!([
+            link.name,
+            link.api,
+            stream,
+            name,
+            self.subject,
+            self.deliver_policy
+        ]);
+        let tag = crc32fast::hash(identity.to_string().as_bytes()) as u16 | 1;
+        let consumer = Consumer { stream, name, tag };
         let state = consumer.state(link).await?;
         if let Some(flaw) = state.as_ref().and_then(|state| self.flaw_of(&state.config)) {
-            let Consumer { stream, name } = consumer;
+            let Consumer { stream, name, .. } = consumer;
             return Err(Failure::Misconfigured(format!(
                 "the consumer {name} of the stream {stream} {flaw}; delete it, or name another in the setting consumer"
             )));
@@ -190,14 +237,21 @@ impl Durable {
 }
 
 impl Consumer {
+    /// The bookmark for the sequence number of the next message.
+    pub(super) fn bookmark(&self, next: u64) -> u64 {
+        u64::from(self.tag) << SEQUENCE_BITS | next
+    }
+
+    fn place_of(&self, bookmark: u64) -> Option<u64> {
+        let next = bookmark % (1 << SEQUENCE_BITS);
+        (self.bookmark(next) == bookmark).then_some(next)
+    }
+
     /// `None`: the stream has no such consumer.
     pub(super) async fn state(&self, link: &mut Link) -> Result<Option<State>, Failure> {
-        let Self { stream, name } = self;
+        let Self { stream, name, .. } = self;
         let info = match link
-            .ask(
-                &format!("$JS.API.CONSUMER.INFO.{stream}.{name}"),
-                &Value::Null,
-            )
+            .ask(&format!("CONSUMER.INFO.{stream}.{name}"), &Value::Null)
             .await?
         {
             Ok(info) => info,

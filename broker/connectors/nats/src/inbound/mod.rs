@@ -18,8 +18,12 @@ use translation::Translation;
 
 /// How long a read waits for its first message.
 const READ_WAIT: Duration = Duration::from_secs(1);
-/// A read ends at this size.
-const READ_BYTES: usize = 4 << 20;
+/// A read ends at this size, or earlier on a node with little room.
+const READ_BYTES_MAX: usize = 4 << 20;
+
+fn read_bytes(link: &Link) -> usize {
+    link.room.batch_bytes().clamp(1, READ_BYTES_MAX)
+}
 
 enum Reading {
     Durable(Durable),
@@ -80,10 +84,14 @@ impl Inbound {
         }
     }
 
-    pub(crate) async fn open(self, mut link: Link) -> Result<Box<dyn Source>, Failure> {
+    pub(crate) async fn open(
+        self,
+        mut link: Link,
+        bookmark: u64,
+    ) -> Result<Box<dyn Source>, Failure> {
         Ok(match self.reading {
             Reading::Durable(durable) => {
-                let consumer = durable.open(&mut link).await?;
+                let consumer = durable.open(&mut link, bookmark).await?;
                 Box::new(ConsumerSource::new(link, consumer, self.translation).await?)
             }
             Reading::Plain {

@@ -1,24 +1,28 @@
 //! A plain subscription. The server neither waits nor repeats, so messages pass through a bounded buffer.
 
-use super::{READ_BYTES, READ_WAIT, Translation};
+use super::{READ_WAIT, Translation, read_bytes};
 use crate::link::Link;
 use async_nats::{Message, Subscriber};
 use futures::{StreamExt, future::BoxFuture};
-use raftmq_connector_api::{Failure, Incoming, QoS, Source};
+use raftmq_connector_api::{Account, Failure, Holding, Incoming, QoS, Room, Source};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-const BUFFER_BYTES: usize = 32 << 20;
+/// The size of the buffer, or less on a node with little room. It always takes one message.
+const BUFFER_BYTES_MAX: usize = 32 << 20;
 /// The memory of a buffered message beside its bytes.
 const MESSAGE_OVERHEAD_BYTES: usize = 256;
+
+/// A message, with its bytes in the account of the buffer and in that of the node.
+type Buffered = (Message, [Holding; 2]);
 
 pub(super) struct Subscription {
     link: Link,
     translation: Translation,
-    /// The permits bound it.
-    buffer: mpsc::UnboundedReceiver<(Message, OwnedSemaphorePermit)>,
+    /// [`fill`] bounds it.
+    buffer: mpsc::UnboundedReceiver<Buffered>,
     filling: AbortHandle,
 }
 
@@ -41,23 +45,37 @@ pub(super) async fn subscribe(
 /// The library's own buffer has a limit only in messages.
 async fn fill(
     mut subscriber: Subscriber,
-    buffer: mpsc::UnboundedSender<(Message, OwnedSemaphorePermit)>,
+    buffer: mpsc::UnboundedSender<Buffered>,
     dropped: Arc<AtomicU64>,
+    room: Room,
 ) {
-    let room = Arc::new(Semaphore::new(BUFFER_BYTES));
+    let buffered = Arc::new(Account::new(0));
     while let Some(message) = subscriber.next().await {
-        let bytes = (message.length + MESSAGE_OVERHEAD_BYTES).min(BUFFER_BYTES);
-        match room.clone().try_acquire_many_owned(bytes as u32) {
-            Ok(permit) => drop(buffer.send((message, permit))),
-            Err(_) => _ = dropped.fetch_add(1, Relaxed),
+        let (bytes, used) = (
+            message.length + MESSAGE_OVERHEAD_BYTES,
+            buffered.used_bytes() as usize,
+        );
+        let most = BUFFER_BYTES_MAX.min(room.own_bytes().saturating_sub(room.batch_bytes()));
+        if used > 0 && used + bytes > most {
+            dropped.fetch_add(1, Relaxed);
+            continue;
         }
+        let mut own = buffered.holding();
+        own.set(bytes as u64);
+        drop(buffer.send((message, [own, room.hold(bytes)])));
     }
 }
 
 impl Subscription {
     pub(super) fn new(link: Link, subscriber: Subscriber, translation: Translation) -> Self {
         let (sender, buffer) = mpsc::unbounded_channel();
-        let filling = tokio::spawn(fill(subscriber, sender, link.dropped.clone())).abort_handle();
+        let filling = tokio::spawn(fill(
+            subscriber,
+            sender,
+            link.dropped.clone(),
+            link.room.clone(),
+        ))
+        .abort_handle();
         Self {
             link,
             translation,
@@ -99,7 +117,7 @@ impl Source for Subscription {
             while let Some((message, _room)) = next.take() {
                 bytes += message.length;
                 messages.extend(self.translation.of(message, None));
-                if messages.len() < messages_max && bytes < READ_BYTES {
+                if messages.len() < messages_max && bytes < read_bytes(&self.link) {
                     next = self.buffer.try_recv().ok();
                 }
             }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::ops::RangeInclusive;
 use tokio::time::Instant;
 
-const GET: &str = "$JS.API.STREAM.MSG.GET";
+const GET: &str = "STREAM.MSG.GET";
 
 /// A stored message, with those of its headers that can be read.
 pub(super) struct Stored {

@@ -4,6 +4,8 @@ mod record;
 mod stream;
 
 use crate::link::{Inbox, Link};
+use async_nats::HeaderMap;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use raftmq_connector_api::{Batch, Definition, Failure, Sink};
 use record::Form;
@@ -22,6 +24,9 @@ enum Receivers {
     Streams(Vec<String>),
     /// The user may not list the streams.
     Unknown,
+    /// The list lacks the streams of other accounts and domains, so only an acknowledgement can tell. With the failure
+    /// for the case that there is none.
+    Unlisted(Failure),
     Subscribers,
 }
 
@@ -60,14 +65,30 @@ impl Outbound {
             Ok(None) => Ok(Receivers::Unknown),
             Ok(Some(names)) if !names.is_empty() => Ok(Receivers::Streams(names)),
             Ok(Some(_)) if is_optional => Ok(Receivers::Subscribers),
-            Ok(Some(_)) => Err(link.no_stream(pattern)),
+            Ok(Some(_)) => Ok(Receivers::Unlisted(link.no_stream(pattern))),
             Err(Failure::Misconfigured(_))
                 if is_optional && !link.client.server_info().jetstream =>
             {
                 Ok(Receivers::Subscribers)
             }
+            Err(failure @ Failure::Misconfigured(_)) => Ok(Receivers::Unlisted(failure)),
             Err(failure) => Err(failure),
         }
+    }
+
+    /// Whether a stream answers at one of the subjects. It refuses the message, which expects another stream.
+    async fn is_answered(&self, link: &mut Link) -> Result<bool, Failure> {
+        let (client, mut headers) = (link.client.clone(), HeaderMap::new());
+        headers.insert("Nats-Expected-Stream", "raftmq test");
+        let subject = self
+            .form
+            .subjects
+            .pattern
+            .replace(['*', '>'], "raftmq-test");
+        let answer = link
+            .guard(client.request_with_headers(subject, headers, Bytes::new()))
+            .await?;
+        Ok(answer.is_ok())
     }
 
     pub(crate) async fn probe(&self, mut link: Link) -> Result<Vec<String>, Failure> {
@@ -78,6 +99,10 @@ impl Outbound {
             Receivers::Unknown => {
                 "the user may not list the streams, so the stream was not checked".into()
             }
+            Receivers::Unlisted(failure) => match self.is_answered(&mut link).await? {
+                true => "the messages go to a stream of another account or domain".into(),
+                false => return Err(failure),
+            },
             Receivers::Subscribers => {
                 "without a stream, only connected subscribers get a message".into()
             }

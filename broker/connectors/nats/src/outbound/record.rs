@@ -74,10 +74,7 @@ impl Form {
             let record = self
                 .record(message)
                 .and_then(|record| record.within(bytes_max));
-            record.map_err(|reason| Failure::BadMessage {
-                index: Some(index),
-                reason,
-            })
+            record.map_err(|reason| Failure::Unfit { index, reason })
         };
         messages.iter().enumerate().map(fitting).collect()
     }

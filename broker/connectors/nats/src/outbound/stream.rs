@@ -6,7 +6,7 @@
 //! - On a single server they form a chain: each is stored only directly behind the one before. Another writer breaks
 //!   the chain, too. The next round then begins at the break.
 //! - In a cluster, a round is one message. A replicated stream can remember the id of a message that broke a chain, and
-//!   then does not store its repeat.
+//!   then does not store its repeat. The same holds for an older server, whose mirrors and sources refuse chained messages.
 //! - With `order=subject`, a round has different subjects.
 
 use super::record::{FOLLOWS, Form, Record};
@@ -16,9 +16,13 @@ use async_nats::{Message, StatusCode};
 use futures::future::BoxFuture;
 use raftmq_connector_api::{Batch, Failure, Sink};
 use std::collections::HashSet;
+use tokio::time::timeout;
 
 /// The most messages without an answer. A server refuses messages when 10,000 wait for one stream.
 const ROUND_MESSAGES_MAX: usize = 1_024;
+
+/// The first line of versions whose mirrors and sources both ignore the header of a chain.
+const CHAINING_VERSION: [u32; 2] = [2, 12];
 
 /// The order that the stream keeps.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,9 +57,14 @@ impl StreamSink {
         let server = link.client.server_info();
         // A leaf node has a domain or no JetStream, and can pass messages on to a cluster.
         let is_alone = server.jetstream && server.cluster.is_none() && server.domain.is_none();
+        let version = server
+            .version
+            .split('.')
+            .map(|number| number.parse().unwrap_or(0));
+        let can_chain = is_alone && version.take(2).ge(CHAINING_VERSION);
         let round = match order {
             Order::OfEachSubject => Round::DifferentSubjects,
-            Order::OfAll if is_alone => Round::Chain(1),
+            Order::OfAll if can_chain => Round::Chain(1),
             Order::OfAll => Round::Single,
         };
         Self {
@@ -104,7 +113,18 @@ impl StreamSink {
         let mut answers = Vec::from_iter(round.iter().map(|_| None));
         let mut missing = round.len();
         while missing > 0 {
-            let message = self.link.receive(&mut self.inbox.answers).await?;
+            let receiving = timeout(
+                self.link.answer_time,
+                self.link.receive(&mut self.inbox.answers),
+            );
+            let Ok(message) = receiving.await else {
+                let text = format!(
+                    "{} did not answer a message within {:?}",
+                    self.link.name, self.link.answer_time
+                );
+                return Err(Failure::busy(text));
+            };
+            let message = message?;
             let index = self
                 .inbox
                 .number_of(&message)
@@ -120,8 +140,8 @@ impl StreamSink {
     }
 
     /// The number of messages before a break in the chain. `offset` is the place of the round in its batch.
-    fn count_stored(
-        &self,
+    async fn count_stored(
+        &mut self,
         round: &[Record],
         answers: Vec<Answer>,
         offset: usize,
@@ -131,11 +151,11 @@ impl StreamSink {
                 Answer::Stored(stored) if stored.sequence > 0 => continue,
                 Answer::Stored(_) => {
                     let name = &self.link.name;
-                    return Err(Failure::Unavailable(format!(
+                    return Err(Failure::busy(format!(
                         "{name} still works on an earlier copy of a message"
                     )));
                 }
-                Answer::NoStream => return Err(self.link.no_stream(&record.subject)),
+                Answer::NoStream => return Err(self.unanswered(&record.subject).await),
                 Answer::Refused(error) => error,
             };
             return match error.error_code() {
@@ -147,10 +167,26 @@ impl StreamSink {
                     index: Some(offset + index),
                     reason: error.to_string(),
                 }),
-                _ => Err(self.link.refusal("a message", &error)),
+                // A full stream may still take smaller messages.
+                _ => Err(match self.link.refusal("a message", &error) {
+                    Failure::Unavailable(text) => Failure::busy(text),
+                    failure => failure,
+                }),
             };
         }
         Ok(round.len())
+    }
+
+    /// Tells a missing stream from one that elects a leader.
+    async fn unanswered(&mut self, subject: &str) -> Failure {
+        match self.link.streams_of(subject).await {
+            Ok(Some(names)) if !names.is_empty() => Failure::busy(format!(
+                "a stream has no leader at present: {}",
+                names.join(", ")
+            )),
+            Err(Failure::Unavailable(text)) => Failure::busy(text),
+            _ => self.link.no_stream(subject),
+        }
     }
 }
 
@@ -164,7 +200,7 @@ impl Sink for StreamSink {
             while done < records.len() {
                 let round = self.next_round(&records[done..]);
                 let answers = self.exchange(round).await?;
-                let stored = self.count_stored(round, answers, done)?;
+                let stored = self.count_stored(round, answers, done).await?;
                 if let Round::Chain(length) = &mut self.round {
                     *length = match stored == round.len() {
                         true => (*length).max(stored * 2).min(ROUND_MESSAGES_MAX),

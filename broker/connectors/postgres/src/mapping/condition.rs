@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use super::Source;
 use super::rows::Scope;
 use crate::cell::Cell;
+use crate::time;
 
 #[derive(Clone, Debug)]
 pub(super) enum Condition {
@@ -69,10 +70,14 @@ pub(super) fn has_result<'a>(
 fn order(value: &Cell<'_>, constant: &Cell<'_>) -> Option<Ordering> {
     match (value, constant) {
         (Cell::Null, Cell::Null) => Some(Ordering::Equal),
-        (Cell::Bool(value), Cell::Bool(constant)) => Some(value.cmp(constant)),
+        (_, Cell::Bool(constant)) => Some(truth(value)?.cmp(constant)),
+        (Cell::Bool(value), Cell::Number(_)) => order(&Cell::Integer((*value).into()), constant),
         (Cell::Time(value), Cell::Number(_)) => Some(value.cmp(&constant.as_unix_time(None)?)),
-        (Cell::Time(value), Cell::Text(time)) => {
-            Some(value.cmp(&time.parse::<jiff::Timestamp>().ok()?.as_microsecond()))
+        (_, Cell::Text(text))
+            if let Some(constant) = time::with_offset(text)
+                && let Ok(Some(value)) = time::of(value) =>
+        {
+            Some(value.cmp(&constant))
         }
         (_, Cell::Number(_)) => match (value.as_number()?, constant.as_number()?) {
             ((_, Some(value)), (_, Some(constant))) => Some(value.cmp(&constant)),
@@ -81,4 +86,20 @@ fn order(value: &Cell<'_>, constant: &Cell<'_>) -> Option<Ordering> {
         (_, Cell::Text(constant)) => Some(value.as_str()?.cmp(&**constant)),
         _ => None,
     }
+}
+
+/// The words that a column of type `boolean` takes.
+fn truth(value: &Cell<'_>) -> Option<bool> {
+    let words = [
+        ["false", "f", "no", "n", "off", "0"],
+        ["true", "t", "yes", "y", "on", "1"],
+    ];
+    let text = match value {
+        Cell::Bool(value) => return Some(*value),
+        _ => value.as_str()?.trim(),
+    };
+    let found = words
+        .iter()
+        .position(|all| all.iter().any(|it| it.eq_ignore_ascii_case(text)));
+    found.map(|index| index == 1)
 }

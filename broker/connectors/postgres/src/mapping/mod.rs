@@ -11,13 +11,16 @@ use raftmq_connector_api::Definition;
 use self::condition::Condition;
 use crate::cell::Unit;
 use crate::json::Pointer;
+use crate::time::Format;
+
+pub(crate) use self::parse::check_operands;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Mapping {
     /// The connector has no mapping of its own.
     pub is_default: bool,
     pub columns: Vec<(String, Source)>,
-    /// The array of which each element becomes a row.
+    /// The array of which each element becomes a row, or the object of which each member does.
     each: Option<Pointer>,
     /// These are tested before the array is read, so they can exclude a payload that has none.
     message_conditions: Vec<Condition>,
@@ -37,6 +40,8 @@ pub(crate) enum Source {
     Constant(String),
     /// A number, read as a Unix time.
     Time(Box<Source>, Unit),
+    /// A text, read as a time.
+    Formatted(Box<Source>, Format),
     /// The second source counts where the first is NULL.
     Else(Box<Source>, Box<Source>),
 }
@@ -56,6 +61,7 @@ pub(crate) enum Field {
     Origin,
     Id,
     Index,
+    Key,
     ContentType,
     ResponseTopic,
     CorrelationData,
@@ -76,9 +82,10 @@ const DEFAULT_FIELDS: [(&str, Field); 11] = [
     ("origin", Field::Origin),
 ];
 
-const OTHER_FIELDS: [(&str, Field); 5] = [
+const OTHER_FIELDS: [(&str, Field); 6] = [
     ("id", Field::Id),
     ("index", Field::Index),
+    ("key", Field::Key),
     ("content_type", Field::ContentType),
     ("response_topic", Field::ResponseTopic),
     ("correlation_data", Field::CorrelationData),
@@ -100,15 +107,29 @@ impl Mapping {
             element_conditions: Vec::new(),
         })
     }
+
+    fn has_column_for(&self, field: Field) -> bool {
+        let is_it = |source: &Source| matches!(source, Source::Message(it) if *it == field);
+        self.columns.iter().any(|(_, source)| source.has(&is_it))
+    }
 }
 
 impl Source {
-    fn needs_element(&self) -> bool {
+    /// Whether it is, or is made of, such a source.
+    fn has(&self, is_wanted: &impl Fn(&Source) -> bool) -> bool {
         match self {
-            Self::Element(_) | Self::Message(Field::Index) => true,
-            Self::Time(source, _) => source.needs_element(),
-            Self::Else(first, second) => first.needs_element() || second.needs_element(),
-            _ => false,
+            Self::Time(source, _) | Self::Formatted(source, _) => source.has(is_wanted),
+            Self::Else(first, second) => first.has(is_wanted) || second.has(is_wanted),
+            _ => is_wanted(self),
         }
+    }
+
+    fn needs_element(&self) -> bool {
+        self.has(&|it| {
+            matches!(
+                it,
+                Self::Element(_) | Self::Message(Field::Index | Field::Key)
+            )
+        })
     }
 }

@@ -2,13 +2,15 @@
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
+use jiff::tz::TimeZone;
 use serde_json::{Map, Value};
 
 use super::condition::Condition;
 use super::{DEFAULT_FIELDS, Mapping, OTHER_FIELDS, Source};
-use crate::cell::Unit;
+use crate::cell::{Cell, Unit};
 use crate::json::Pointer;
 use crate::names;
+use crate::time::Format;
 
 type Object = Map<String, Value>;
 
@@ -20,7 +22,8 @@ const SOURCES: [&str; 6] = [
     "user_property",
     "constant",
 ];
-const MODIFIERS: [&str; 2] = ["unit", "else"];
+const MODIFIERS: [&str; 4] = ["unit", "format", "zone", "else"];
+const ORDERS: [&str; 4] = ["above", "at_least", "below", "at_most"];
 const TESTS: [&str; 9] = [
     "equals",
     "not_equals",
@@ -42,7 +45,7 @@ pub(super) fn mapping(json: &Value) -> Result<Mapping, String> {
         .transpose()?;
     let lacks_each = |place: &str| {
         Err(format!(
-            "{place}: element and index need \"each\", which names an array"
+            "{place}: element and index need \"each\", which names an array or object, and so does key"
         ))
     };
     let Some(given) = fields
@@ -152,6 +155,9 @@ fn source(fields: &Object, place: &str) -> Result<Source, String> {
             one_of(unit, &format!("{place}.unit"), &Unit::NAMED)?,
         );
     }
+    if let Some(format) = format(fields, place)? {
+        source = Source::Formatted(source.into(), format);
+    }
     if let Some(other) = fields.get("else") {
         source = Source::Else(
             source.into(),
@@ -159,6 +165,49 @@ fn source(fields: &Object, place: &str) -> Result<Source, String> {
         );
     }
     Ok(source)
+}
+
+fn format(fields: &Object, place: &str) -> Result<Option<Format>, String> {
+    let (here, of_zone) = (format!("{place}.format"), format!("{place}.zone"));
+    let zone = match (fields.get("format"), fields.get("zone")) {
+        (None, None) => return Ok(None),
+        (None, Some(_)) => return Err(format!("{of_zone}: needs \"format\"")),
+        _ if fields.contains_key("unit") => {
+            return Err(format!("{here}: cannot stand beside \"unit\""));
+        }
+        (_, None) => TimeZone::UTC,
+        (_, Some(name)) => TimeZone::get(text(name, &of_zone)?).map_err(|_| {
+            format!("{of_zone}: expected the name of a time zone, such as Europe/Berlin")
+        })?,
+    };
+    let format = Format::new(text(&fields["format"], &here)?, zone);
+    format.map(Some).map_err(|why| format!("{here}: {why}"))
+}
+
+/// Refuses the operands of a valid condition that cannot mean what they seem to. Only a new or changed connector is
+/// checked, so that a stored one keeps running.
+pub(crate) fn check_operands(json: &Value, place: &str) -> Result<(), String> {
+    for (index, part) in json.as_array().into_iter().flatten().enumerate() {
+        check_operands(part, &format!("{place}[{index}]"))?;
+    }
+    for (key, part) in json.as_object().into_iter().flatten() {
+        let here = format!("{place}.{key}");
+        match part {
+            _ if COMBINATIONS.contains(&key.as_str()) => check_operands(part, &here)?,
+            _ if !ORDERS.contains(&key.as_str()) => {}
+            Value::Null => return Err(format!("{here}: null has no order; use \"exists\"")),
+            _ if quoted_number(part).is_some() => {
+                return Err(format!("{here}: write the number without quotes"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn quoted_number(json: &Value) -> Option<&str> {
+    let text = json.as_str()?.trim();
+    Cell::Number(text).as_number().map(|_| text)
 }
 
 fn conditions(json: &Value, place: &str) -> Result<Vec<Condition>, String> {
@@ -208,6 +257,15 @@ fn test(source: &Source, key: &str, json: &Value, place: &str) -> Result<Conditi
         Value::Array(_) | Value::Object(_) => Err(format!(
             "{place}: expected a number, a string, true, false or null"
         )),
+        _ if ORDERS.contains(&key)
+            && let Some(number) = quoted_number(json) =>
+        {
+            Ok(Condition::Compares(
+                source.clone(),
+                orders,
+                number.to_owned(),
+            ))
+        }
         _ => Ok(Condition::Compares(
             source.clone(),
             orders,

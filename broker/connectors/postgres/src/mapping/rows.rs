@@ -1,5 +1,7 @@
 //! Applies a mapping to a message.
 
+use std::cell::OnceCell;
+
 use raftmq_connector_api::Message;
 use raftmq_mqtt::codec::{Property, PublishProperties};
 use serde_json::{Map, Value};
@@ -15,6 +17,8 @@ const ELEMENTS_MAX: usize = 10_000;
 /// an array could repeat a large field in each of its rows.
 const ROWS_BYTES_MAX: usize = 4 << 20;
 const GROWTH_MAX: usize = 4;
+/// The size of a number or a time, and of the frame around any value.
+const CELL_BYTES: usize = 24;
 
 impl Mapping {
     /// Passes each row, with the values in the order of the columns.
@@ -26,8 +30,10 @@ impl Mapping {
         message: &Message<'_>,
         mut write: impl FnMut(&[Cell<'_>]) -> Result<(), String>,
     ) -> Result<(), String> {
+        let mended = OnceCell::new();
         let mut scope = Scope {
             message: *message,
+            mended: &mended,
             payload: None,
             fields: Vec::new(),
             element: None,
@@ -38,7 +44,7 @@ impl Mapping {
         let elements = self
             .each
             .as_ref()
-            .map(|each| scope.elements(each))
+            .map(|each| scope.elements(each, self))
             .transpose()?;
         let bytes_max = ROWS_BYTES_MAX + GROWTH_MAX * message.publication.frame_len();
         let (mut cells, mut bytes) = (Vec::with_capacity(self.columns.len()), 0);
@@ -50,6 +56,9 @@ impl Mapping {
             cells.clear();
             for (_, source) in &self.columns {
                 let cell = scope.value(source)?;
+                if cell == Cell::Null && matches!(source, Source::Message(Field::Json)) {
+                    self.check_without_json(message)?;
+                }
                 bytes += cell.size_bytes();
                 if bytes > bytes_max {
                     return Err(format!(
@@ -62,6 +71,63 @@ impl Mapping {
         }
         Ok(())
     }
+
+    /// The column `json` stays NULL for a payload that is no JSON, so another one must have it.
+    fn check_without_json(&self, message: &Message<'_>) -> Result<(), String> {
+        match message.publication.payload.is_empty() || self.has_column_for(Field::Payload) {
+            true => Ok(()),
+            false => Err("the payload is no JSON that jsonb takes, and the table has no column for other payloads".into()),
+        }
+    }
+
+    /// The most bytes of the values in a message's rows, found without parsing it.
+    pub fn rows_bytes_max(&self, message: &Message<'_>) -> usize {
+        let (publication, frame_bytes) = (&message.publication, message.publication.frame_len());
+        let commas = || {
+            publication
+                .payload
+                .iter()
+                .filter(|byte| **byte == b',')
+                .count()
+        };
+        let rows = self
+            .each
+            .as_ref()
+            .map_or(1, |_| (commas() + 1).min(ELEMENTS_MAX));
+        let sizes = (
+            publication.payload.len(),
+            frame_bytes - publication.payload.len() + message.user.len(),
+        );
+        let values: usize = self
+            .columns
+            .iter()
+            .map(|(_, source)| source.bytes_max(rows, sizes))
+            .sum();
+        values.min(ROWS_BYTES_MAX + GROWTH_MAX * frame_bytes)
+            + rows * self.columns.len() * CELL_BYTES
+    }
+}
+
+impl Source {
+    /// The most bytes of its values in all rows, given the sizes of the payload and of the rest of the message.
+    fn bytes_max(&self, rows: usize, (payload, rest): (usize, usize)) -> usize {
+        match self {
+            Source::Element(_) | Source::Message(Field::Key) => payload,
+            Source::Payload(_) | Source::Message(Field::Payload | Field::Json) => rows * payload,
+            Source::Message(
+                Field::Sequence | Field::Time | Field::Qos | Field::Retain | Field::Index,
+            ) => 0,
+            Source::Message(_) | Source::Level(_) | Source::UserProperty(_) => rows * rest,
+            Source::Constant(json) => rows * json.len(),
+            Source::Time(source, _) | Source::Formatted(source, _) => {
+                source.bytes_max(rows, (payload, rest))
+            }
+            Source::Else(first, second) => [first, second]
+                .iter()
+                .map(|it| it.bytes_max(rows, (payload, rest)))
+                .sum(),
+        }
+    }
 }
 
 /// A message, and the element whose row is being made.
@@ -69,10 +135,14 @@ pub(super) struct Scope<'a> {
     message: Message<'a>,
     /// The payload as JSON, once a source has needed it.
     payload: Option<&'a str>,
+    mended: &'a OnceCell<Option<Vec<u8>>>,
     /// The payload's fields so far, so that no element searches the whole payload again.
     fields: Vec<(&'a Pointer, Cell<'a>)>,
-    element: Option<(usize, &'a str)>,
+    element: Option<(usize, Element<'a>)>,
 }
+
+/// The key of a member, still in quotes, and the value.
+type Element<'a> = (Option<&'a str>, &'a str);
 
 impl<'a> Scope<'a> {
     pub fn value(&mut self, source: &'a Source) -> Result<Cell<'a>, String> {
@@ -99,7 +169,7 @@ impl<'a> Scope<'a> {
             Source::Payload(pointer) => self.of_payload(pointer)?,
             Source::Element(pointer) => Cell::of_json(
                 self.element
-                    .and_then(|(_, json)| pointer.find(json))
+                    .and_then(|(_, (_, json))| pointer.find(json))
                     .unwrap_or("null"),
             )?,
             Source::Constant(json) => Cell::of_json(json)?,
@@ -107,6 +177,10 @@ impl<'a> Scope<'a> {
                 let value = self.value(source)?;
                 value.as_unix_time(Some(*unit)).map_or(value, Cell::Time)
             }
+            Source::Formatted(source, format) => match self.value(source)? {
+                value @ (Cell::Null | Cell::Time(_)) => value,
+                value => Cell::Time(format.read(value.as_str().unwrap_or_default())?),
+            },
             Source::Else(first, second) => match self.value(first)? {
                 Cell::Null => self.value(second)?,
                 value => value,
@@ -118,7 +192,7 @@ impl<'a> Scope<'a> {
         if let Some(payload) = self.payload {
             return Ok(payload);
         }
-        let payload = json::value_of(self.message.publication.payload);
+        let payload = json::value_of(self.message.publication.payload, self.mended);
         Ok(*self
             .payload
             .insert(payload.map_err(|error| format!("the payload is not JSON: {error}"))?))
@@ -139,15 +213,20 @@ impl<'a> Scope<'a> {
         Ok(value)
     }
 
-    fn elements(&mut self, each: &Pointer) -> Result<Vec<&'a str>, String> {
-        let array = each
+    /// An object is one element, unless a column takes the key of each member.
+    fn elements(&mut self, each: &Pointer, mapping: &Mapping) -> Result<Vec<Element<'a>>, String> {
+        let found = each
             .find(self.payload()?)
-            .filter(|json| json.starts_with('['));
-        let array = array.ok_or_else(|| format!("the payload has no array at {:?}", each.text))?;
+            .filter(|json| json.starts_with(['[', '{']));
+        let found = found
+            .ok_or_else(|| format!("the payload has no array at {:?}, and no object", each.text))?;
+        if found.starts_with('{') && !mapping.has_column_for(Field::Key) {
+            return Ok(vec![(None, found)]);
+        }
         let mut elements = Vec::new();
-        json::for_each_child(array, |_, element| {
+        json::for_each_child(found, |key, element| {
             if elements.len() <= ELEMENTS_MAX {
-                elements.push(element);
+                elements.push((key, element));
             }
         });
         if elements.len() > ELEMENTS_MAX {
@@ -175,7 +254,7 @@ impl<'a> Scope<'a> {
             Field::Qos => Cell::Integer(publication.qos.number().into()),
             Field::Retain => Cell::Bool(publication.retain),
             Field::Payload => Cell::Bytes(publication.payload),
-            Field::Json => match json::value_of(publication.payload) {
+            Field::Json => match json::value_of(publication.payload, self.mended) {
                 Ok(json) if json::fits_jsonb(json) => Cell::Json(json.into()),
                 _ => Cell::Null,
             },
@@ -186,6 +265,10 @@ impl<'a> Scope<'a> {
             Field::Index => self
                 .element
                 .map_or(Cell::Null, |(index, _)| Cell::Integer(index as i64)),
+            Field::Key => match self.element {
+                Some((_, (Some(key), _))) => Cell::of_json(key)?,
+                _ => self.of_message(Field::Index)?,
+            },
             Field::ContentType | Field::ResponseTopic | Field::CorrelationData => {
                 let found = self.properties()?.properties().iter().find_map(|property| {
                     match (field, property) {

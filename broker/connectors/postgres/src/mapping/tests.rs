@@ -154,3 +154,46 @@ fn a_mistake_is_named_with_its_place() {
         assert!(error.starts_with(beginning), "{error}");
     }
 }
+
+#[test]
+fn an_object_is_one_row_or_a_row_for_each_member() {
+    let one = json!({"each": "", "columns": {"v": {"element": "/v"}}});
+    assert_eq!(preview(one, r#"{"ts":1,"v":2}"#), Ok(json!([{"v": 2}])));
+    let members =
+        json!({"each": "/values", "columns": {"k": {"message": "key"}, "v": {"element": ""}}});
+    let rows = json!([{"k": "t", "v": 1}, {"k": "h", "v": null}]);
+    assert_eq!(preview(members, r#"{"values":{"t":1,"h":nan}}"#), Ok(rows));
+}
+
+#[test]
+fn a_condition_reads_a_value_as_a_column_would() {
+    let times = r#"["2026-12-24T19:00:00+01:00", "2026-12-24 18:30:00 +0000", 1798137000, null]"#;
+    for (test, operand, payload, expected) in [
+        ("above", json!("20"), "[9, 25, 100, 150]", json!([1, 2, 3])),
+        ("above", json!("2026-12-24T18:15:00Z"), times, json!([1, 2])),
+        (
+            "equals",
+            json!(true),
+            r#"[true, 1, "ON", 0, 2]"#,
+            json!([0, 1, 2]),
+        ),
+        ("equals", json!(1), "[true, false]", json!([0])),
+    ] {
+        let mapping = json!({"each": "", "when": {"element": "", test: operand}, "columns": {"i": {"message": "index"}}});
+        let rows = preview(mapping, payload).unwrap();
+        let indexes = rows.as_array().unwrap().iter().map(|row| row["i"].clone());
+        assert_eq!(Value::from_iter(indexes), expected, "{payload}");
+    }
+}
+
+#[test]
+fn an_order_needs_an_operand_that_has_one() {
+    for (operand, named) in [(json!("20"), "without quotes"), (json!(null), "no order")] {
+        let when = json!([{"not": {"field": "/c", "above": operand}}]);
+        let error = super::check_operands(&when, "when").unwrap_err();
+        assert!(
+            error.starts_with("when[0].not.above") && error.contains(named),
+            "{error}"
+        );
+    }
+}

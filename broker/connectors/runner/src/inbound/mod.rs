@@ -15,10 +15,11 @@ use crate::{
     run::{Run, Setback},
     status::State,
 };
-use raftmq_connector_api::{Incoming, Setup};
+use raftmq_connector_api::{Break, Incoming, Setup, Source};
 use raftmq_mqtt::publication::{Expiry, Publication};
-use raftmq_store::{ReadLimits, streams::Progress};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_proto::versions::WITH_SINGLE_LETTERS;
+use raftmq_store::streams::Progress;
+use raftmq_telemetry::clock::{on_calendar, steady_ms};
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 /// The client identifier of a connector's messages is this and its name.
@@ -26,10 +27,6 @@ pub(crate) const PUBLISHER_PREFIX: &str = "connector/";
 /// A source waits about a second for messages, beside the time for its requests.
 const READ_WAIT: Duration = Duration::from_secs(2);
 const HELD_PAUSE: Duration = Duration::from_secs(1);
-const RESEND_LIMITS: ReadLimits = ReadLimits {
-    messages: 1_000,
-    bytes: 1 << 20,
-};
 
 /// Opens a source, and publishes until something fails.
 pub(crate) async fn receive(
@@ -50,6 +47,7 @@ pub(crate) async fn receive(
         .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
         .await??;
     loop {
+        intake.note_place(&mut *source);
         let reading = async { source.read(run.batch_limits().messages).await };
         let reading = guarded(
             setup,
@@ -58,8 +56,18 @@ pub(crate) async fn receive(
             reading,
         );
         let messages = run.unless_stopped(reading).await??;
+        let _counted = run.room.hold(
+            messages
+                .iter()
+                .map(|it| it.payload.len() + size_of_val(it))
+                .sum(),
+        );
         run.permission().await?;
         if !messages.is_empty() {
+            // The cluster may refuse this batch for good, and then the watch must know that it waits.
+            let in_hand = messages.len() as u64;
+            run.report
+                .set_waiting(Some(source.waiting().unwrap_or(0) + in_hand));
             let (count, bytes) = intake.take(&messages).await?;
             guarded(setup, setup.timeout, "a commit", async {
                 source.commit().await
@@ -67,7 +75,11 @@ pub(crate) async fn receive(
             .await?;
             run.report.sent(count, bytes);
         }
-        run.report.works();
+        match source.obstacle() {
+            None => run.report.works(),
+            Some(_) if run.report.state() == Some(State::Retrying) => {}
+            Some(why) => run.report.failed(State::Retrying, scrubbed(setup, why)),
+        }
         run.report.set_waiting(source.waiting());
     }
 }
@@ -80,9 +92,26 @@ struct Intake<'a> {
 }
 
 impl Intake<'_> {
+    /// Records the source's bookmark, and reports its breaks.
+    fn note_place(&self, source: &mut dyn Source) {
+        for Break { missed, text } in source.take_breaks() {
+            self.recorder.note(|progress| progress.missed += missed);
+            match (missed, scrubbed(self.setup, text)) {
+                (0, text) => self.run.report.doubts_position(text),
+                (_, text) => self.run.report.missed(missed, text),
+            }
+        }
+        let is_new = |bookmark: &u64| *bookmark != self.recorder.progress().next;
+        if let Some(bookmark) = source.bookmark().filter(is_new)
+            && self.run.engine.store.table().read().protocol_in_use() >= WITH_SINGLE_LETTERS
+        {
+            self.recorder.note(|progress| progress.next = bookmark);
+        }
+    }
+
     /// Returns the number of the published messages, and the bytes of their payloads.
     async fn take(&self, messages: &[Incoming]) -> Result<(u64, u64), Setback> {
-        let now_ms = wall_clock_ms();
+        let now_ms = steady_ms();
         let properties: Vec<_> = messages.iter().map(check::encode_properties).collect();
         let mut candidates = Vec::with_capacity(messages.len());
         for (incoming, properties) in messages.iter().zip(&properties) {
@@ -94,10 +123,11 @@ impl Intake<'_> {
             let letter = DeadLetter {
                 reason: "".into(),
                 sequence: 0,
-                at_ms: now_ms,
+                at_ms: on_calendar(now_ms),
                 user: "".into(),
                 source_id: incoming.id.as_str().into(),
                 is_resent: false,
+                generation: 0,
                 publication: check::publication(incoming, encoded, self.publisher, now_ms),
             };
             let topic = check::check_topic(&self.run.engine, &incoming.topic);
@@ -120,10 +150,18 @@ impl Intake<'_> {
         };
         self.run.permission().await?;
         let files = self.run.engine.store.queues().streams();
-        let mut entries = files.read(stream, next, RESEND_LIMITS).await?.entries;
+        let read = files.read(stream, next, self.run.batch_limits()).await;
+        let mut entries = read
+            .map_err(|error| self.run.unreadable(stream, next, error))?
+            .entries;
         entries.retain(|entry| entry.sequence < connector.resend_before);
+        let (passed, chosen) = self
+            .recorder
+            .pass_unchosen(connector, &entries, |_| false)
+            .await?;
+        entries.truncate(chosen);
         let Some(end) = entries.last().map(|entry| entry.sequence + 1) else {
-            return Ok(false);
+            return Ok(passed > 0);
         };
         let mut candidates = Vec::with_capacity(entries.len());
         for entry in &entries {
@@ -131,7 +169,7 @@ impl Intake<'_> {
                 .map_err(|why| Setback::Failed(State::Misconfigured, why))?;
             letter.is_resent = true;
             let renewed = |expiry| Expiry {
-                received_at_ms: wall_clock_ms(),
+                received_at_ms: steady_ms(),
                 ..expiry
             };
             letter.publication.expiry = letter.publication.expiry.map(renewed);
@@ -142,6 +180,7 @@ impl Intake<'_> {
             candidates.push((letter, fault));
         }
         let (count, bytes) = self.publish(candidates, Some(end)).await?;
+        self.run.report.works();
         self.run.report.sent(count, bytes);
         Ok(true)
     }
@@ -213,6 +252,7 @@ impl Intake<'_> {
             .sum();
         let change = |progress: &mut Progress| {
             progress.sent += count;
+            progress.dead_letters += letters.len() as u64;
             progress.next_dead_letter = next_dead_letter.unwrap_or(progress.next_dead_letter);
         };
         match letters.is_empty() {

@@ -6,7 +6,10 @@ use crate::{
 };
 use raftmq_engine::{PublishOutcome, admin};
 use raftmq_mqtt::publication::Publication;
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{HashSet, VecDeque},
+    time::Duration,
+};
 use tokio::time::sleep;
 
 /// The messages of one turn of a shard. More would delay its clients, and could overflow the links.
@@ -21,13 +24,14 @@ pub(super) async fn publish(
     publisher: &str,
     mut waiting: VecDeque<(usize, Publication<'_>)>,
 ) -> Result<Vec<(usize, String)>, Setback> {
-    let mut refused = Vec::new();
+    // After a refusal, the refused message goes alone. Later ones would be published anew with each attempt.
+    let (mut refused, mut turn_max) = (Vec::new(), TURN_MESSAGES_MAX);
     while !waiting.is_empty() {
         wait_for_room(run).await?;
         let mut bytes = 0;
         let turn = waiting
             .iter()
-            .take(TURN_MESSAGES_MAX)
+            .take(turn_max)
             .take_while(|(_, publication)| {
                 let has_room = bytes < TURN_BYTES_MAX;
                 bytes += publication.frame_len();
@@ -41,16 +45,12 @@ pub(super) async fn publish(
         if !run.engine.lease.is_held() {
             continue;
         }
-        let mut again = Vec::new();
-        for (item, outcome) in waiting.drain(..outcomes.len()).zip(outcomes) {
-            match outcome {
-                PublishOutcome::Kept => {}
-                PublishOutcome::NotRetained(why) if !why.is_temporary() => {
-                    refused.push((item.0, format!("the message cannot be retained: {why}")));
-                }
-                PublishOutcome::NotRetained(_) | PublishOutcome::Failed => again.push(item),
-            }
-        }
+        let again = sort_out(waiting.drain(..outcomes.len()).zip(outcomes), &mut refused);
+        turn_max = if again.is_empty() {
+            TURN_MESSAGES_MAX
+        } else {
+            1
+        };
         if !again.is_empty() {
             let why = "the broker cannot store a message now: a stream, a queue, the table or a disk is full";
             run.report.failed(State::Retrying, why.to_owned());
@@ -64,10 +64,59 @@ pub(super) async fn publish(
     Ok(refused)
 }
 
+/// Returns the messages to publish again, and adds those that never fit to `refused`.
+///
+/// The table can refuse a message after a later one of its topic has been stored. That one is repeated, too, so that the
+/// newer value comes last.
+fn sort_out<'p>(
+    outcomes: impl Iterator<Item = ((usize, Publication<'p>), PublishOutcome)>,
+    refused: &mut Vec<(usize, String)>,
+) -> Vec<(usize, Publication<'p>)> {
+    let (mut again, mut topics) = (Vec::new(), HashSet::new());
+    for ((key, publication), outcome) in outcomes {
+        match outcome {
+            PublishOutcome::Kept if !topics.contains(publication.topic) => {}
+            PublishOutcome::NotRetained(why) if !why.is_temporary() => {
+                refused.push((key, format!("the message cannot be retained: {why}")));
+            }
+            PublishOutcome::Kept | PublishOutcome::NotRetained(_) | PublishOutcome::Failed => {
+                topics.insert(publication.topic);
+                again.push((key, publication));
+            }
+        }
+    }
+    again
+}
+
 /// A congested log would drop QoS 0 messages, and these never wait by themselves.
 async fn wait_for_room(run: &Run) -> Result<(), Setback> {
     while !run.engine.lease.is_held() || run.engine.store.queues().is_half_congested() {
         run.unless_stopped(sleep(POLL)).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftmq_mqtt::{codec::QoS, publication::Origin};
+
+    #[test]
+    fn a_late_refusal_repeats_the_later_messages_of_its_topic() {
+        use PublishOutcome::{Failed, Kept};
+        let message = |topic| Publication {
+            topic,
+            payload: b"1",
+            properties: b"",
+            qos: QoS::AtLeastOnce,
+            retain: true,
+            expiry: None,
+            origin: Origin::Client,
+            publisher: "c",
+            target: None,
+        };
+        let turn = ["a", "a", "b", "a"].map(message).into_iter().enumerate();
+        let again = sort_out(turn.zip([Kept, Failed, Kept, Kept]), &mut Vec::new());
+        assert_eq!(Vec::from_iter(again.iter().map(|(key, _)| *key)), [1, 3]);
+    }
 }

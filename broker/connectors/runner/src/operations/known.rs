@@ -62,15 +62,23 @@ impl Known {
         let progress = queues.connector(stored.id).map_or(first, |it| it.progress);
         let state = |id: Option<StreamId>| queues.stream(id?);
         let (stream, letters) = (state(connector.stream), state(connector.dead_letters));
-        let waiting = letters.map_or(0, |it| unread(it, progress.next_dead_letter));
+        let (first, end) = (progress.next_dead_letter, connector.resend_before);
+        let between = |numbers: &[u64], end| {
+            let within = numbers.iter().filter(|it| (first..end).contains(*it));
+            within.count() as u64
+        };
+        let waiting = letters
+            .map_or(0, |it| unread(it, first))
+            .saturating_sub(between(&connector.discarded_letters, u64::MAX));
+        let to_resend = match connector.chosen_letters.is_empty() {
+            true => end.saturating_sub(first) - between(&connector.discarded_letters, end),
+            false => between(&connector.chosen_letters, end),
+        };
         Known {
             lag: stream.map_or(0, |it| unread(it, progress.next)),
             lag_bytes: stream.map_or(0, |it| unread_bytes(it, progress.next)),
             dead_letters_waiting: waiting,
-            dead_letters_to_resend: connector
-                .resend_before
-                .saturating_sub(progress.next_dead_letter)
-                .min(waiting),
+            dead_letters_to_resend: to_resend.min(waiting),
             stream_bytes: stream.map_or(0, Stream::bytes),
             stream_max_bytes: stream.map_or(0, |it| it.limits().max_bytes),
             is_full: stream.is_some_and(|it| it.refuses(MESSAGE_BYTES)),

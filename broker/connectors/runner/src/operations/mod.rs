@@ -4,26 +4,28 @@
 //! | --- | --- |
 //! | `check` | the rules for a definition |
 //! | `known` | position, lag and dead letters |
+//! | `letters` | reading, resending and discarding dead letters |
 //! | `error` | why an operation failed |
 
 mod check;
 mod error;
 mod known;
+mod letters;
 
 pub use check::checked;
 pub use error::ConnectorError;
 pub use known::Known;
 
 use crate::stored::{define, definition_of};
-use raftmq_connector_api::{Definition, SecretSource, Setup, Target};
+use raftmq_connector_api::{Definition, HIDDEN, SecretSource, Setup, Target};
 use raftmq_engine::Engine;
-use raftmq_mqtt::stream_filter::Start;
+use raftmq_mqtt::{stream_filter::Start, topic};
 use raftmq_proto::{
     v1::{self, op::Kind},
     versions::WITH_CONNECTORS,
 };
 use raftmq_store::{
-    Batch, ReadLimits, Readiness,
+    ReadLimits, Readiness,
     streams::{Stream, StreamId},
     table::{CONNECTORS_MAX, Outcome, Refusal, check_connector},
 };
@@ -125,6 +127,46 @@ impl Connectors {
         checked(&self.targets, definition).map_err(ConnectorError::Invalid)
     }
 
+    /// Refuses the topic filters that no message can match, apart from the `earlier` ones.
+    fn check_topics(
+        &self,
+        definition: &Definition,
+        earlier: &[String],
+    ) -> Result<(), ConnectorError> {
+        self.engine
+            .streams()
+            .check_filters(&definition.topics, earlier)?;
+        let (table, name) = (
+            self.engine.store.table().read(),
+            definition.stream.as_deref(),
+        );
+        let Some((_, stream)) = name.and_then(|name| table.stream(name)) else {
+            return Ok(());
+        };
+        let is_apart = |filter: &&String| {
+            !earlier.contains(filter)
+                && !stream.filters.iter().any(|it| topic::overlaps(it, filter))
+        };
+        definition.topics.iter().find(is_apart).map_or(Ok(()), |filter| {
+            Err(ConnectorError::Invalid(format!(
+                "no message of the stream can match the topic filter {filter:?}, because it keeps only {:?}",
+                stream.filters
+            )))
+        })
+    }
+
+    /// Makes this node the runner of a connector, unless another claim came first.
+    ///
+    /// # Errors
+    /// [`ConnectorError::Unavailable`].
+    pub async fn claim(&self, claim: v1::ClaimConnector) -> Result<(), ConnectorError> {
+        let kind = Some(Kind::ClaimConnector(claim));
+        match self.engine.propose(v1::Op { kind }).await? {
+            Outcome::Refused(_) => Err(overtaken()),
+            _ => Ok(()),
+        }
+    }
+
     /// The setup for a probe of a checked definition, without its secrets and its time limit.
     pub fn setup_for_probe(&self, definition: &Definition) -> Setup {
         let known = self.named(&definition.name).unwrap_or_default();
@@ -170,6 +212,7 @@ impl Connectors {
                 .resolve(stream.ok_or_else(|| no_stream(name))?, start)
                 .await?;
         }
+        self.check_topics(&definition, &[])?;
         define(&mut connector, &definition).map_err(ConnectorError::Invalid)?;
         self.set(connector, 0).await?;
         tracing::info!(connector = definition.name, "connector added");
@@ -196,6 +239,7 @@ impl Connectors {
                 let why = "the name, the direction and the stream of a connector cannot change; add a new connector";
                 return Err(ConnectorError::Invalid(why.to_owned()));
             }
+            self.check_topics(&definition, &earlier.topics)?;
             defined_by.clone_into(&mut connector.defined_by);
             define(connector, &self.check(definition)?).map_err(ConnectorError::Invalid)
         })
@@ -243,7 +287,11 @@ impl Connectors {
     /// [`ConnectorError::Conflict`] if a stored secret has no value, as after an import, and others.
     pub async fn resume(&self, name: &str) -> Result<(), ConnectorError> {
         self.edit(name, "resumed", |_, connector| {
-            let secrets = definition_of(connector).map_err(ConnectorError::Conflict)?.secrets;
+            let Definition { secrets, url, .. } = definition_of(connector).map_err(ConnectorError::Conflict)?;
+            if url.contains(HIDDEN) {
+                let why = "the URL lacks a key, because a backup has none; set the whole URL first";
+                return Err(ConnectorError::Conflict(why.to_owned()));
+            }
             let is_lost = |source: &SecretSource| matches!(source, SecretSource::Value(it) if it.expose().is_empty());
             if let Some((secret, _)) = secrets.iter().find(|(_, source)| is_lost(source)) {
                 let why = format!("the secret {secret:?} has no value, because a backup has none; set it first");
@@ -275,78 +323,12 @@ impl Connectors {
         .await
     }
 
-    /// The waiting dead letters from the number `from` on, for [`DeadLetter::parse`](crate::DeadLetter::parse).
-    ///
-    /// # Errors
-    /// [`ConnectorError`].
-    pub async fn dead_letters(
-        &self,
-        name: &str,
-        from: u64,
-        limits: ReadLimits,
-    ) -> Result<Batch, ConnectorError> {
-        let known = self.known(&self.find(name).await?.0);
-        let next = from.max(known.progress.next_dead_letter);
-        Ok(match known.connector.dead_letters {
-            Some(stream) => {
-                self.engine
-                    .store
-                    .queues()
-                    .streams()
-                    .read(stream, next, limits)
-                    .await?
-            }
-            None => Batch {
-                next,
-                at_end: true,
-                ..Batch::default()
-            },
-        })
-    }
-
-    /// Orders the runner to send the waiting dead letters again. Returns their number.
-    ///
-    /// # Errors
-    /// [`ConnectorError`].
-    pub async fn resend(&self, name: &str) -> Result<u64, ConnectorError> {
-        self.edit(
-            name,
-            "is to send its dead letters again",
-            |stored, connector| {
-                let waiting = self.waiting_letters(stored);
-                connector.resend_before = waiting.end;
-                Ok(waiting.end - waiting.start)
-            },
-        )
-        .await
-    }
-
-    /// Gives up the waiting dead letters. Returns their number.
-    ///
-    /// # Errors
-    /// [`ConnectorError`].
-    pub async fn discard(&self, name: &str) -> Result<u64, ConnectorError> {
-        self.edit(
-            name,
-            "has discarded its dead letters",
-            |stored, connector| {
-                let waiting = self.waiting_letters(stored);
-                connector.discard_before = waiting.end;
-                Ok(waiting.end - waiting.start)
-            },
-        )
-        .await
-    }
-
-    fn waiting_letters(&self, stored: &v1::TableConnector) -> std::ops::Range<u64> {
-        let known = self.known(stored);
-        let first = known.progress.next_dead_letter;
-        first..first + known.dead_letters_waiting
-    }
-
     /// A position below the oldest message would count the dropped ones as missed.
     async fn resolve(&self, stream: StreamId, start: Start) -> Result<u64, ConnectorError> {
         let log = self.engine.store.queues();
+        let end = log.read().stream(stream).map_or(1, Stream::next);
+        let reached = start.check_reached(end, wall_clock_ms());
+        reached.map_err(ConnectorError::Invalid)?;
         let next = log
             .streams()
             .resolve(stream, start, wall_clock_ms())

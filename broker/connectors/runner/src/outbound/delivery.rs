@@ -1,18 +1,29 @@
 //! Sends one batch, and reacts to the target's answer.
 
-use super::{pace::Pace, refusals::Refusals, selection::Selection, window::Window};
+use super::{
+    letters::Letters,
+    pace::Pace,
+    refusals::Refusals,
+    selection::{Selected, Selection, damaged, select},
+    trial::{Hint, Trial},
+    window::Window,
+};
 use crate::{
     DeadLetter,
     calls::guarded,
     recorder::Recorder,
     run::{Run, Setback},
     status::State,
+    turns::Turn,
 };
 use raftmq_connector_api::{Batch, Failure, Message, Position, Setup, Sink};
-use raftmq_mqtt::publication::FrameSeries;
+use raftmq_mqtt::budget::Part;
 use raftmq_store::{StoredEntry, streams::Progress};
 use std::ops::Range;
 use tokio::time::Instant;
+
+/// The memory that describes one message of a batch.
+const DESCRIPTION_BYTES: usize = size_of::<StoredEntry>() + size_of::<Message<'static>>();
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LaneKind {
@@ -38,13 +49,12 @@ pub(super) struct Lane<'a> {
     pub end: u64,
 }
 
-/// The messages of consecutive entries.
-#[derive(Default)]
-struct Selected<'e> {
-    messages: Vec<Message<'e>>,
-    /// For each message, the number of its entry. A dead letter has another than its message.
-    numbers: Vec<u64>,
-    looped: u64,
+/// The end of an attempt that leaves the connection in use.
+enum Attempted {
+    /// The lane continues at this number.
+    Next(u64),
+    /// A message has failed alone, and is not proved to be bad.
+    Suspected(Failure),
 }
 
 /// One connection to the target.
@@ -55,12 +65,16 @@ pub(super) struct Delivery<'a> {
     pub origin: &'a str,
     pub selection: Selection<'a>,
     pub refusals: &'a mut Refusals,
+    pub trial: &'a mut Trial,
+    pub letters: &'a Letters,
     pub sink: Box<dyn Sink>,
     /// The position that the sink has last read or written.
     pub stored: Option<Position>,
+    /// When the target has last shown that it has this position.
+    pub seen_at: Instant,
 }
 
-impl Delivery<'_> {
+impl<'a> Delivery<'a> {
     /// Attempts the next batch of a lane. Returns `false` if it has none.
     pub async fn step(&mut self, lane: &mut Lane<'_>) -> Result<bool, Setback> {
         if lane.window.next() >= lane.end {
@@ -68,65 +82,184 @@ impl Delivery<'_> {
         }
         let run = self.run;
         let files = run.engine.store.queues().streams();
-        lane.window.limits = run.batch_limits();
-        let gap = lane.window.fill(files).await?;
-        let first = lane.window.next();
-        if gap > 0 {
-            self.skip(lane.kind, first - gap..first);
-        }
-        let entries = lane.window.batch(
-            lane.pace
-                .length_from(first)
-                .min(lane.end.saturating_sub(first)),
-        );
-        if entries.is_empty() {
-            return Ok(false);
-        }
+        let mut turn = None;
+        let (length, needed) = loop {
+            lane.window.limits = run.batch_limits();
+            let filled = lane.window.fill(files).await;
+            let first = lane.window.next();
+            let gap = filled.map_err(|error| run.unreadable(lane.window.stream, first, error))?;
+            if gap > 0 {
+                self.skip(lane.kind, first - gap..first);
+            }
+            let Some(end) = self.pass_done(lane).await? else {
+                return Ok(true);
+            };
+            let Some((length, needed)) = self.fitting_batch(lane, end)? else {
+                return Ok(false);
+            };
+            let bytes = lane.window.bytes() + needed;
+            if length > 1
+                || bytes
+                    <= turn
+                        .as_ref()
+                        .map_or(run.room.own_bytes(), |it: &Turn| it.bytes)
+            {
+                break (length, needed);
+            }
+            drop(turn);
+            turn = run.turns.try_take(bytes);
+            if turn.is_some() {
+                break (length, needed);
+            }
+            // The stream keeps the message meanwhile.
+            lane.window.forget();
+            run.engine.budget.of(Part::Connectors).count_limited();
+            turn = run
+                .unless_stopped(run.turns.take(bytes + lane.window.limits.bytes))
+                .await?;
+        };
+        let counted = run.room.hold(lane.window.bytes() + needed);
+        let (first, entries) = (lane.window.next(), lane.window.batch(length));
         run.permission().await?;
         let sending = self.attempt(lane.kind, lane.pace, first, entries);
-        let (next, ahead) = futures::join!(sending, lane.window.read_behind(entries, files));
-        let next = next?;
+        let (attempted, ahead) = futures::join!(sending, lane.window.read_behind(entries, files));
         // The next `fill` meets a fault again, and reports it.
         lane.window.add(ahead.unwrap_or_default());
-        lane.window.pass(next);
+        let failure = match attempted? {
+            Attempted::Next(next) => {
+                lane.window.pass(next);
+                None
+            }
+            Attempted::Suspected(failure) => Some(failure),
+        };
+        drop(counted);
+        if let Some(_turn) = turn {
+            // The other lane may need a turn before this one goes on.
+            lane.window.forget();
+            if self.sink.keeps_buffers() {
+                self.renew_sink().await?;
+            }
+        }
+        if let Some(failure) = failure {
+            let _counted = run.room.hold(lane.window.bytes());
+            Box::pin(self.hear(lane.kind, failure)).await?;
+        }
         Ok(true)
     }
 
-    /// Returns the number at which the lane continues.
+    /// Passes the next entries if they need no batch, and returns `None`. Otherwise the batch ends before the result.
+    async fn pass_done(&mut self, lane: &mut Lane<'_>) -> Result<Option<u64>, Setback> {
+        let first = lane.window.next();
+        let passed = if lane.kind == LaneKind::DeadLetters {
+            let entries = lane.window.batch(lane.end.saturating_sub(first));
+            let has_successor = |number| self.letters.was_refused_again(number);
+            let passing = self
+                .recorder
+                .pass_unchosen(&self.run.connector, entries, has_successor);
+            match passing.await? {
+                (0, chosen) => return Ok(Some(first + chosen as u64)),
+                (passed, _) => passed as u64,
+            }
+        } else {
+            match self.trial.ahead.filter(|_| !self.sink.is_transactional()) {
+                Some(ahead) if ahead == first => self.recorder.note(|progress| {
+                    (progress.next, progress.confirmed) = (first + 1, first + 1);
+                    progress.sent += 1;
+                }),
+                ahead => return Ok(Some(ahead.filter(|it| *it > first).unwrap_or(lane.end))),
+            }
+            self.trial.ahead = None;
+            self.run.report.sent(1, 0);
+            1
+        };
+        lane.window.pass(first + passed);
+        Ok(None)
+    }
+
+    pub async fn renew_sink(&mut self) -> Result<(), Setback> {
+        let (run, setup) = (self.run, self.setup);
+        let opening = async { run.target.open_sink(setup).await };
+        let opening = guarded(setup, setup.timeout, "the connection", opening);
+        let opened = run.unless_stopped(opening).await??;
+        self.sink = opened.sink;
+        match !self.sink.is_transactional() || opened.position == self.stored {
+            true => Ok(()),
+            false => Err(Setback::Superseded),
+        }
+    }
+
+    /// The length of the next batch, and the memory that the sink needs for it. Only a single message can exceed the
+    /// connector's own memory. `None`: there is no message.
+    fn fitting_batch(&self, lane: &Lane<'_>, end: u64) -> Result<Option<(u64, usize)>, Setback> {
+        let first = lane.window.next();
+        let most = lane.pace.length_from(first).min(end.saturating_sub(first));
+        let mut entries = lane.window.batch(most);
+        let free = self
+            .run
+            .room
+            .own_bytes()
+            .saturating_sub(2 * lane.window.limits.bytes);
+        while !entries.is_empty() {
+            let mut letters = Vec::new();
+            let selected = self.select(lane.kind, entries, &mut letters)?;
+            let needed =
+                self.sink.memory_for(&selected.messages) + entries.len() * DESCRIPTION_BYTES;
+            if needed <= free || entries.len() == 1 {
+                return Ok(Some((entries.len() as u64, needed)));
+            }
+            entries =
+                &entries[..entries.len() / needed.div_ceil(free.max(1)).clamp(2, entries.len())];
+        }
+        Ok(None)
+    }
+
     async fn attempt(
         &mut self,
         kind: LaneKind,
         pace: &mut Pace,
         first: u64,
         entries: &[StoredEntry],
-    ) -> Result<u64, Setback> {
-        let (numbers, origin) = (first..first + entries.len() as u64, self.origin);
-        let letters: Vec<DeadLetter<'_>>;
-        let selected = match kind {
-            LaneKind::Messages => select(entries, origin, &self.selection)?,
-            LaneKind::DeadLetters => {
-                letters = entries
-                    .iter()
-                    .map(DeadLetter::parse)
-                    .collect::<Result<_, _>>()
-                    .map_err(damaged)?;
-                Selected {
-                    messages: letters
-                        .iter()
-                        .map(|letter| letter.message(origin))
-                        .collect(),
-                    numbers: numbers.clone().collect(),
-                    looped: 0,
-                }
-            }
-        };
-        let next = self.send(kind, pace, numbers, &selected).await?;
-        if next > first {
+    ) -> Result<Attempted, Setback> {
+        let mut letters = Vec::new();
+        let selected = self.select(kind, entries, &mut letters)?;
+        let numbers = first..first + entries.len() as u64;
+        let attempted = self.send(kind, pace, numbers, &selected).await?;
+        if matches!(attempted, Attempted::Next(next) if next > first) {
             self.run
                 .report
                 .count(|counts| counts.looped += selected.looped);
         }
-        Ok(next)
+        Ok(attempted)
+    }
+
+    /// The messages of dead letters borrow from `letters`.
+    pub fn select<'e: 's, 's>(
+        &self,
+        kind: LaneKind,
+        entries: &'e [StoredEntry],
+        letters: &'s mut Vec<DeadLetter<'e>>,
+    ) -> Result<Selected<'s>, Setback>
+    where
+        'a: 's,
+    {
+        if kind == LaneKind::Messages {
+            return select(entries, self.origin, &self.selection, self.letters);
+        }
+        *letters = entries
+            .iter()
+            .map(DeadLetter::parse)
+            .collect::<Result<_, _>>()
+            .map_err(damaged)?;
+        let all = entries.iter().map(|it| it.sequence).zip(&*letters);
+        let open = all.filter(|(number, _)| !self.letters.was_refused_again(*number));
+        let (numbers, messages) = open
+            .map(|(number, it)| (number, it.message(self.origin)))
+            .unzip();
+        Ok(Selected {
+            messages,
+            numbers,
+            looped: 0,
+        })
     }
 
     /// Passes numbers that the stream has dropped.
@@ -136,7 +269,8 @@ impl Delivery<'_> {
             kind.move_to(numbers.end, progress);
             progress.missed += missed;
         });
-        self.run.report.missed(missed);
+        let text = format!("the stream dropped {missed} messages before they were sent");
+        self.run.report.missed(missed, text);
     }
 
     async fn send(
@@ -145,12 +279,13 @@ impl Delivery<'_> {
         pace: &mut Pace,
         numbers: Range<u64>,
         selected: &Selected<'_>,
-    ) -> Result<u64, Setback> {
+    ) -> Result<Attempted, Setback> {
+        let length = numbers.end - numbers.start;
         let Some(last) = selected.numbers.last() else {
-            pace.grow();
+            pace.grow(length);
             self.recorder
                 .note(|progress| kind.move_to(numbers.end, progress));
-            return Ok(numbers.end);
+            return Ok(Attempted::Next(numbers.end));
         };
         let position = self.position_behind(kind, numbers.end);
         let batch = Batch {
@@ -158,44 +293,78 @@ impl Delivery<'_> {
             position,
         };
         let (setup, began, sink) = (self.setup, Instant::now(), &mut self.sink);
-        let answer = guarded(setup, setup.timeout, "a batch", async {
-            sink.write(batch).await
-        })
-        .await;
-        match answer {
-            Ok(()) => {
-                pace.confirmed();
-                if began.elapsed() < setup.timeout / 4 {
-                    pace.grow();
-                }
-                self.confirmed(kind, batch);
-                Ok(numbers.end)
+        let writing = async { sink.write(batch).await };
+        let Err(failure) = guarded(setup, setup.timeout, "a batch", writing).await else {
+            match pace.is_searching() {
+                true => self.trial.taken_in_search(Instant::now()),
+                false => self.trial.taken(),
             }
-            Err(Failure::BadMessage { reason, .. }) if selected.messages.len() == 1 => {
-                self.store_dead_letter(kind, &selected.messages[0], &reason, numbers.end)
-                    .await?;
-                pace.refused(*last);
-                Ok(numbers.end)
+            pace.taken(&numbers);
+            if began.elapsed() < setup.timeout / 4 {
+                pace.grow(length);
             }
-            Err(Failure::BadMessage { index, .. }) => {
-                match index.and_then(|index| selected.numbers.get(index)) {
-                    Some(number) => pace.isolate(*number),
-                    None => pace.halve(last + 1),
-                }
-                Ok(numbers.start)
-            }
-            Err(failure) => {
-                // The server may enforce the same time limit, and be a little earlier.
-                match began.elapsed() >= setup.timeout * 9 / 10 {
-                    true => pace.timed_out(numbers),
-                    false => pace.failed(numbers),
-                }
-                Err(failure.into())
-            }
+            self.confirmed(kind, batch);
+            return Ok(Attempted::Next(numbers.end));
+        };
+        let failed = numbers.start..last + 1;
+        let [message] = &selected.messages[..] else {
+            Box::pin(self.divide(pace, failed, &selected.numbers, failure)).await?;
+            return Ok(Attempted::Next(numbers.start));
+        };
+        pace.repeat(failed);
+        if self.sink.is_transactional() {
+            self.trial.forget_proof();
         }
+        match failure {
+            Failure::Fenced | Failure::Busy { .. } => return Err(failure.into()),
+            Failure::Unfit { .. } => {}
+            _ if self
+                .trial
+                .failed(message.sequence, &failure, Instant::now()) =>
+            {
+                // The answer may be all that was lost.
+                Box::pin(self.recover_from(&failure)).await?;
+            }
+            _ => return Ok(Attempted::Suspected(failure)),
+        }
+        self.store_dead_letter(kind, message, &failure.to_string(), numbers.end)
+            .await?;
+        self.trial.convicted(&failure);
+        pace.refused(*last);
+        Ok(Attempted::Next(numbers.end))
     }
 
-    fn position_behind(&self, kind: LaneKind, end: u64) -> Position {
+    /// Plans the next attempt after a batch of several messages has failed. `Ok`: it follows at once.
+    async fn divide(
+        &mut self,
+        pace: &mut Pace,
+        batch: Range<u64>,
+        numbers: &[u64],
+        failure: Failure,
+    ) -> Result<(), Setback> {
+        let index = match failure {
+            Failure::BadMessage { index, .. } => index,
+            Failure::Unfit { index, .. } => Some(index),
+            _ => None,
+        };
+        if !failure.is_of_message() {
+            let is_first = !pace.has_failed(batch.start);
+            match failure {
+                Failure::Busy { .. } if !is_first => pace.search(batch.clone(), None),
+                _ => pace.repeat(batch.clone()),
+            }
+            if is_first && self.trial.hint_of(&failure) == Hint::Doubtful {
+                return Err(failure.into());
+            }
+            // A target that is down gets the same batch again.
+            self.recover_from(&failure).await?;
+            self.is_alive_after(&failure).await?;
+        }
+        pace.search(batch, index.and_then(|index| numbers.get(index).copied()));
+        Ok(())
+    }
+
+    pub fn position_behind(&self, kind: LaneKind, end: u64) -> Position {
         let Progress {
             generation,
             next,
@@ -219,8 +388,14 @@ impl Delivery<'_> {
 
     fn confirmed(&mut self, kind: LaneKind, batch: Batch<'_>) {
         let (count, position) = (batch.messages.len() as u64, batch.position);
-        self.stored = Some(position);
+        (self.stored, self.seen_at) = (Some(position), Instant::now());
+        if kind == LaneKind::Messages {
+            // The witness has overtaken these messages, so it is sent again in its place.
+            self.trial.ahead = None;
+        }
         self.refusals.stored(count);
+        let skipped = self.sink.skipped();
+        self.run.report.count(|counts| counts.skipped += skipped);
         self.recorder.note(|progress| {
             progress.sent += count;
             match kind {
@@ -234,6 +409,7 @@ impl Delivery<'_> {
             .messages
             .iter()
             .map(|message| message.publication.payload);
+        self.run.report.works();
         self.run
             .report
             .sent(count, payloads.map(|payload| payload.len() as u64).sum());
@@ -265,48 +441,18 @@ impl Delivery<'_> {
             user: message.user.into(),
             source_id: "".into(),
             is_resent,
+            generation: self.recorder.progress().generation,
             publication: message.publication,
         };
-        self.recorder
-            .store(&[letter], |progress| kind.move_to(next, progress))
-            .await?;
+        let pass = |progress: &mut Progress| {
+            kind.move_to(next, progress);
+            progress.dead_letters += 1;
+        };
+        self.recorder.store(&[letter], pass).await?;
+        if self.run.report.state() != Some(State::Held) {
+            self.run.report.works();
+        }
         self.run.report.dead_letter(reason);
         Ok(())
     }
-}
-
-fn damaged(why: String) -> Setback {
-    Setback::Failed(State::Misconfigured, why)
-}
-
-fn select<'e>(
-    entries: &'e [StoredEntry],
-    origin: &'e str,
-    selection: &Selection<'_>,
-) -> Result<Selected<'e>, Setback> {
-    let (mut selected, mut frames) = (Selected::default(), FrameSeries::default());
-    selected.messages.reserve(entries.len());
-    for entry in entries {
-        let (sequence, at_ms) = (entry.sequence, entry.at_ms);
-        let parsed = frames.parse(&entry.frame);
-        let (publication, _) =
-            parsed.map_err(|error| damaged(format!("message {sequence} is damaged: {error}")))?;
-        let message = Message {
-            origin,
-            sequence,
-            at_ms,
-            user: &entry.user,
-            publication,
-        };
-        if !selection.matches(&message) {
-            continue;
-        }
-        if selection.has_looped(&message) {
-            selected.looped += 1;
-        } else {
-            selected.messages.push(message);
-            selected.numbers.push(sequence);
-        }
-    }
-    Ok(selected)
 }

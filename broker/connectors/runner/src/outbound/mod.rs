@@ -4,36 +4,52 @@
 //! | --- | --- |
 //! | `window` | the entries that are read ahead |
 //! | `pace` | the length of the next batch; the search for a bad message |
+//! | `trial`, `hearing` | whether a message that fails alone is to blame; the evidence for it |
 //! | `selection` | topic filters and loops |
 //! | `refusals` | holding while the target refuses nearly everything |
+//! | `letters` | the dead letters that count when the target has lost commits |
 //! | `delivery` | one batch, and the reaction to its answer |
 
 mod delivery;
+mod hearing;
+mod letters;
 mod pace;
 mod refusals;
 mod selection;
+mod trial;
 mod window;
 
 use crate::{
+    Fate,
     calls::guarded,
     recorder::Recorder,
     run::{Run, Setback},
     status::State,
 };
 use delivery::{Delivery, Lane, LaneKind};
+use letters::Letters;
 use pace::Pace;
 use raftmq_connector_api::{Position, Setup};
-use raftmq_store::streams::StreamId;
+use raftmq_store::streams::{Progress, StreamId};
 use refusals::Refusals;
 use selection::Selection;
-use std::convert::Infallible;
+use std::{convert::Infallible, time::Duration};
+use tokio::time::{Instant, timeout_at};
+use trial::Trial;
 use window::Window;
+
+/// How often a connector without messages asks a database for its position. A failover can have lost commits.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The knowledge that outlives a connection.
 pub(crate) struct Outbound {
     messages: Pace,
     dead_letters: Pace,
     refusals: Refusals,
+    trial: Trial,
+    letters: Letters,
+    /// The place from which a database needs all again if it has lost its position. Known from the first connection on.
+    first: Option<Position>,
 }
 
 impl Outbound {
@@ -42,6 +58,9 @@ impl Outbound {
             messages: Pace::new(batch_messages as u64),
             dead_letters: Pace::new(batch_messages as u64),
             refusals: Refusals::default(),
+            trial: Trial::default(),
+            letters: Letters::default(),
+            first: None,
         }
     }
 
@@ -63,7 +82,13 @@ impl Outbound {
         let opened = run
             .unless_stopped(guarded(setup, setup.timeout, "the connection", opening))
             .await??;
-        let start = resume(run, recorder, stream, opened.position).await?;
+        let is_transactional = opened.sink.is_transactional();
+        let stored = match is_transactional {
+            true => self.stored_or_lost(run, recorder.progress(), opened.position),
+            false => None,
+        };
+        let resuming = resume(run, recorder, (stream, letters), stored, &mut self.letters);
+        let start = run.unless_stopped(Box::pin(resuming)).await??;
         let origin = connector.origin(&run.engine.cluster_id());
         let mut delivery = Delivery {
             run,
@@ -72,8 +97,11 @@ impl Outbound {
             origin: &origin,
             selection: Selection::of(run),
             refusals: &mut self.refusals,
+            trial: &mut self.trial,
+            letters: &self.letters,
             sink: opened.sink,
             stored: opened.position,
+            seen_at: Instant::now(),
         };
         let mut messages = Lane {
             kind: LaneKind::Messages,
@@ -89,16 +117,59 @@ impl Outbound {
         };
         let files = run.engine.store.queues().streams();
         loop {
+            let check_at = delivery.seen_at + IDLE_CHECK_INTERVAL;
+            if Instant::now() >= check_at {
+                if is_transactional {
+                    run.unless_stopped(delivery.knock()).await??;
+                }
+                delivery.seen_at = Instant::now();
+                continue;
+            }
             let has_resent = delivery.step(&mut resent).await?;
+            // The trial has one suspect at a time, so the other lane must not replace this one.
+            if has_resent && delivery.trial.suspect.is_some() {
+                continue;
+            }
             if delivery.step(&mut messages).await? || has_resent {
                 // A stream of filtered messages never waits otherwise.
                 tokio::task::yield_now().await;
             } else {
                 run.report.works();
-                run.unless_stopped(files.wait_for(stream, messages.window.next()))
-                    .await??;
+                let waiting = timeout_at(check_at, files.wait_for(stream, messages.window.next()));
+                run.unless_stopped(waiting).await?.unwrap_or(Ok(()))?;
             }
         }
+    }
+
+    /// The position of a database. One without any may be new for this connector, or may have lost all its commits. Only
+    /// a run that has seen it before can tell.
+    fn stored_or_lost(
+        &mut self,
+        run: &Run,
+        known: Progress,
+        stored: Option<Position>,
+    ) -> Option<Position> {
+        if self.first.is_some() {
+            return stored.or(self.first);
+        }
+        let (connector, generation) = (&run.connector, known.generation);
+        if stored.is_none() && known.sent > 0 && known.confirmed > connector.start {
+            run.report.doubts_position(format!(
+                "the target has no position, although {} messages were sent before; if it should have them, run \
+                 raftmq ctl connector rewind {} --to {}",
+                known.sent, connector.definition.name, connector.start
+            ));
+        }
+        let (next, next_dead_letter) = match stored {
+            Some(_) => (connector.start, connector.discard_before),
+            None => (known.next, known.next_dead_letter),
+        };
+        self.first = Some(Position {
+            generation,
+            next,
+            next_dead_letter,
+        });
+        stored
     }
 }
 
@@ -106,8 +177,9 @@ impl Outbound {
 async fn resume(
     run: &Run,
     recorder: &Recorder,
-    stream: StreamId,
-    stored: Option<Position>,
+    (stream, dead_letters): (StreamId, StreamId),
+    mut stored: Option<Position>,
+    letters: &mut Letters,
 ) -> Result<Position, Setback> {
     let known = recorder.progress();
     let mut start = recorder.resume_at(stored).await?;
@@ -123,7 +195,27 @@ async fn resume(
             start.next, known.next
         );
         run.report.doubts_position(text);
-        start = recorder.resume_at(None).await?;
+        (start, stored) = (recorder.resume_at(None).await?, None);
+    }
+    if let Some(stored) = stored {
+        let resent =
+            stored.next_dead_letter.max(run.connector.discard_before)..start.next_dead_letter;
+        let from = Position {
+            next_dead_letter: resent.start.min(resent.end),
+            ..start
+        };
+        letters.read(run, dead_letters, from).await?;
+        let lost = letters.taken_among(resent);
+        let lost = Vec::from_iter(lost.filter(|it| run.connector.fate_of(*it) != Fate::Discarded));
+        if let Some(first) = lost.iter().min() {
+            start.next_dead_letter = *first;
+            run.report
+                .count(|counts| counts.forgotten += lost.len() as u64);
+            run.report.doubts_position(format!(
+                "the target has lost {} dead letters that it had taken; they are sent again",
+                lost.len()
+            ));
+        }
     }
     let forgotten = known.confirmed.saturating_sub(start.next);
     if forgotten > 0 {

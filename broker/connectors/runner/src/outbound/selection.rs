@@ -1,8 +1,17 @@
 //! Decides which messages of its stream a connector sends.
 
-use crate::{inbound::PUBLISHER_PREFIX, run::Run};
+use super::letters::Letters;
+use crate::{
+    inbound::PUBLISHER_PREFIX,
+    run::{Run, Setback},
+    status::State,
+};
 use raftmq_connector_api::{Direction, Message};
-use raftmq_mqtt::{publication::Origin, topic};
+use raftmq_mqtt::{
+    publication::{FrameSeries, Origin},
+    topic,
+};
+use raftmq_store::StoredEntry;
 
 pub(super) struct Selection<'r> {
     /// Empty: all topics.
@@ -54,4 +63,50 @@ impl<'r> Selection<'r> {
                 .iter()
                 .any(|(_, value)| is_own_id(value))
     }
+}
+
+/// The messages of consecutive entries.
+#[derive(Default)]
+pub(super) struct Selected<'e> {
+    pub messages: Vec<Message<'e>>,
+    /// For each message, the number of its entry. A dead letter has another than its message.
+    pub numbers: Vec<u64>,
+    pub looped: u64,
+}
+
+pub(super) fn damaged(why: String) -> Setback {
+    Setback::Failed(State::Misconfigured, why)
+}
+
+pub(super) fn select<'e>(
+    entries: &'e [StoredEntry],
+    origin: &'e str,
+    selection: &Selection<'_>,
+    letters: &Letters,
+) -> Result<Selected<'e>, Setback> {
+    let (mut selected, mut frames) = (Selected::default(), FrameSeries::default());
+    selected.messages.reserve(entries.len());
+    for entry in entries {
+        let (sequence, at_ms) = (entry.sequence, entry.at_ms);
+        let parsed = frames.parse(&entry.frame);
+        let (publication, _) =
+            parsed.map_err(|error| damaged(format!("message {sequence} is damaged: {error}")))?;
+        let message = Message {
+            origin,
+            sequence,
+            at_ms,
+            user: &entry.user,
+            publication,
+        };
+        if !selection.matches(&message) || letters.has_message(sequence) {
+            continue;
+        }
+        if selection.has_looped(&message) {
+            selected.looped += 1;
+        } else {
+            selected.messages.push(message);
+            selected.numbers.push(sequence);
+        }
+    }
+    Ok(selected)
 }

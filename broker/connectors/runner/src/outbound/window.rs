@@ -4,8 +4,11 @@ use raftmq_store::{
     Batch, ReadLimits, StoredEntry, StreamFiles, StreamReadError, streams::StreamId,
 };
 
+/// An entry keeps its whole block of 128 KiB in memory. A window below this size copies its entries instead.
+const COPYING_BYTES_MAX: usize = 512 << 10;
+
 pub(super) struct Window {
-    stream: StreamId,
+    pub stream: StreamId,
     /// The size of a full batch. A larger message is a batch of its own.
     pub limits: ReadLimits,
     /// Consecutive entries. The first `passed` are done.
@@ -36,6 +39,16 @@ impl Window {
     /// The number of the first entry that is not done.
     pub fn next(&self) -> u64 {
         self.end - self.waiting().len() as u64
+    }
+
+    /// The size of the entries that are not done.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Frees the entries. The next [`Window::fill`] reads them again.
+    pub fn forget(&mut self) {
+        *self = Window::new(self.stream, self.next(), self.limits);
     }
 
     fn waiting(&self) -> &[StoredEntry] {
@@ -70,7 +83,18 @@ impl Window {
         if limits.messages == 0 || limits.bytes == 0 {
             return Ok(Batch::default());
         }
-        files.read(self.stream, self.end, limits).await
+        let mut read = files.read(self.stream, self.end, limits).await?;
+        let is_too_large = read
+            .entries
+            .first()
+            .is_some_and(|it| bytes_of(it) > limits.bytes);
+        if is_too_large && !self.waiting().is_empty() {
+            return Ok(Batch::default());
+        }
+        if self.limits.bytes < COPYING_BYTES_MAX && !is_too_large {
+            read.entries.iter_mut().for_each(StoredEntry::detach);
+        }
+        Ok(read)
     }
 
     /// Ignores entries behind a gap.

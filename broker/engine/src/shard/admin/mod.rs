@@ -3,8 +3,10 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `live_sessions` | live state of sessions; subscribes and unsubscribes for a client |
+//! | `consumers` | the traffic, the denials and the progress of clients |
 //! | `explain` | dry run of a publication |
 
+pub(super) mod consumers;
 pub(super) mod explain;
 pub(super) mod live_sessions;
 
@@ -22,6 +24,7 @@ pub struct Inspector<'s> {
     /// A lookup evicts outdated routes.
     routes: &'s mut Routes,
     sessions: &'s Sessions,
+    denials: &'s super::report::denials::Denials,
     engine: &'s Engine,
     extensions: &'s Extensions,
     counters: &'s ShardCounters,
@@ -46,6 +49,7 @@ impl Turn<'_> {
         Inspector {
             routes: &mut shard.routes,
             sessions: &shard.sessions,
+            denials: &shard.reports.denials,
             engine: &shard.engine,
             extensions: shard.extensions.get(),
             counters: &shard.counters,

@@ -207,6 +207,11 @@ fn check(
     if shard.stopping {
         return Err(Refusal::try_again("this node is shutting down"));
     }
+    if settings.is_closed {
+        return Err(Refusal::try_again(
+            "this node keeps all clients out (mqtt.closed)",
+        ));
+    }
     if request.is_assigned && request.version != Version::V5 && !request.clean_start {
         let why = "an empty client identifier needs a clean session: 3.1.1 [MQTT-3.1.3-8]";
         return Err(Refusal::new(ReasonCode::ClientIdentifierNotValid, why));

@@ -11,7 +11,7 @@ use crate::{engine::Engine, shard::ShardRef};
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::connect_request::ConnectRequest;
 use raftmq_store::table::{self, Outcome, Suspect};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::net::SocketAddr;
 
 const WHY: &str = "banned";
@@ -33,7 +33,7 @@ pub(super) fn check_in(
     peer: SocketAddr,
 ) -> Result<(), Refusal> {
     let table = engine.store.table().read();
-    match table.ban_of(&suspect(request, peer), wall_clock_ms()) {
+    match table.ban_of(&suspect(request, peer), steady_ms()) {
         Some(ban) if ban.reason.is_empty() => Err(banned(WHY)),
         Some(ban) => Err(banned(format!("{WHY}: {}", ban.reason))),
         None => Ok(()),
@@ -46,6 +46,10 @@ pub(super) fn refused_claim(outcome: &Outcome) -> Refusal {
         Outcome::Refused(table::Refusal::Banned) => banned(WHY),
         Outcome::Refused(table::Refusal::TooManyConnections) => {
             let why = "the user has as many connections as its role allows";
+            Refusal::new(ReasonCode::QuotaExceeded, why)
+        }
+        Outcome::Refused(table::Refusal::TooManySessions) => {
+            let why = "the user has as many offline sessions as its role allows";
             Refusal::new(ReasonCode::QuotaExceeded, why)
         }
         Outcome::Refused(table::Refusal::LoginOutdated) => {
@@ -69,10 +73,7 @@ pub(super) fn withdrawn(
     if session.is_some_and(|session| session.connected || u64::from(session.epoch) != epoch) {
         return None;
     }
-    if table
-        .ban_of(&suspect(request, peer), wall_clock_ms())
-        .is_some()
-    {
+    if table.ban_of(&suspect(request, peer), steady_ms()).is_some() {
         return Some(banned(WHY));
     }
     // If the session still exists, the client may reconnect and resume it.

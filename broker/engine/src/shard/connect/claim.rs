@@ -14,7 +14,7 @@ use raftmq_config::Durability;
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener, transport::Transport};
 use raftmq_proto::{v1, versions::WITH_ACCOUNTS};
 use raftmq_store::ProposeError;
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::{net::SocketAddr, time::Duration};
 
 /// The shard looks for an unanswered claim in the table after pauses of 1, 2, 4 ... s, up to this value.
@@ -29,7 +29,7 @@ pub(super) fn claim_op(
     stream: &Transport,
     peer: SocketAddr,
 ) -> v1::Op {
-    let now_ms = wall_clock_ms();
+    let now_ms = steady_ms();
     let settings = &listener.settings;
     let local_address = stream
         .local_addr()
@@ -156,7 +156,7 @@ impl Claimant<'_> {
             discard_will: false,
             expiry_seconds: None,
             reason: "its CONNECT was not answered in time".to_owned(),
-            now_ms: self.clock.unix_ms(),
+            now_ms: self.clock.steady_ms(),
             broken: false,
         };
         self.disconnector().release(&client_id, release);

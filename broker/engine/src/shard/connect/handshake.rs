@@ -29,7 +29,7 @@ use raftmq_net::{
     },
 };
 use raftmq_telemetry::{
-    clock::wall_clock_ms,
+    clock::steady_ms,
     counters::{Metric, Stat},
 };
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -125,7 +125,7 @@ pub(super) async fn await_connecting(
     engine: &Engine,
     arrival: AcceptedSocket,
 ) -> Option<Connecting<Transport>> {
-    let accepted_at_ms = wall_clock_ms();
+    let accepted_at_ms = steady_ms();
     let handshaking = engine.gauges.counted(Stat::Handshakings);
     let time_limit = TimeLimit::new(engine.settings.connect_timeout);
     let AcceptedSocket {

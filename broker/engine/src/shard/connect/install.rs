@@ -112,7 +112,10 @@ impl Installer<'_> {
         let identity = authorized.identity;
         let login = identity.last_login();
         let mut connection = Box::new(self.connection(id, request, endpoint, rest, identity));
-        connection.authentication = authentication;
+        if authentication.is_some() {
+            connection.extras().authentication = authentication;
+        }
+        connection.begin_trace(&request.client_id, self.engine);
         let written = acceptance.write(connection.max_packet_size, &mut connection.out);
         let sessions = &mut *self.claimant.deliverer.sessions;
         sessions.connect(key, connection);
@@ -175,14 +178,15 @@ impl Installer<'_> {
             window: request.receive_maximum.min(settings.max_inflight),
             max_packet_size: request.maximum_packet_size.min(PACKET_SIZE_MAX),
             mount_bytes: u16::try_from(mount_bytes).unwrap_or(u16::MAX),
-            congested_bytes: settings.out_buffer_bytes,
+            congested_bytes: settings.out_buffer_bytes as u32,
             inbound_aliases: None,
             outbound_aliases: OutboundAliases::new(
                 request.topic_alias_maximum.min(settings.topic_alias_max),
             )
             .map(Box::new),
-            authentication: None,
-            stored: None,
+            extras: None,
+            messages_in: 0,
+            messages_out: 0,
             wants_reason_strings: request.wants_reason_strings,
             _counted: self.engine.gauges.counted(Stat::Connections),
             keep_alive_timeout_ms: settings.keep_alive_timeout_ms(request),
@@ -191,6 +195,7 @@ impl Installer<'_> {
             out: Vec::new(),
             sent: 0,
             holds: None,
+            withheld_from: u32::MAX,
             requests: 0,
             dirty: false,
             has_waiting_answers: false,

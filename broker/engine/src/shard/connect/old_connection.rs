@@ -21,7 +21,7 @@ use crate::{
 use futures::FutureExt;
 use raftmq_net::transport::Transport;
 use raftmq_proto::v1;
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::{
     collections::HashMap,
     sync::Arc,
@@ -161,7 +161,7 @@ fn old_node(engine: &Engine, client_id: &str) -> Option<u64> {
         Some(session) => (session.node, session.disconnected_at_ms),
         None => engine.moves.last_end(client_id)?,
     };
-    let has_just_ended = wall_clock_ms().saturating_sub(ended_at_ms) < JUST_ENDED_MS;
+    let has_just_ended = steady_ms().saturating_sub(ended_at_ms) < JUST_ENDED_MS;
     (has_just_ended && node.0 != engine.node_id && table.is_node_up(node)).then_some(node.0)
 }
 

@@ -19,7 +19,7 @@ use raftmq_net::listener::Listener;
 use raftmq_plugin_api::{Extensions, Logins, ReadFilter};
 use raftmq_proto::v1::UserGuard;
 use raftmq_store::table::{Session, Subscription, Table};
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::{sync::Arc, time::Duration};
 
 /// How long a CONNECT waits for the state of another user's session. An election takes less.
@@ -86,7 +86,7 @@ impl Newcomer<'_> {
         let table = self.engine.store.table().read();
         let session = table.session(self.client_id)?;
         session
-            .is_of_other_user(user_name, wall_clock_ms())
+            .is_of_other_user(user_name, steady_ms())
             .then(|| look(&table, session))
     }
 

@@ -108,6 +108,12 @@ impl StreamLogin {
         })
     }
 
+    /// The user name, and the limit of its roles on connections; 0: none.
+    pub fn user(&self) -> (&str, u32) {
+        let name = self.identity.user_name.as_deref().unwrap_or_default();
+        (name, self.identity.limits().map_or(0, |it| it.connections))
+    }
+
     /// The present rights for the messages of a stream that match `filter`, as the user writes it.
     ///
     /// # Errors
@@ -122,7 +128,7 @@ impl StreamLogin {
             client_id,
             &self.listener,
         );
-        let now = UNIX_EPOCH + Duration::from_millis(raftmq_telemetry::clock::wall_clock_ms());
+        let now = UNIX_EPOCH + Duration::from_millis(raftmq_telemetry::clock::machine_clock_ms());
         if identity.is_over(now) || identity.is_revoked(client_id, &self.listener, &extensions) {
             return Err(LoginError::Wrong(
                 "it has expired, or was revoked".to_owned(),

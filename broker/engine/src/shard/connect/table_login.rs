@@ -48,17 +48,17 @@ pub(super) async fn log_in(
         let Some((login, permissions)) = accounts.login_and_permissions(name) else {
             return Ok(None);
         };
-        let is_right = match &request.password {
+        let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
+        let is_right = match &identity.password {
             _ if login.by_certificate && request.is_certified => Some(true),
             Some(password) if !login.password_hash.is_empty() => {
-                secret::verify(login.password_hash, &password.0)
+                secret::verify_mark(login.password_hash, password)
             }
             _ => Some(false),
         };
         if is_right == Some(false) {
             return Err(refused_by_plugin(Denial::BadCredentials));
         }
-        let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
         identity.check = LoginCheck::Table;
         let holder = identity.account_holder(&request.client_id, listener);
         identity.set_account(Some(Account::new(holder, Some(login), permissions)));
@@ -181,7 +181,7 @@ impl Claimant<'_> {
             discard_will: true,
             expiry_seconds: None,
             reason: why.to_owned(),
-            now_ms: self.clock.unix_ms(),
+            now_ms: self.clock.steady_ms(),
             broken: false,
         };
         self.disconnector().release(&client_id.into(), release);

@@ -98,6 +98,10 @@ pub(super) fn check_will(
             "the topic of the will is invalid or has more levels than mqtt.max_topic_levels",
         ));
     }
+    if settings.refuses_text(&message.topic, &message.properties) {
+        let why = "the will has a control character (mqtt.refuse_control_characters)";
+        return Err(Refusal::new(ReasonCode::TopicNameInvalid, why));
+    }
     if message.payload.len() > settings.payload_bytes_max {
         let why = "the payload of the will is larger than mqtt.max_payload_size";
         return Err(Refusal::new(ReasonCode::PacketTooLarge, why));

@@ -10,6 +10,7 @@
 //! | `role_limits` | the connection's part of its user's message rate and queue bytes |
 //! | `read_barrier` | keeps a PUBLISH behind a SUBSCRIBE that reached another shard first |
 //! | `reauthenticate` | AUTH packets after CONNACK |
+//! | `trace` | the packets of a connection, for an operator who traces it |
 //! | `write` | writes the out-buffers at the end of a turn |
 
 pub(super) mod back_pressure;
@@ -20,6 +21,7 @@ pub(super) mod read_loop;
 pub(super) mod reauthenticate;
 pub(super) mod role_limits;
 pub(super) mod state;
+pub(super) mod trace;
 mod write;
 
 use super::{

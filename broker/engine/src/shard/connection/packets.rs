@@ -39,6 +39,9 @@ impl Reader<'_> {
         bytes: &[u8],
     ) -> (usize, Next) {
         let (used, next) = self.each_packet(key, id, bytes);
+        if self.engine.events.is_tracing() {
+            self.trace_input(key, &bytes[..used]);
+        }
         // All acknowledgements of a read open the window together, so the replicated queue is locked once.
         if !matches!(next, Next::Close(..) | Next::Disconnect { .. }) {
             self.deliverer().send_pending(key);
@@ -77,8 +80,8 @@ impl Reader<'_> {
                     return (used, close(error));
                 }
             };
-            let is_counted =
-                is_limited && PacketType::of(frame.first_byte) == Some(PacketType::Publish);
+            let is_publish = frame.first_byte >> 4 == PacketType::Publish as u8;
+            let is_counted = is_limited && is_publish;
             if is_counted && !self.has_message_left(key, id) {
                 return (used, Next::Throttle);
             }
@@ -100,6 +103,7 @@ impl Reader<'_> {
             let Some(connection) = self.connection_of(key, id) else {
                 return (bytes.len(), Next::More);
             };
+            connection.messages_in = connection.messages_in.wrapping_add(is_publish.into());
             if let (true, Some(rate)) = (is_counted, &mut connection.rate) {
                 rate.took_message();
             }

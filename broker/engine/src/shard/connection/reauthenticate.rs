@@ -43,7 +43,7 @@ impl Reader<'_> {
         let Some(connection) = self.connected(key) else {
             return Next::More;
         };
-        let Some(authentication) = connection.authentication.as_deref_mut() else {
+        let Some(authentication) = connection.authentication() else {
             return broken("AUTH without enhanced authentication in CONNECT [MQTT-4.12.0-7]");
         };
         let method = authentication.method;
@@ -121,7 +121,7 @@ impl Reader<'_> {
         let Some(connection) = self.connected(key) else {
             return Next::More;
         };
-        if let Some(authentication) = connection.authentication.as_deref_mut() {
+        if let Some(authentication) = connection.authentication() {
             authentication.again = again;
         }
         let auth = answer(method, reason_code, data);

@@ -2,7 +2,11 @@
 
 use crate::{
     metrics::gauges::Counted,
-    shard::{connection::reauthenticate::Authentication, policy::access::ClientIdentity},
+    shard::{
+        connection::{reauthenticate::Authentication, trace::Tracer},
+        deliver::{set_aside::Suspect, stored::StoredReplay},
+        policy::access::ClientIdentity,
+    },
 };
 use raftmq_mqtt::{
     codec::{SubscriptionOptions, Version},
@@ -44,15 +48,15 @@ pub(crate) struct Connection {
     /// The length of the listener's mount point and the role's topic prefix.
     pub mount_bytes: u16,
     pub max_packet_size: u32,
-    pub congested_bytes: usize,
+    pub congested_bytes: u32,
     /// Topic aliases that the client has set. Allocated on first use.
     pub inbound_aliases: Option<Box<InboundAliases>>,
     /// Topic aliases that the broker has set, if the client accepts any.
     pub outbound_aliases: Option<Box<OutboundAliases>>,
-    /// The state of enhanced authentication, if the client used it.
-    pub authentication: Option<Box<Authentication>>,
-    /// The subscriptions that get, or have had, the messages of `rmqtt-message-storage`.
-    pub stored: Option<Box<crate::shard::deliver::stored::StoredReplay>>,
+    pub extras: Option<Box<Extras>>,
+    /// The PUBLISH packets from the client and to it, apart from those that [`Extras`] has carried.
+    pub messages_in: u32,
+    pub messages_out: u32,
     /// Whether reason strings are sent [MQTT-3.1.2-29].
     pub wants_reason_strings: bool,
     /// Counts the connection in the gauge until it is dropped.
@@ -68,6 +72,8 @@ pub(crate) struct Connection {
     pub sent: u32,
     /// Set from the first hold until a sweep finds `out` empty.
     pub holds: Option<Box<Holds>>,
+    /// While the node has no lease, the bytes of `out` from this offset on are not written. Otherwise `u32::MAX`.
+    pub withheld_from: u32,
     /// SUBSCRIBE and UNSUBSCRIBE packets that are not answered yet.
     pub requests: u16,
     /// In the list of connections to be written this turn.
@@ -90,6 +96,20 @@ pub(crate) struct Connection {
     pub has_passed_read_barrier: bool,
 }
 
+/// The state that few connections have.
+#[derive(Default)]
+pub(crate) struct Extras {
+    /// The state of enhanced authentication, if the client used it.
+    pub authentication: Option<Box<Authentication>>,
+    /// The subscriptions that get, or have had, the messages of `rmqtt-message-storage`.
+    pub stored: Option<Box<StoredReplay>>,
+    pub suspect: Option<Suspect>,
+    /// Set while an operator traces the client.
+    pub tracer: Option<Box<Tracer>>,
+    /// The overflow of `messages_in` and `messages_out`.
+    carried: (u64, u64),
+}
+
 /// The offsets in an out-buffer where writing must wait for the replicated queues, ascending.
 #[derive(Default)]
 pub(crate) struct Holds(VecDeque<Hold>);
@@ -106,7 +126,7 @@ struct Hold {
 pub(crate) enum Written {
     /// Everything is sent.
     All,
-    /// The rest waits for the replicated queues.
+    /// The rest waits for the replicated queues, or for the lease.
     Held,
     /// The socket would block.
     Blocked,
@@ -119,21 +139,68 @@ impl Connection {
             window: self.window,
             mount_bytes: self.mount_bytes,
             max_packet_size: self.max_packet_size,
-            congested_bytes: self.congested_bytes,
+            congested_bytes: self.congested_bytes as usize,
             out: &mut self.out,
             aliases: self.outbound_aliases.as_deref_mut(),
         }
     }
 
+    pub fn extras(&mut self) -> &mut Extras {
+        self.extras.get_or_insert_default()
+    }
+
+    pub fn authentication(&mut self) -> Option<&mut Authentication> {
+        self.extras.as_mut()?.authentication.as_deref_mut()
+    }
+
+    pub fn stored(&self) -> Option<&StoredReplay> {
+        self.extras.as_ref()?.stored.as_deref()
+    }
+
+    pub fn stored_mut(&mut self) -> Option<&mut StoredReplay> {
+        self.extras.as_mut()?.stored.as_deref_mut()
+    }
+
+    pub fn suspect(&self) -> Option<&Suspect> {
+        self.extras.as_ref()?.suspect.as_ref()
+    }
+
+    pub fn is_traced(&self) -> bool {
+        self.extras.as_ref().is_some_and(|it| it.tracer.is_some())
+    }
+
+    #[inline(always)]
+    pub fn count_sent(&mut self, messages: u32) {
+        self.messages_out = self.messages_out.wrapping_add(messages);
+    }
+
+    /// The PUBLISH packets from the client and to it.
+    pub fn messages(&self) -> (u64, u64) {
+        let carried = self.extras.as_ref().map_or((0, 0), |it| it.carried);
+        (
+            carried.0 + u64::from(self.messages_in),
+            carried.1 + u64::from(self.messages_out),
+        )
+    }
+
+    /// Keeps the counts from overflowing. Call it every second.
+    pub fn carry_counts(&mut self) {
+        if self.messages_in.max(self.messages_out) > u32::MAX / 2 {
+            self.extras().carried = self.messages();
+            (self.messages_in, self.messages_out) = (0, 0);
+        }
+    }
+
     /// See [`Wire::is_congested`].
     pub fn is_congested(&self) -> bool {
-        self.out.len() >= self.congested_bytes
+        self.out.len() >= self.congested_bytes as usize
     }
 
     /// Whether so many answers are unsent that the shard must stop reading. Deliveries alone never cause this, so a
     /// client can still acknowledge them.
     pub fn has_too_many_answers(&self) -> bool {
-        let of_deliveries = self.congested_bytes + self.listener.settings.max_packet_size as usize;
+        let of_deliveries =
+            self.congested_bytes as usize + self.listener.settings.max_packet_size as usize;
         self.out.len() - self.sent as usize > of_deliveries + ANSWER_BYTES_MAX
     }
 
@@ -185,12 +252,36 @@ impl Connection {
         }
     }
 
-    /// Discards the output that still waits for the replicated queues, so that a final DISCONNECT can be sent at once.
+    /// Holds back all further output, and the output that waits for the replicated queues.
+    pub fn withhold(&mut self) {
+        let first = self.holds.as_ref().and_then(|holds| holds.0.front());
+        self.withheld_from = first.map_or(self.out.len(), |hold| hold.from) as u32;
+    }
+
+    pub fn release(&mut self) {
+        self.withheld_from = u32::MAX;
+    }
+
+    pub fn is_withheld(&self) -> bool {
+        self.withheld_from != u32::MAX
+    }
+
+    pub fn has_withheld_output(&self) -> bool {
+        (self.withheld_from as usize) < self.out.len()
+    }
+
+    /// Discards the output that still waits, so that a final DISCONNECT can be sent at once.
     pub fn drop_held(&mut self, applied: u64) {
-        if let Some(from) = self.first_held(applied) {
-            self.out.truncate(from);
-            self.holds = None;
-        }
+        let end = self.writable_end(applied);
+        self.out.truncate(end);
+        self.holds = None;
+        self.release();
+    }
+
+    #[inline(always)]
+    fn writable_end(&mut self, applied: u64) -> usize {
+        let end = self.first_held(applied).unwrap_or(self.out.len());
+        end.min(self.withheld_from as usize)
     }
 
     /// Ends the holds up to the proposal `applied`. Returns the offset of the first remaining one.
@@ -212,7 +303,10 @@ impl Connection {
 
     /// Writes until the socket would block, or up to the first hold whose proposal is later than `applied`.
     pub fn write(&mut self, applied: u64) -> std::io::Result<Written> {
-        let end = self.first_held(applied).unwrap_or(self.out.len());
+        let end = self.writable_end(applied);
+        if self.extras.is_some() {
+            self.trace_output(end);
+        }
         while (self.sent as usize) < end || !self.stream.is_flushed() {
             match self.stream.try_write(&self.out[self.sent as usize..end]) {
                 Ok(n) => self.sent += n as u32,
@@ -224,7 +318,7 @@ impl Connection {
         let is_done = sent == end && self.stream.is_flushed();
         if sent == self.out.len() {
             self.out.clear();
-            self.sent = 0;
+            self.forget_sent();
             return Ok(match self.stream.is_flushed() {
                 true => Written::All,
                 false => Written::Blocked,
@@ -235,12 +329,23 @@ impl Connection {
             for hold in self.holds.iter_mut().flat_map(|holds| &mut holds.0) {
                 hold.from -= sent;
             }
-            self.sent = 0;
+            self.forget_sent();
         }
         Ok(match is_done {
             true => Written::Held,
             false => Written::Blocked,
         })
+    }
+
+    #[inline(always)]
+    fn forget_sent(&mut self) {
+        if self.is_withheld() {
+            self.withheld_from -= self.sent;
+        }
+        if let Some(tracer) = self.extras.as_mut().and_then(|it| it.tracer.as_mut()) {
+            tracer.forget(self.sent as usize);
+        }
+        self.sent = 0;
     }
 
     /// Sends the out-buffer, which has only the head of a packet, and the payload. Buffers the bytes that the socket

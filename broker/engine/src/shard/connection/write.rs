@@ -42,6 +42,8 @@ impl Writer<'_> {
             return;
         }
         match connection.write(self.deliverer.records.applied()) {
+            // The return of the lease schedules the next write.
+            Ok(Written::Held) if connection.is_withheld() => {}
             Ok(Written::Held) => self.deliverer.records.hold(key),
             Ok(Written::All) => {
                 let (capacity, has_pending) = (connection.out.capacity(), entry.has_pending());

@@ -20,7 +20,7 @@ use raftmq_store::{
     queues::{Path, Target},
     table::{Epoch, NodeId, Selection},
 };
-use raftmq_telemetry::{clock::wall_clock_ms, counters::LossReason, log_limit::LogLimit};
+use raftmq_telemetry::{clock::steady_ms, counters::LossReason, log_limit::LogLimit};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
@@ -115,7 +115,7 @@ impl Deliverer<'_> {
         }
         self.sweeps.bytes += bytes;
         self.sweeps.waiting.push_back(Sweep {
-            message: Stored::new(publication, wall_clock_ms()),
+            message: Stored::new(publication, steady_ms()),
             topic: publication.topic.into(),
             lists: lists_for(publication.qos),
             present: present.clone(),

@@ -52,7 +52,7 @@ impl Deliverer<'_> {
             return false;
         }
         let (me, member) = (self.me.clone(), target.client_id.to_owned());
-        let job = Stored::new(job, self.clock.unix_ms());
+        let job = Stored::new(job, self.clock.steady_ms());
         scheduler::spawn(async move {
             me.enter(|shard| shard.publishing().reassign(&member, &job.publication()));
         });
@@ -76,7 +76,7 @@ impl Deliverer<'_> {
             .unacknowledged()
             .next()
             .or_else(|| outbound.queue().next());
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.clock.steady_ms();
         let backlog = Backlog {
             oldest_ms: oldest.map_or(0, |it| now_ms.saturating_sub(it.message().kept_at_ms())),
             waiting: outbound.queue_len(),
@@ -105,7 +105,7 @@ impl Deliverer<'_> {
             return false;
         }
         // A later turn, because this handler cannot route.
-        let (me, job) = (self.me.clone(), Stored::new(job, self.clock.unix_ms()));
+        let (me, job) = (self.me.clone(), Stored::new(job, self.clock.steady_ms()));
         scheduler::spawn(async move {
             me.enter(|shard| shard.publishing().pass_to_next_member(&job.publication()));
         });

@@ -90,10 +90,10 @@ pub(in crate::shard) fn offer(
     match offered {
         Offer::Sent => {
             *delivered += 1;
-            let was_dirty = entry
-                .connection
-                .as_deref_mut()
-                .is_none_or(|connection| std::mem::replace(&mut connection.dirty, true));
+            let was_dirty = entry.connection.as_deref_mut().is_none_or(|connection| {
+                connection.count_sent(1);
+                std::mem::replace(&mut connection.dirty, true)
+            });
             if was_dirty {
                 Enqueued::Taken
             } else {
@@ -114,7 +114,9 @@ fn send_without_copy(
     message: &Fanout<'_, '_>,
     delivery: Delivery<'_>,
 ) -> bool {
-    let Some(connection) = connection.filter(|connection| connection.out.is_empty()) else {
+    let Some(connection) =
+        connection.filter(|it| it.out.is_empty() && !it.is_withheld() && !it.is_traced())
+    else {
         return false;
     };
     let payload = session

@@ -5,15 +5,17 @@ use super::{
     enqueue::{Enqueued, copy_deletion, offer},
     retained::{note_missed, remember_live},
     scarce::hold_back,
+    set_aside::Screened,
     subscriber::{OwnSubscriber, known_session, targeted},
 };
 use crate::{
     ids::shard_of,
     metrics::counters::{self, ShardCounters},
     shard::{
-        report::plugins::SentCopy,
+        report::{denials::Denied, plugins::SentCopy},
         sessions::{SessionEntry, SessionKey},
     },
+    strikes::Subscriber,
 };
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
@@ -149,7 +151,7 @@ impl Deliverer<'_> {
         let reporting = self.reporting(publication.topic);
         let is_read_later =
             publication.qos != QoS::AtMostOnce && self.is_read_after_sending(publication);
-        let mut message = Fanout::new(*publication, self.clock.unix_ms(), self.fanout);
+        let mut message = Fanout::new(*publication, self.clock.steady_ms(), self.fanout);
         if !is_read_later {
             message.keep_no_sent_copies();
         }
@@ -171,6 +173,9 @@ impl Deliverer<'_> {
                 continue;
             };
             if !entry.may_read(publication.topic) {
+                let denied = Denied::of_subscriber(publication);
+                self.reports
+                    .count_denied(entry, denied, self.counters, self.clock);
                 continue;
             }
             if publication.retain {
@@ -301,12 +306,26 @@ impl Deliverer<'_> {
         qos: QoS,
         subscription_ids: &[SubscriptionIdentifier],
     ) {
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.clock.steady_ms();
         // The others come from `stored`.
         let is_retained = publication.origin == Origin::Retained;
         let expiry = publication.expiry;
         // An expired message can remain in the table for a moment (§3.3.2.3.3).
         if expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none()) {
+            return;
+        }
+        let Some(entry) = self.sessions.get(key) else {
+            return;
+        };
+        if !entry.may_read(publication.topic) {
+            let denied = Denied::of_subscriber(publication);
+            return self
+                .reports
+                .count_denied(entry, denied, self.counters, self.clock);
+        }
+        let client_id = entry.client_id.clone();
+        let screened = self.screen(Subscriber::Client(&client_id), &client_id, publication);
+        if screened == Screened::SetAside {
             return;
         }
         let mut counts = DeliveryCounts::default();
@@ -319,9 +338,6 @@ impl Deliverer<'_> {
         let Some(entry) = self.sessions.get_mut(key) else {
             return;
         };
-        if !entry.may_read(publication.topic) {
-            return;
-        }
         let delivery = Delivery {
             qos: qos.min(publication.qos),
             retain: is_retained || publication.retain,
@@ -351,6 +367,9 @@ impl Deliverer<'_> {
         }
         if reporting.delivered && counts.delivered > 0 {
             counts.details().sent.push(sent_copy(key, entry, delivery));
+        }
+        if let (Screened::Questionable(pair), 1..) = (screened, counts.delivered) {
+            self.suspect(key, pair, delivery.qos);
         }
         self.counters
             .add(Metric::MessagesPublishRetain, is_retained.into());

@@ -8,12 +8,14 @@ use super::{
     output_hold::OutputHold,
     retained::{Replay, passes_replay},
     send_queued::Dequeued,
+    set_aside::text_of,
     subscriber::unpacked,
 };
 use crate::shard::{
     connection::state::Connection, policy::reading::Readable, records::RecordBuffer,
     sessions::SessionKey,
 };
+use crate::strikes::{Strikes, Subscriber};
 use raftmq_mqtt::{
     codec::QoS,
     fanout::Scratch,
@@ -43,6 +45,8 @@ struct Reading<'s> {
     reports_acks: bool,
     /// The queue may have messages that are newer than a change which `read_filter` lacks.
     has_account_news: bool,
+    /// With the client identifier, while messages can be set aside.
+    strikes: Option<(&'s Strikes, &'s str)>,
 }
 
 impl Deliverer<'_> {
@@ -102,6 +106,7 @@ impl Deliverer<'_> {
             return;
         };
         let has_account_news = self.engine.has_account_news(self.id);
+        let is_wary = self.engine.strikes.is_wary(self.clock.steady_ms());
         OutputHold::around(connection, self.records, |connection, records, hold| {
             read(&mut Reading {
                 key,
@@ -117,9 +122,10 @@ impl Deliverer<'_> {
                 dequeued: &mut dequeued,
                 queues: &queues,
                 queue,
-                now_ms: self.clock.unix_ms(),
+                now_ms: self.clock.steady_ms(),
                 reports_acks,
                 has_account_news,
+                strikes: is_wary.then(|| (&*self.engine.strikes, &*entry.client_id)),
             });
         });
         cursor.unread = match cursor.has_more {
@@ -177,15 +183,17 @@ impl Reading<'_> {
         let expiry = waiting.message().publication().expiry;
         let has_expired =
             expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none());
-        if delivery.stage == Stage::Sent || !has_expired {
-            return Some(InflightState::Published(waiting.into()));
-        }
+        let reason = match self.is_set_aside(|| waiting.message().publication()) {
+            true => DropReason::SetAside,
+            false if has_expired && delivery.stage != Stage::Sent => DropReason::Expired,
+            false => return Some(InflightState::Published(waiting.into())),
+        };
         let (pumped, state) = match waiting.qos() {
             QoS::ExactlyOnce => (
-                Pumped::Forgone(DropReason::Expired, &waiting),
+                Pumped::Forgone(reason, &waiting),
                 Some(InflightState::Released),
             ),
-            _ => (Pumped::Dropped(DropReason::Expired, &waiting), None),
+            _ => (Pumped::Dropped(reason, &waiting), None),
         };
         self.cursor
             .record(self.key, pumped, self.records, self.hold);
@@ -193,7 +201,7 @@ impl Reading<'_> {
         state
     }
 
-    /// Ends a begun delivery that this connection may not read. That is no loss, so it is not counted.
+    /// Ends a begun delivery that this connection may not read. That is no loss.
     fn withhold(&mut self, waiting: &Waiting) -> Option<InflightState> {
         if waiting.qos() != QoS::ExactlyOnce {
             self.cursor.done(waiting.number(), self.records);
@@ -240,6 +248,13 @@ impl Reading<'_> {
                 self.cursor.skip(self.key, number, qos, self.records);
                 continue;
             }
+            if self.is_set_aside(|| waiting.message().publication()) {
+                let pumped = Pumped::Dropped(DropReason::SetAside, &waiting);
+                self.cursor
+                    .record(self.key, pumped, self.records, self.hold);
+                self.dequeued.add(pumped);
+                continue;
+            }
             self.session.outbound.send(
                 packet_id,
                 waiting,
@@ -272,6 +287,7 @@ impl Reading<'_> {
             subscription_ids: &unpacked(options.packed_ids),
         };
         let is_sent = self.allows(|| publication)
+            && !self.is_set_aside(|| publication)
             && (self.session.outbound)
                 .send_borrowed(
                     (delivery.packet_id, delivery.number),
@@ -307,8 +323,21 @@ impl Reading<'_> {
         self.replay.is_some() || self.connection.requests > 0
     }
 
-    fn may_read(&self, waiting: &Waiting) -> bool {
-        self.allows(|| waiting.message().publication())
+    /// Counts a message that the client may not read.
+    fn may_read(&mut self, waiting: &Waiting) -> bool {
+        let is_allowed = self.allows(|| waiting.message().publication());
+        if !is_allowed {
+            self.dequeued.withhold(waiting.message());
+        }
+        is_allowed
+    }
+
+    #[inline(always)]
+    fn is_set_aside<'p>(&self, publication: impl Fn() -> Publication<'p>) -> bool {
+        self.strikes.is_some_and(|(strikes, client_id)| {
+            let pair = text_of(&publication()).map(|it| Subscriber::Client(client_id).with(it));
+            pair.is_some_and(|pair| strikes.sets_aside(pair, self.now_ms))
+        })
     }
 
     /// Parses the message only if a rule needs it.

@@ -17,6 +17,7 @@
 //! | `replay_order` | the subscriptions that wait for their retained messages |
 //! | `stored` | the messages of `rmqtt-message-storage` for new subscriptions |
 //! | `scarce` | holds messages back and shrinks queues when memory is scarce |
+//! | `set_aside` | messages on which a subscriber closes its connection |
 //! | `busy_member` | passes a job of a stalled or full member of a share group to the next one |
 //! | `share_group_leavers` | passes the messages of a member that left to another member |
 
@@ -34,6 +35,7 @@ mod replay_order;
 pub(super) mod retained;
 mod scarce;
 mod send_queued;
+pub(super) mod set_aside;
 pub(super) mod share_group_leavers;
 pub(super) mod stored;
 pub(super) mod subscriber;

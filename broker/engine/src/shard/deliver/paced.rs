@@ -38,7 +38,7 @@ impl Deliverer<'_> {
         Some(Pace {
             key,
             out_bytes_max: match has_room {
-                true => OUT_BYTES_MAX.min(connection.congested_bytes / 2),
+                true => OUT_BYTES_MAX.min(connection.congested_bytes as usize / 2),
                 false => TIGHT_OUT_BYTES,
             },
             is_reported,
@@ -70,7 +70,7 @@ impl Deliverer<'_> {
         let Some(packet_id) = packet_id else {
             return false;
         };
-        let (now_ms, message) = (self.clock.unix_ms(), (publication, delivery));
+        let (now_ms, message) = (self.clock.steady_ms(), (publication, delivery));
         let is_sent = !pace.is_reported
             && (outbound.send_borrowed((packet_id, number), message, wire, now_ms, self.fanout))
                 .is_ok();

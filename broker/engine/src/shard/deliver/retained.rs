@@ -330,7 +330,7 @@ impl Deliverer<'_> {
                 return;
             };
             let (qos, ids) = (first.qos, first.ids.clone());
-            let newer = replay.newer(&message.topic, self.clock.unix_ms());
+            let newer = replay.newer(&message.topic, self.clock.steady_ms());
             self.deliver_replayed(key, &message, newer.as_ref(), qos, &ids);
         }
         self.replay_later(key);
@@ -397,7 +397,7 @@ impl Deliverer<'_> {
                 Next::Later => continue,
                 Next::Nothing => return,
             };
-            let newer = replay.newer(&message.topic, self.clock.unix_ms());
+            let newer = replay.newer(&message.topic, self.clock.steady_ms());
             if let Some(first) = replay.first() {
                 self.deliver_replayed(key, &message, newer.as_ref(), first.qos, &first.ids);
             }

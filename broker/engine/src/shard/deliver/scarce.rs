@@ -162,7 +162,7 @@ impl Deliverer<'_> {
             return self.memory.wait_for_room(key, connection);
         }
         let (id, usual) = (connection.id, connection.congested_bytes);
-        connection.congested_bytes = usual.min(TIGHT_OUT_BYTES);
+        connection.congested_bytes = usual.min(TIGHT_OUT_BYTES as u32);
         self.send_all_pending(key);
         if let Some(connection) = self.sessions.connection_of(key, id) {
             connection.congested_bytes = usual;

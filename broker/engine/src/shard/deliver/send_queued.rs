@@ -5,12 +5,12 @@ use super::{Deliverer, fan_out::count_dropped};
 use crate::{
     metrics::counters,
     shard::{
-        report::{plugins::DequeuedNotice, tail::drop_name},
+        report::{denials::Denied, plugins::DequeuedNotice, tail::drop_name},
         sessions::SessionKey,
     },
 };
 use raftmq_mqtt::{
-    publication::Origin,
+    publication::{Origin, Stored},
     session::{DropReason, Pumped},
 };
 
@@ -23,6 +23,8 @@ pub(super) struct Dequeued {
     dropped: [u32; DropReason::ALL.len()],
     /// `None` if no plugin asks for them.
     notices: Option<Vec<DequeuedNotice>>,
+    /// The number of messages that the client may not receive, and the last of them.
+    withheld: Option<Box<(u64, Stored)>>,
 }
 
 impl Dequeued {
@@ -32,6 +34,12 @@ impl Dequeued {
 
     pub fn count_sent(&mut self, origin: Origin) {
         self.sent[origin as usize] += 1;
+    }
+
+    #[cold]
+    pub fn withhold(&mut self, message: &Stored) {
+        let count = self.withheld.as_ref().map_or(0, |it| it.0);
+        self.withheld = Some(Box::new((count + 1, message.clone())));
     }
 
     pub fn add(&mut self, pumped: Pumped<'_>) {
@@ -107,7 +115,7 @@ impl Deliverer<'_> {
         };
         outbound.pump(
             &mut connection.wire(),
-            self.clock.unix_ms(),
+            self.clock.steady_ms(),
             self.fanout,
             |pumped| dequeued.add(pumped),
         );
@@ -125,7 +133,25 @@ impl Deliverer<'_> {
         for (origin, count) in Origin::ALL.into_iter().zip(dequeued.sent) {
             if count > 0 {
                 self.counters.add(counters::delivered(origin), count.into());
+                if let Some(connection) = self
+                    .sessions
+                    .get_mut(key)
+                    .and_then(|it| it.connection.as_mut())
+                {
+                    connection.count_sent(count);
+                }
             }
+        }
+        if let Some(withheld) = dequeued.withheld
+            && let Some(entry) = self.sessions.get(key)
+        {
+            let (count, last) = (withheld.0, withheld.1.publication());
+            let denied = Denied {
+                count,
+                ..Denied::of_subscriber(&last)
+            };
+            self.reports
+                .count_denied(entry, denied, self.counters, self.clock);
         }
         for (reason, count) in DropReason::ALL.into_iter().zip(dequeued.dropped) {
             if count > 0 {

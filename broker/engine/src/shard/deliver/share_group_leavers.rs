@@ -156,7 +156,7 @@ impl Deliverer<'_> {
             return has_come_back_without;
         }
         let queue_max = self.engine.settings.outbound_limits.queue_messages_max as usize;
-        let message = || Stored::new(publication, self.clock.unix_ms());
+        let message = || Stored::new(publication, self.clock.steady_ms());
         match self.left_members.offer(client_id, queue_max, message) {
             Offered::Kept => {}
             Offered::Reassign => self.reassign_later(client_id, publication),
@@ -169,7 +169,7 @@ impl Deliverer<'_> {
     /// still lists it.
     fn reassign_later(&self, client_id: &str, publication: &Publication<'_>) {
         let (me, client_id) = (self.me.clone(), client_id.to_owned());
-        let message = Stored::new(publication, self.clock.unix_ms());
+        let message = Stored::new(publication, self.clock.steady_ms());
         scheduler::spawn(async move {
             me.enter(|shard| {
                 shard

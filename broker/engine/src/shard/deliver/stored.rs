@@ -82,14 +82,17 @@ impl Deliverer<'_> {
         else {
             return;
         };
-        let (id, replay) = (connection.id, connection.stored.get_or_insert_default());
+        let (id, replay) = (
+            connection.id,
+            connection.extras().stored.get_or_insert_default(),
+        );
         replay.waiting.push_back(Wanted {
             filter: filter.into(),
             options,
             identifier,
             from: 1,
             end,
-            subscribed_ms: self.clock.unix_ms(),
+            subscribed_ms: self.clock.steady_ms(),
         });
         replay.needs_barrier = true;
         if !std::mem::replace(&mut replay.is_running, true) {
@@ -125,7 +128,7 @@ impl Deliverer<'_> {
             .filter(|it| ends(it))
             .for_each(|filter| mark.add(filter, next));
         let entry = self.sessions.get_mut(key)?;
-        if let Some(replay) = &mut entry.connection.as_deref_mut()?.stored {
+        if let Some(replay) = entry.connection.as_deref_mut()?.stored_mut() {
             let ending = replay.waiting.iter().filter(|it| ends(&it.filter));
             ending.for_each(|wanted| mark.add(&wanted.filter, wanted.from));
             replay.waiting.retain(|it| !ends(&it.filter));
@@ -137,7 +140,7 @@ impl Deliverer<'_> {
         let publication = mark.publication(&entry.client_id).filter(|_| has_room)?;
         let mut draft = self.records.draft(&publication);
         draft.add_target(Target::stream(stream, ""));
-        draft.stage(Source::Unchecked, self.clock.unix_ms());
+        draft.stage(Source::Unchecked, self.clock.steady_ms());
         self.output.wake();
         Some(())
     }
@@ -161,7 +164,7 @@ impl Deliverer<'_> {
                 .filter(|it| it.share().is_none());
             served.extend(own.map(|it| it.filter.clone()));
         }
-        if let Some(replay) = &connection.stored {
+        if let Some(replay) = connection.stored() {
             served.extend(replay.served.iter().cloned());
             for wanted in &replay.waiting {
                 served.remove(&wanted.filter);
@@ -209,7 +212,9 @@ impl Deliverer<'_> {
                     it.payload == publication.payload && it.received_at_ms <= message.at_ms
                 })
             };
-        if is_own || was_sent_as_retained || expires_ms(&message, settings) <= self.clock.unix_ms()
+        if is_own
+            || was_sent_as_retained
+            || expires_ms(&message, settings) <= self.clock.steady_ms()
         {
             return None;
         }
@@ -257,8 +262,7 @@ impl Task {
             shard
                 .sessions
                 .connection_of(self.key, self.id)?
-                .stored
-                .as_deref_mut()?,
+                .stored_mut()?,
         )
     }
 
@@ -270,7 +274,7 @@ impl Task {
     ) -> Result<T, Stop> {
         let mut shard = Shard::enter(&self.shard);
         let connection = shard.sessions.connection_of(self.key, self.id);
-        let first = connection.and_then(|it| it.stored.as_ref()?.waiting.front());
+        let first = connection.and_then(|it| it.stored()?.waiting.front());
         let has_turn = first.is_some_and(|first| Arc::ptr_eq(&first.filter, &wanted.filter));
         let client_id = shard.sessions.get(self.key).map(|entry| &entry.client_id);
         let is_subscribed = client_id.is_some_and(|client_id| {
@@ -402,8 +406,7 @@ impl Task {
             let first = entry
                 .connection
                 .as_deref_mut()?
-                .stored
-                .as_mut()?
+                .stored_mut()?
                 .waiting
                 .front_mut()?;
             first.from = piece.last().map_or(first.from, |last| last.sequence + 1);

@@ -116,6 +116,16 @@ impl Disconnector<'_> {
         };
         self.counters.add(Metric::ClientDisconnected, 1);
         let broken = self.is_counted(&end);
+        if matches!(
+            end,
+            End::Lost { .. }
+                | End::Disconnect {
+                    discard_will: false,
+                    ..
+                }
+        ) {
+            self.deliverer.count_strikes(key, &connection);
+        }
         let (discard_will, expiry_seconds, reason) = match end {
             End::Lost { why } => {
                 self.deliverer
@@ -174,7 +184,7 @@ impl Disconnector<'_> {
             discard_will: discard_will || entry.last_login.is_some_and(|it| it.is_will_denied),
             expiry_seconds,
             reason,
-            now_ms: self.clock.unix_ms(),
+            now_ms: self.clock.steady_ms(),
             broken,
         };
         let (ends, is_claimed) = (entry.expiry_seconds == 0, entry.ownership.is_claiming());

@@ -38,7 +38,7 @@ impl Disconnector<'_> {
 
     /// Bans the client on all nodes.
     pub(crate) fn ban_flapping(&self, client_id: Arc<str>, time: Duration) {
-        let at_ms = raftmq_telemetry::clock::wall_clock_ms();
+        let at_ms = raftmq_telemetry::clock::steady_ms();
         let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let ban = Ban {
             of: BanOf::Client,

@@ -46,7 +46,10 @@ impl Shard {
         self.reporter().hand_over_notices();
         // A fully written out-buffer is refilled from its session's queue. The next turn writes those bytes.
         match self.has_output() {
-            true => flusher.wake_by_ref(),
+            true => {
+                self.follow_lease();
+                flusher.wake_by_ref();
+            }
             false => self.output.set_flusher(flusher),
         }
         gauges::sample_forwards(&self.output, &self.engine.gauges);

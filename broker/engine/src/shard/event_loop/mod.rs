@@ -6,6 +6,7 @@
 //! | `mailbox` | requests and messages from other threads |
 //! | `visit` | other threads deliver messages while the shard is not running |
 //! | `timers` | keep alive, leases, paused input and other periodic work |
+//! | `lease` | holds back all output while the node has no lease |
 //! | `table_events` | the table reports that a session was taken over, expired or was disconnected |
 //! | `queue_events` | records of the replicated queues were applied or lost |
 //! | `shutdown` | the node stops, or was declared down |
@@ -14,6 +15,7 @@
 
 pub(super) mod decisions;
 mod flusher;
+mod lease;
 pub mod mailbox;
 mod queue_events;
 mod shutdown;

@@ -27,6 +27,7 @@ impl Shard {
                 self.disconnector().discard(key);
             }
         }
+        self.life = self.engine.life();
         self.routes.forget_all();
         self.reports.resume_disconnections();
     }

@@ -111,12 +111,16 @@ impl Shard {
     /// Does the periodic work that is due by the shard's clock. Call it every [`TICK`].
     pub(in crate::shard) fn timer_tick(&mut self) {
         self.clock.tick();
+        self.follow_lease();
         match self.timers.tick(self.clock.now) {
             Due::Nothing => {}
             Due::Sweep => self.sweep(),
             Due::KeepAlive => self.check_keep_alive(),
         }
         self.disconnector().watch_memory();
+        if self.id.index() == 0 {
+            self.engine.readers.interests.tick(self.clock.now);
+        }
     }
 
     fn sweep(&mut self) {
@@ -129,6 +133,9 @@ impl Shard {
             self.engine.user_rates.forget_idle(self.clock.now);
         }
         self.reporter().hand_over_losses();
+        self.reports
+            .denials
+            .age(&self.sessions, self.clock.steady_ms());
         self.engine.events.log_counts(self.clock.now);
         self.reporter().report_counted_drops();
     }
@@ -172,8 +179,9 @@ impl Shard {
                 connection.received_at_ms = now_ms;
             }
             connection.free_idle_memory();
-            let is_overdue = |a: &Authentication| a.is_overdue(now, authentication_seconds_max);
-            if connection.authentication.as_deref().is_some_and(is_overdue) {
+            connection.carry_counts();
+            let is_overdue = |a: &mut Authentication| a.is_overdue(now, authentication_seconds_max);
+            if connection.authentication().is_some_and(is_overdue) {
                 let why =
                     "the client did not complete its re-authentication in time [MQTT-4.12.1-2]";
                 self.disconnector()

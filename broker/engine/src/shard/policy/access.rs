@@ -33,7 +33,7 @@ pub(crate) struct ClientIdentity {
     pub peer: SocketAddr,
     pub superuser: bool,
     listener: Arc<str>,
-    password: Option<Box<PasswordMark>>,
+    pub(in crate::shard) password: Option<Box<PasswordMark>>,
     protocol_version: u8,
     pub(super) rules: Option<Arc<AccessRules>>,
     until: Option<SystemTime>,
@@ -342,6 +342,12 @@ impl Policy<'_> {
         Some(identity.judgement(client_id, self.extensions, request))
     }
 
+    /// The rule that decides on a PUBLISH, in words.
+    pub(in crate::shard) fn rule_for(&self, publish: &Publish<'_>) -> Option<String> {
+        let request = AccessRequest::publish(publish.topic, publish.qos, publish.retain);
+        self.judgement(request).map(|it| it.to_string())
+    }
+
     /// Whether a PUBLISH is accepted.
     pub(in crate::shard) fn admit_publish(&self, publish: &Publish<'_>) -> PublishDecision {
         if self.engine.settings.check_payload_format && has_invalid_utf8(publish) {
@@ -397,19 +403,14 @@ impl Policy<'_> {
         allowed
     }
 
-    /// Only the log tells of a denied PUBLISH with QoS 0 or MQTT 3.1.1.
     #[cold]
     fn log_denied(&self, client_id: &str, publish: &Publish<'_>) {
         if let Some(left_out) = DENIED_MESSAGES.admit(Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
-            let request = AccessRequest::publish(publish.topic, publish.qos, publish.retain);
-            let because = self
-                .judgement(request)
-                .map(|judgement| judgement.to_string());
             tracing::info!(
                 client_id,
                 topic = publish.topic,
-                because,
+                because = self.rule_for(publish),
                 left_out,
                 "a PUBLISH was denied by access rules"
             );

@@ -19,6 +19,7 @@ pub(super) mod reading;
 pub(super) mod retain_limits;
 pub(super) mod rights;
 pub(super) mod streams;
+mod workers;
 
 use super::sessions::SessionEntry;
 use crate::{engine::Engine, metrics::counters::ShardCounters};

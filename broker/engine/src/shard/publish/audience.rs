@@ -62,6 +62,8 @@ pub(super) struct Queued {
     pub is_awaited: bool,
     /// Whether a subscriber has a queue, even if it may not read the topic.
     pub has_queues: bool,
+    /// The subscribers with a queue that may not read the topic.
+    pub withheld: u32,
     /// The lanes of all other subscribers.
     pub lanes: Lanes,
     _charge: Charge,
@@ -72,6 +74,8 @@ pub(super) struct Addressees {
     pub all: Vec<Addressee>,
     /// The offline QoS 0 subscriptions that `all` lacks.
     pub absent: usize,
+    /// The subscribers with a queue that may not read the topic.
+    pub withheld: u32,
     _charge: Charge,
 }
 
@@ -142,12 +146,14 @@ impl Audience {
             subscribers: Vec::new(),
             is_awaited: false,
             has_queues: false,
+            withheld: 0,
             lanes: Lanes::default(),
             _charge: charge.another(0),
         };
         let everybody = Addressees {
             all: Vec::new(),
             absent: 0,
+            withheld: 0,
             _charge: charge.another(0),
         };
         Audience {
@@ -232,8 +238,9 @@ impl Audience {
             &self.everybody,
             (engine, extensions, topic),
             |all, absent| {
-                let all = readers(engine, extensions, topic, all);
+                let (found, all) = (all.len(), readers(engine, extensions, topic, all));
                 Addressees {
+                    withheld: (found - all.len()) as u32,
                     absent,
                     _charge: self.charge_for::<Addressees>(&all, 0),
                     all,
@@ -252,6 +259,7 @@ impl Audience {
             let (subscribers, others): (Vec<_>, Vec<_>) =
                 all.into_iter().partition(Addressee::is_queued);
             let has_queues = self.size == Size::Broadcast || !subscribers.is_empty();
+            let found = subscribers.len();
             let subscribers = readers(engine, extensions, topic, subscribers);
             let lanes = match (absent, &self.absent) {
                 (0, None) => self.lanes_of(engine, &others),
@@ -259,6 +267,7 @@ impl Audience {
             };
             Queued {
                 has_queues,
+                withheld: (found - subscribers.len()) as u32,
                 is_awaited: subscribers.iter().any(|one| !one.recipient.in_memory),
                 _charge: self.charge_for::<Queued>(&subscribers, lanes.bytes()),
                 subscribers,

@@ -86,7 +86,7 @@ impl Publishing<'_> {
         queues: &Queues,
     ) -> bool {
         let (engine, topic) = (self.engine, publication.topic);
-        let (bytes, now_ms) = (publication.payload.len() as u64, self.clock.unix_ms());
+        let (bytes, now_ms) = (publication.payload.len() as u64, self.clock.steady_ms());
         let mut full = queues
             .iter()
             .filter(|(_, queue)| queues.refuses(queue, bytes, now_ms));

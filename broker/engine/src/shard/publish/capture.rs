@@ -72,7 +72,7 @@ impl Publishing<'_> {
         for id in captors.ids.iter().filter(|id| !closed.contains(id)) {
             draft.add_target(Target::stream(*id, user));
         }
-        draft.stage_if_addressed(source, self.clock.unix_ms());
+        draft.stage_if_addressed(source, self.clock.steady_ms());
         if !closed.is_empty() {
             self.engine.uncaptured.add_dropped(&closed);
             let (publisher, topic) = (publication.publisher, Some(publication.topic));

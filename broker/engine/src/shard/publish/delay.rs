@@ -106,9 +106,13 @@ impl Publishing<'_> {
             } => None,
             reply_to => Some(self.acknowledger().defer(reply_to).into_condition()),
         };
-        // The name is not part of the formats that a cluster without streams writes.
-        let has_streams = self.engine.store.table().read().has_streams();
-        let user = user_of(self.deliverer.sessions, client.filter(|_| has_streams)).to_owned();
+        // Older nodes know the name only in a cluster with streams.
+        let table = self.engine.store.table().read();
+        let has_streams = table.has_streams();
+        let is_named =
+            has_streams || table.protocol_in_use() >= raftmq_proto::versions::WITH_TENANT_LIMITS;
+        drop(table);
+        let user = user_of(self.deliverer.sessions, client.filter(|_| is_named)).to_owned();
         // A stream takes each message that is due, so this is the last time at which it can refuse.
         let is_refused = has_streams && publication.qos != QoS::AtMostOnce && {
             let route = self.route(publication.topic);
@@ -119,12 +123,12 @@ impl Publishing<'_> {
         }
         if let Some((publisher, ack)) = publisher.zip(ack) {
             let draft = self.deliverer.records.draft(publication);
-            let record = draft.into_record(publisher.source(), self.clock.unix_ms());
+            let record = draft.into_record(publisher.source(), self.clock.steady_ms());
             self.park(publisher, record, ack, Gate::Table);
         }
         let due_ms = self
             .clock
-            .unix_ms()
+            .steady_ms()
             .saturating_add(u64::from(seconds) * 1_000);
         let max = self.engine.settings.delayed_messages_max;
         let op = delay_publish(publication, (owner, user), due_ms, max);
@@ -178,7 +182,7 @@ impl Publishing<'_> {
         let Some(publication) = publication_of(&delayed.message, origin) else {
             return;
         };
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.clock.steady_ms();
         let expiry = publication.expiry;
         if expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none()) {
             let (publisher, topic) = (publication.publisher, Some(publication.topic));

@@ -4,6 +4,7 @@ use super::{Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo};
 use crate::account::is_control;
 use crate::shard::{
     policy::{access::PublishDecision, retain_limits::retain_available},
+    report::denials::Denied,
     sessions::SessionKey,
 };
 use raftmq_mqtt::{
@@ -142,11 +143,11 @@ impl Publishing<'_> {
     pub(super) fn expiry(&self, seconds: Option<u32>) -> Option<Expiry> {
         Some(Expiry {
             seconds: seconds?,
-            received_at_ms: self.clock.unix_ms(),
+            received_at_ms: self.clock.steady_ms(),
         })
     }
 
-    /// Checks the rules for a PUBLISH that do not depend on its topic.
+    /// Checks the rules for a PUBLISH that do not depend on its route.
     /// [MQTT-3.3.4-6]
     pub(super) fn check_publish(
         &self,
@@ -166,7 +167,31 @@ impl Publishing<'_> {
         if publish.properties.has_subscription_identifier() {
             return Err(ReasonCode::ProtocolError);
         }
+        // The remote broker of a bridge would repeat the message for ever.
+        if settings.refuses_text(publish.topic, publish.properties.properties().as_bytes())
+            && !self.policy(key).is_own_client()
+        {
+            return Err(ReasonCode::MalformedPacket);
+        }
         Ok(())
+    }
+
+    /// The client may not learn of it: QoS 0 has no answer, and MQTT 3.1.1 gets a plain PUBACK.
+    #[cold]
+    fn count_denied(&mut self, key: SessionKey, publish: &Publish<'_>) {
+        let Some(entry) = self.deliverer.sessions.get(key) else {
+            return;
+        };
+        let is_repeat = self
+            .deliverer
+            .reports
+            .denials
+            .has_publish(&entry.client_id, publish.topic);
+        let rule = (!is_repeat).then(|| self.policy(key).rule_for(publish).unwrap_or_default());
+        let denied = Denied::of_publisher(publish.topic, rule.as_deref());
+        self.deliverer
+            .reports
+            .count_denied(entry, denied, self.counters, self.clock);
     }
 
     /// Refuses a PUBLISH, with a reason code if the client's version has one. On `Err`, the caller must close the
@@ -178,6 +203,9 @@ impl Publishing<'_> {
         publish: &Publish<'_>,
         reason: ReasonCode,
     ) -> Result<(), ReasonCode> {
+        if reason == ReasonCode::NotAuthorized {
+            self.count_denied(key, publish);
+        }
         if reason == ReasonCode::NotAuthorized && self.policy(key).disconnects_for(publish) {
             let entry = self.deliverer.sessions.get_mut(key);
             let packet_id = publish

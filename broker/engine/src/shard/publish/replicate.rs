@@ -27,7 +27,10 @@ use raftmq_store::{
     Pledge,
     queues::{Claim, Source, Target},
 };
-use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
+use raftmq_telemetry::{
+    counters::{LossReason, Metric},
+    log_limit::LogLimit,
+};
 use std::sync::Arc;
 
 static REFUSED: LogLimit = LogLimit::new(1);
@@ -141,6 +144,10 @@ impl Publishing<'_> {
             // The table's outbox carries a delayed message to the queues and the streams.
             if let Some(queued) = checked {
                 is_awaited |= queued.is_awaited;
+                if queued.withheld > 0 {
+                    self.counters
+                        .add(Metric::MessagesWithheld, queued.withheld.into());
+                }
                 for subscriber in &queued.subscribers {
                     draft.add_subscriber(subscriber);
                 }
@@ -149,7 +156,7 @@ impl Publishing<'_> {
                 is_awaited = true;
                 draft.add_streams(&captors.ids, user_of(self.deliverer.sessions, client));
             }
-            if draft.stage_if_addressed(source, self.clock.unix_ms()) && is_awaited {
+            if draft.stage_if_addressed(source, self.clock.steady_ms()) && is_awaited {
                 self.defer_to_queues(ack);
             }
             self.deliverer.deliver_local(publication, &route.own, from);
@@ -183,6 +190,10 @@ impl Publishing<'_> {
         let (chooser, relief) = (self.chooser(publication), self.relief(publication));
         let broadcast = self.begin_broadcast(route, ack);
         let everybody = route.everybody(self.engine, self.extensions, publication.topic);
+        if everybody.withheld > 0 {
+            self.counters
+                .add(Metric::MessagesWithheld, everybody.withheld.into());
+        }
         let absent = match everybody.absent {
             0 => None,
             count => self.target_for_absent(publication.topic, count),
@@ -209,7 +220,7 @@ impl Publishing<'_> {
             let user = user_of(self.deliverer.sessions, Some(publisher.key));
             draft.add_streams(&captors.ids, user);
         }
-        let (source, now_ms) = (publisher.source(), self.clock.unix_ms());
+        let (source, now_ms) = (publisher.source(), self.clock.steady_ms());
         if publication.retain || self.parked.has_any(publisher.key) {
             let gate = match publication.retain {
                 true => Gate::Table,
@@ -262,7 +273,7 @@ impl Publishing<'_> {
         queued: &Queued,
     ) -> bool {
         let queues = self.engine.store.queues().read();
-        let (bytes, now_ms) = (publication.payload.len() as u64, self.clock.unix_ms());
+        let (bytes, now_ms) = (publication.payload.len() as u64, self.clock.steady_ms());
         let refuses = |recipient: Recipient| {
             let queue = queues.queue(recipient.session);
             queue.is_some_and(|queue| queues.refuses(queue, bytes, now_ms))

@@ -69,7 +69,7 @@ impl Publishing<'_> {
         }
         let mut kept = *publication;
         let own = kept.expiry.map(|expiry| expiry.seconds);
-        let received_at_ms = self.clock.unix_ms();
+        let received_at_ms = self.clock.steady_ms();
         kept.expiry = self.retained_expiry_seconds(own).map(|seconds| Expiry {
             seconds,
             received_at_ms,

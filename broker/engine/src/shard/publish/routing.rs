@@ -137,7 +137,7 @@ impl Publishing<'_> {
         if member.is_queued() && publication.qos != QoS::AtMostOnce {
             let mut draft = self.deliverer.records.draft(publication);
             draft.add_member(group, member);
-            draft.stage(source, self.clock.unix_ms());
+            draft.stage(source, self.clock.steady_ms());
             if let Some(ack) = ack.filter(|_| !member.recipient.in_memory) {
                 self.defer_to_queues(ack);
             }

@@ -3,6 +3,7 @@
 
 use super::{Publishing, relief::Relief};
 use crate::router::Chooser;
+use crate::{shard::deliver::set_aside::Screened, strikes::Subscriber};
 use raftmq_mqtt::{codec::QoS, publication::Publication};
 use raftmq_store::queues::Source;
 
@@ -12,7 +13,7 @@ impl<'s> Publishing<'s> {
         let (engine, clock) = (self.engine, self.clock);
         Relief {
             engine,
-            now_ms: clock.unix_ms(),
+            now_ms: clock.steady_ms(),
             applies: publication.qos != QoS::AtMostOnce && !self.extensions.share_strategy.pins(),
         }
     }
@@ -65,9 +66,16 @@ impl<'s> Publishing<'s> {
     pub(in crate::shard) fn reassign(&mut self, client_id: &str, publication: &Publication<'_>) {
         let route = self.route(publication.topic);
         let name = publication.target.map_or("", |target| target.group);
+        if self
+            .deliverer
+            .screen(Subscriber::Group(name), client_id, publication)
+            == Screened::SetAside
+        {
+            return;
+        }
         let group = route.groups().iter().find(|g| *g.name == *name);
         let chooser = self.chooser(publication);
-        let (expiry, now_ms) = (publication.expiry, self.clock.unix_ms());
+        let (expiry, now_ms) = (publication.expiry, self.clock.steady_ms());
         let has_expired = expiry.is_some_and(|expiry| expiry.remaining_seconds(now_ms).is_none());
         let group = group.filter(|_| !has_expired);
         let member = group

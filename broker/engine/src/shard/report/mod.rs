@@ -5,11 +5,13 @@
 //! | `tail` | events for `/tail` and the log |
 //! | `plugins` | notices for plugins |
 //! | `publishes` | published messages, for plugins and for operators who watch |
+//! | `denials` | the messages of each client that access rules have denied |
 //! | `gauges` | lengths of queues and windows |
 //! | `dead_node_clients` | disconnections of the clients of a dead node |
 //! | `reasons` | reason strings |
 
 pub(super) mod dead_node_clients;
+pub(super) mod denials;
 pub(super) mod gauges;
 pub(super) mod plugins;
 mod publishes;
@@ -34,6 +36,7 @@ pub(super) struct Reports {
     drops: DropTally,
     /// Messages that clients have lost since the last sweep.
     losses: LossTally,
+    pub denials: denials::Denials,
     /// Clients of dead nodes that are not yet reported to plugins and event listeners.
     lost_clients: dead_node_clients::LostClients,
     /// The cluster has declared this node down, so another node reports the disconnection of its clients.
@@ -54,6 +57,7 @@ impl Reports {
             load: gauges::Load::default(),
             drops: DropTally::default(),
             losses: LossTally::default(),
+            denials: denials::Denials::default(),
             lost_clients: dead_node_clients::LostClients::new(),
             is_reported_by_others: false,
             notices: Vec::new(),

@@ -51,7 +51,7 @@ impl Reporter<'_> {
     fn note(&mut self, client: Option<EventClient>, what: What) {
         let notice = Notice {
             node_id: self.reports.node_id,
-            at_ms: self.clock.unix_ms(),
+            at_ms: self.clock.calendar_ms(),
             client,
             what,
         };
@@ -215,7 +215,7 @@ impl Reporter<'_> {
         packet_id: u16,
     ) {
         let copy = Copied {
-            message: NoticedMessage::new(publication, self.clock.unix_ms()),
+            message: NoticedMessage::new(publication, self.clock.steady_ms()),
             qos: publication.qos.number(),
             retain: publication.retain,
             dup,
@@ -250,7 +250,7 @@ impl Reporter<'_> {
         options: raftmq_store::queues::Options<'_>,
     ) {
         if self.wants_about(NoticeKind::OfflineMessage, publication.topic)
-            && let Some(message) = NoticedMessage::of(publication, self.clock.unix_ms())
+            && let Some(message) = NoticedMessage::of(publication, self.clock.steady_ms())
         {
             let copy = Copied {
                 message,
@@ -272,7 +272,7 @@ impl Reporter<'_> {
         if copies.is_empty() {
             return;
         }
-        let Some(message) = NoticedMessage::of(publication, self.clock.unix_ms()) else {
+        let Some(message) = NoticedMessage::of(publication, self.clock.steady_ms()) else {
             return;
         };
         for copy in copies {
@@ -398,7 +398,7 @@ impl Reporter<'_> {
         publication: &Publication<'_>,
         reason: &'static str,
     ) {
-        let Some(message) = NoticedMessage::of(publication, self.clock.unix_ms()) else {
+        let Some(message) = NoticedMessage::of(publication, self.clock.steady_ms()) else {
             return;
         };
         let copy = Copied {

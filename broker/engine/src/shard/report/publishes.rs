@@ -33,7 +33,11 @@ impl Reporter<'_> {
     fn offer_wanted_publish(&mut self, publication: &Publication<'_>) -> bool {
         let kind = NoticeKind::MessagePublish;
         if !self.reports.taps.is_empty() {
-            offer_to_taps(&mut self.reports.taps, self.clock.unix_ms(), publication);
+            offer_to_taps(
+                &mut self.reports.taps,
+                self.clock.calendar_ms(),
+                publication,
+            );
         }
         self.reports.may_want_publishes = !self.reports.taps.is_empty() || self.wants(kind);
         self.wants_about(kind, publication.topic)

@@ -19,6 +19,9 @@ pub(in crate::shard) fn of_publish(reason: ReasonCode) -> &'static str {
         ReasonCode::TopicNameInvalid => {
             "PUBLISH: the topic name is invalid, has more levels than mqtt.max_topic_levels, or a wrong delay"
         }
+        ReasonCode::MalformedPacket => {
+            "PUBLISH: the topic or a property has a control character (mqtt.refuse_control_characters)"
+        }
         ReasonCode::QosNotSupported => "PUBLISH: the QoS is above mqtt.max_qos",
         ReasonCode::RetainNotSupported => {
             "PUBLISH: retained messages are switched off (mqtt.retain_available, rmqtt-retainer)"

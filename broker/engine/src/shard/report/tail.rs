@@ -29,7 +29,7 @@ impl Reporter<'_> {
     fn event(&self, client: EventClient, kind: EventKind) -> Event {
         Event {
             node_id: self.reports.node_id,
-            at_ms: self.clock.unix_ms(),
+            at_ms: self.clock.calendar_ms(),
             client,
             kind,
         }
@@ -76,6 +76,11 @@ impl Reporter<'_> {
         reason: &str,
         reason_code: Option<ReasonCode>,
     ) {
+        if let Some(entry) = self.sessions.get(key) {
+            self.reports
+                .denials
+                .connection_ended(&entry.client_id, connection);
+        }
         if self.reports.is_reported_by_others {
             return;
         }

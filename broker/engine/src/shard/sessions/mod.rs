@@ -105,6 +105,8 @@ pub(crate) struct Sessions {
     free: Vec<u32>,
     by_client: FxHashMap<Arc<str>, SessionKey>,
     connected: usize,
+    /// Whether the output of all connections waits for the lease.
+    is_withheld: bool,
     pub(super) users: users::ConnectedUsers,
     /// Indexes of the cells whose message counts may have changed since the last call of `load`.
     marked: Vec<u32>,
@@ -251,14 +253,48 @@ impl Sessions {
     pub fn connect(
         &mut self,
         key: SessionKey,
-        connection: Box<Connection>,
+        mut connection: Box<Connection>,
     ) -> Option<Box<Connection>> {
         self.get(key)?;
+        if self.is_withheld {
+            connection.withhold();
+        }
         let previous = self.disconnect(key);
         self.users.add(key, &connection);
         self.connected += 1;
         self.get_mut(key)?.connection = Some(connection);
         previous
+    }
+
+    pub fn is_withheld(&self) -> bool {
+        self.is_withheld
+    }
+
+    /// Holds back the output of all connections, also of later ones. Returns whether there is a connection.
+    pub fn withhold_output(&mut self) -> bool {
+        self.is_withheld = true;
+        self.for_each_connection(|_, connection| connection.withhold());
+        self.connected > 0
+    }
+
+    /// Returns the connections that have output to write.
+    #[must_use]
+    pub fn release_output(&mut self) -> Vec<SessionKey> {
+        let mut waiting = Vec::new();
+        self.is_withheld = false;
+        self.for_each_connection(|key, connection| {
+            connection.release();
+            waiting.extend((!connection.out.is_empty()).then_some(key));
+        });
+        waiting
+    }
+
+    fn for_each_connection(&mut self, mut visit: impl FnMut(SessionKey, &mut Connection)) {
+        for key in self.connected_keys() {
+            if let Some(connection) = self.get_mut(key).and_then(|it| it.connection.as_mut()) {
+                visit(key, connection);
+            }
+        }
     }
 
     /// Detaches the connection from the session entry.

@@ -5,8 +5,7 @@ use super::{
     select::Position,
     task::{Stop, Task},
 };
-use crate::scheduler;
-use futures::FutureExt;
+use crate::{scheduler, shard::deliver::set_aside::Screened, streams::interests::Interest};
 use raftmq_store::{Batch, ReadLimits, streams::StreamId};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::Instant;
@@ -61,10 +60,17 @@ impl Task {
             applied_index: queues.applied_index(),
             committed_at: None,
         };
+        // The files wake all readers without a filter at once, which costs less.
+        let interest = (!self.source.topics.is_empty()).then(|| self.interest(stream));
         loop {
-            let more = self.files().wait_for(stream, at.next).now_or_never();
-            if more.transpose()?.is_none() {
-                self.files().wait_for(stream, at.next).await?;
+            at.next = interest
+                .as_ref()
+                .map_or(at.next, |it| it.wanted_from(at.next));
+            if !self.has_message(stream, at.next)? {
+                match &interest {
+                    Some(interest) => self.wait_for_match(stream, interest, &mut at).await?,
+                    None => self.files().wait_for(stream, at.next).await?,
+                }
                 pauses.working_since = Instant::now();
             } else if pauses.is_due(Instant::now(), queues.applied_index()) {
                 tokio::time::sleep(PAUSE).await;
@@ -72,6 +78,21 @@ impl Task {
             }
             self.send_some(stream, &mut at, &mut messages).await?;
         }
+    }
+
+    /// Passes the messages of other topics meanwhile, so that the reader does not count as stalled.
+    async fn wait_for_match(
+        &self,
+        stream: StreamId,
+        interest: &Interest,
+        at: &mut Position,
+    ) -> Result<(), Stop> {
+        while !self.has_message(stream, at.next)? {
+            self.turn(|feeder| feeder.reader_of(self).map(|it| it.next = at.next))?;
+            interest.changed().await;
+            at.next = interest.wanted_from(at.next);
+        }
+        Ok(())
     }
 
     /// Sends for one turn. Then waits for the other tasks, and for the client if it takes no more.
@@ -87,7 +108,11 @@ impl Task {
         };
         let (from, batch) = (at.next, self.read(stream, at.next, limits).await?);
         let room = self.signals.room.notified();
-        let has_sent_all = self.turn(|feeder| feeder.send(self, &batch, at))?;
+        let has_sent_all = self.turn(|feeder| {
+            let has_sent_all = feeder.send(self, &batch, at)?;
+            feeder.reader_of(self)?.next = at.next;
+            Some(has_sent_all)
+        })?;
         drop(batch);
         let taken = (at.next - from).min(TURN.messages as u64) as usize;
         *messages = (2 * taken).clamp(READ_MESSAGES_MIN, TURN.messages);
@@ -113,6 +138,9 @@ impl Feeder<'_> {
         let has_sent_all = self.select(task, batch, at, |deliverer, it| {
             let number = if is_member { last_number + 1 } else { 0 };
             let is_taken = deliverer.send_paced(&mut pace, number, it.publication, it.delivery);
+            if let (Screened::Questionable(pair), true) = (it.screened, is_taken) {
+                deliverer.suspect(key, pair, it.delivery.qos);
+            }
             if is_taken && is_member {
                 last_number = number;
                 jobs.push((number, it.sequence));

@@ -1,7 +1,7 @@
 //! Persistent sessions: feeds the replicated queue from the files.
 //!
 //! One record appends the deliveries and moves the position. So the queue's rules for packet identifiers, repeats and
-//! QoS 2 hold for them, on every node. No limit of the queue drops a fed delivery, so this module bounds them.
+//! QoS 2 hold for them, on every node. No limit of the queue drops a fed delivery, so a reader keeps to its allowance.
 
 use super::{
     Feeder,
@@ -9,6 +9,7 @@ use super::{
     task::{POLL, Stop, Task},
 };
 use crate::scheduler;
+use raftmq_mqtt::budget::Part;
 use raftmq_store::{
     Batch, ReadLimits,
     queues::{ImportedDelivery, Options, Stage},
@@ -16,22 +17,21 @@ use raftmq_store::{
 };
 use std::{convert::Infallible, time::Duration};
 use tokio::{
-    sync::oneshot,
-    time::{Instant, timeout},
+    sync::{OwnedSemaphorePermit, oneshot},
+    time::{Instant, timeout, timeout_at},
 };
 
-/// A queue with this many bytes from streams gets no more.
-const FED_BYTES_MAX: u64 = 1 << 20;
 /// The most that one record feeds.
 const RECORD: ReadLimits = ReadLimits {
     messages: 1024,
     bytes: 256 << 10,
 };
-/// The same while the queues are full. Readers must go on, because a full stream may wait for them.
-const RECORD_WHEN_FULL: ReadLimits = ReadLimits {
-    messages: 16,
-    bytes: 4 << 10,
-};
+/// The most of a queue while the queues are full. Readers must go on, because a full stream may wait for them.
+const BYTES_WHEN_FULL: u64 = 4 << 10;
+/// The memory of a delivery beside its stored message, mostly for its user properties.
+const DELIVERY_BYTES: usize = 192;
+/// How often a reader looks for room while all is taken.
+const ROOM_POLL: Duration = Duration::from_millis(250);
 /// A record feeds one window of messages, and at least this many, so that a small window needs few commits.
 const RECORD_MESSAGES_MIN: usize = 32;
 /// The pause while the log of the queues is congested.
@@ -39,11 +39,14 @@ const CONGESTION_PAUSE: Duration = Duration::from_millis(10);
 
 /// Whether the queue takes another record.
 enum Room {
-    /// It takes this many deliveries.
-    For(usize),
+    /// It takes this many deliveries, and bytes.
+    For(usize, usize),
     /// Staged records may change the answer.
     AfterRecords(oneshot::Receiver<()>),
-    None,
+    /// The client must acknowledge first.
+    InUse,
+    /// Other readers have all room, or the user's other queues.
+    Taken,
 }
 
 /// The content of one record.
@@ -52,10 +55,15 @@ pub(super) struct Feed {
     deliveries: Vec<u8>,
     /// The sequence number of each delivery.
     pub sequences: Vec<u64>,
+    /// See [`StreamRecord::Fed`].
+    positions: Vec<u8>,
+    /// Held until the record is applied.
+    room: Option<OwnedSemaphorePermit>,
 }
 
 impl Task {
     pub(super) async fn read_into_queue(&self, stream: StreamId) -> Result<Infallible, Stop> {
+        let interest = self.interest(stream);
         // `at` runs ahead of `from`, the replicated position, while all messages are skipped.
         let (mut from, mut at, mut fed_at) = (0, Position::at(0), Instant::now());
         loop {
@@ -66,15 +74,26 @@ impl Task {
             if stored != from {
                 (from, at) = (stored, Position::at(stored));
             }
-            let grown = timeout(POLL, self.files().wait_for(stream, at.next)).await;
-            if grown.ok().transpose()?.is_none() && at.next == from {
+            // A position before a gap lets the next connection tell of it.
+            let has_passed_any = |at: &Position| at.next > from && at.next - from != at.gap;
+            let wanted = interest.wanted_from(at.next);
+            let has_message = self.has_message(stream, wanted)?;
+            if !has_message && !has_passed_any(&at) {
+                interest.changed().await;
+                at.next = interest.wanted_from(at.next);
                 continue;
             }
+            if !has_message && fed_at.elapsed() < POLL {
+                let _ = timeout_at(fed_at + POLL, interest.changed()).await;
+                continue;
+            }
+            at.next = wanted;
             let _feeding = self.signals.feeding.lock().await;
-            let feed = self.next_feed(stream, &mut at).await?;
-            // A position before a gap lets the next connection tell of it.
-            let has_passed_any = at.next > from && at.next - from != at.gap;
-            if feed.sequences.is_empty() && (!has_passed_any || fed_at.elapsed() < POLL) {
+            let feed = match has_message {
+                true => self.next_feed(stream, &mut at).await?,
+                false => Feed::default(),
+            };
+            if feed.sequences.is_empty() && (!has_passed_any(&at) || fed_at.elapsed() < POLL) {
                 continue;
             }
             let (filter, passed) = (&*self.source.filter, from..at.next);
@@ -96,17 +115,23 @@ impl Task {
         stream: StreamId,
         at: &mut Position,
     ) -> Result<Feed, Stop> {
-        let count_max = self.room_in_queue().await?;
-        let mut limits = match self.engine.are_queues_full() {
-            true => RECORD_WHEN_FULL,
-            false => RECORD,
+        let (count_max, bytes) = self.room_in_queue().await?;
+        let mut limits = ReadLimits {
+            messages: RECORD.messages.min(bytes / DELIVERY_BYTES),
+            bytes: RECORD.bytes.min(bytes),
         };
         if self.source.topics.is_empty() {
-            limits.messages = limits.messages.min(count_max);
+            limits.messages = limits
+                .messages
+                .min(count_max)
+                .min((at.end - at.next).try_into().unwrap_or(usize::MAX));
         }
-        let (from, batch) = (at.next, self.read(stream, at.next, limits).await?);
-        let (feed, is_whole) = self.turn(|feeder| feeder.encode(self, &batch, at, count_max))?;
+        let (batch, room) = self.read_within_room(stream, at.next, limits).await?;
+        let from = at.next;
+        let (mut feed, is_whole) =
+            self.turn(|feeder| feeder.encode(self, &batch, at, count_max))?;
         drop(batch);
+        feed.room = room.filter(|_| !feed.sequences.is_empty());
         match is_whole || at.next > from {
             true => scheduler::yield_now().await,
             // The access rules deny the stream.
@@ -115,17 +140,47 @@ impl Task {
         Ok(feed)
     }
 
-    async fn room_in_queue(&self) -> Result<usize, Stop> {
+    /// One message can wake thousands of readers. They take turns, and keep no message while they wait.
+    async fn read_within_room(
+        &self,
+        stream: StreamId,
+        from: u64,
+        mut limits: ReadLimits,
+    ) -> Result<(Batch, Option<OwnedSemaphorePermit>), Stop> {
+        let batch = self.read(stream, from, limits).await?;
+        let bytes = batch
+            .entries
+            .iter()
+            .map(|it| it.frame.len() + DELIVERY_BYTES)
+            .sum();
+        if let Some(room) = self.engine.readers.try_feed(bytes) {
+            return Ok((batch, Some(room)));
+        }
+        limits.messages = batch.entries.len();
+        drop(batch);
+        let room = self.engine.readers.feed(bytes).await;
+        Ok((self.read(stream, from, limits).await?, room))
+    }
+
+    /// Returns the most deliveries and bytes for the next record.
+    pub(super) async fn room_in_queue(&self) -> Result<(usize, usize), Stop> {
+        let mut is_counted = false;
         loop {
             let room = self.signals.room.notified();
             match self.turn(|feeder| feeder.room_in_queue(self))? {
-                Room::For(_) if self.engine.store.queues().is_congested() => {
+                Room::For(..) if self.engine.store.queues().is_congested() => {
                     tokio::time::sleep(CONGESTION_PAUSE).await;
                 }
-                Room::For(count) => return Ok(count),
+                Room::For(count, bytes) => return Ok((count, bytes)),
                 Room::AfterRecords(applied) => applied.await?,
                 // A purge of the queue sends no signal.
-                Room::None => _ = timeout(POLL, room).await,
+                Room::InUse => _ = timeout(POLL, room).await,
+                Room::Taken => {
+                    if !std::mem::replace(&mut is_counted, true) {
+                        self.engine.budget.of(Part::Readers).count_limited();
+                    }
+                    let _ = timeout(ROOM_POLL, room).await;
+                }
             }
         }
     }
@@ -141,6 +196,13 @@ impl Feeder<'_> {
         sequences: std::ops::Range<u64>,
         feed: &Feed,
     ) -> Option<oneshot::Receiver<()>> {
+        let is_budgeted = self
+            .deliverer
+            .engine
+            .store
+            .queues()
+            .read()
+            .are_readers_budgeted();
         let applied = self.stage(StreamRecord::Fed {
             claim: task.client.claim,
             stream,
@@ -148,6 +210,7 @@ impl Feeder<'_> {
             from: sequences.start,
             next: sequences.end,
             deliveries: &feed.deliveries,
+            positions: if is_budgeted { &feed.positions } else { &[] },
         });
         let entry = self.deliverer.sessions.get_mut(task.client.key)?;
         entry.stream_readers.as_mut()?.fed_in = self.deliverer.records.position();
@@ -163,18 +226,21 @@ impl Feeder<'_> {
         if entry.stream_readers.as_ref()?.fed_in > deliverer.records.applied() {
             return Some(Room::AfterRecords(deliverer.records.barrier()));
         }
-        let bytes_max = match deliverer.engine.are_queues_full() {
-            true => 0,
-            false => FED_BYTES_MAX,
-        };
+        let are_full = deliverer.engine.are_queues_full();
         let queues = deliverer.engine.store.queues().read();
         let Some(queue) = queues.served(cursor.claim) else {
-            return Some(Room::None);
+            return Some(Room::InUse);
         };
         let fed = queue.fed();
         let has_sent_all = fed.last_number <= cursor.read_upto;
-        if fed.count == 0 || (has_sent_all && fed.bytes < bytes_max) {
-            return Some(Room::For(usize::from(window).max(RECORD_MESSAGES_MIN)));
+        let bytes_max = match queues.fed_allowance(queue) {
+            0 if fed.count == 0 => return Some(Room::Taken),
+            allowance if are_full => allowance.min(BYTES_WHEN_FULL),
+            allowance => allowance,
+        };
+        if fed.count == 0 || (has_sent_all && fed.bytes < bytes_max && !are_full) {
+            let count = usize::from(window).max(RECORD_MESSAGES_MIN);
+            return Some(Room::For(count, bytes_max as usize));
         }
         let sent = queue.after(0).len() - queue.after(cursor.read_upto).len();
         let awaits_records = has_sent_all
@@ -182,7 +248,7 @@ impl Feeder<'_> {
             && deliverer.records.position() > deliverer.records.applied();
         Some(match awaits_records {
             true => Room::AfterRecords(deliverer.records.barrier()),
-            false => Room::None,
+            false => Room::InUse,
         })
     }
 
@@ -212,11 +278,14 @@ impl Feeder<'_> {
                     packed_ids: packed_id.as_slice(),
                     group: "",
                 },
-                at_ms: deliverer.clock.unix_ms(),
+                at_ms: deliverer.clock.steady_ms(),
                 frame: &frame,
             };
             delivery.append_to(&mut feed.deliveries);
             feed.sequences.push(it.sequence);
+            // The notice of a gap would not come again.
+            let position = if it.tells_gap { 0 } else { it.sequence };
+            feed.positions.extend(position.to_le_bytes());
             true
         })?;
         Some((feed, is_whole))

@@ -5,36 +5,24 @@
 use super::{
     Feeder,
     select::Position,
-    state::StagedJobs,
+    state::{Skipping, StagedJobs},
     task::{Stop, Task},
+    turns::{TURN_WAIT, Work},
 };
-use crate::scheduler;
+use crate::streams::lines::Line;
+use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::streams::{StreamId, StreamRecord};
-use std::{convert::Infallible, ops::Range, time::Duration};
-use tokio::time::timeout;
+use std::{convert::Infallible, ops::Range};
 
 /// The most jobs of one member, whatever its window. A slow member keeps no more than these from the others.
 const JOBS_MAX: usize = 256;
 /// The most numbers of one lease. A member takes more numbers than jobs if its filter skips messages.
 const LEASE_MAX: u64 = 4096;
-/// How often an idle member looks for numbers that others have returned.
-const RETURNED_POLL: Duration = Duration::from_millis(200);
-/// How long a member leaves a message to the member whose turn it is.
-const TURN_WAIT: Duration = Duration::from_millis(25);
+/// The most numbers of other topics that a lease has beside them.
+const FOREIGN_MAX: u64 = 1 << 16;
 
-/// The state of the group.
-#[derive(Clone, Copy)]
-struct Offer {
-    /// The numbers that a member can lease.
-    available: u64,
-    /// The lowest number that was never leased.
-    next: u64,
-    /// The dropped numbers that the next lease skips.
-    dropped: u64,
-    /// The numbers that the stream has.
-    first: u64,
-    end: u64,
-}
+const OTHER_RIGHTS: &str =
+    "the worker may not read a job that another member of its group may read";
 
 impl Task {
     pub(super) async fn read_as_member(&self, stream: StreamId) -> Result<Infallible, Stop> {
@@ -43,18 +31,61 @@ impl Task {
             (reader.leased_in, reader.jobs, reader.staged) = (Some(stream), Vec::new(), None);
             Some(())
         })?;
+        let group = self.source.key(self.client.claim.session);
+        self.engine.joined_groups.add(stream, group);
+        let line = {
+            let (readers, queues) = (&self.engine.readers, self.engine.store.queues().read());
+            let name = (&*self.source.share, &*self.source.topics);
+            readers
+                .lines
+                .join(&readers.interests, &queues, stream, name)
+        };
+        let Err(stop) = self.work(stream, &line).await;
+        match self.turn(|feeder| Some(feeder.reader_of(self)?.skipping)) {
+            Ok(Skipping::Needed) => Err(Stop::Failed(ReasonCode::NotAuthorized, OTHER_RIGHTS)),
+            _ => Err(stop),
+        }
+    }
+
+    async fn work(&self, stream: StreamId, line: &Line) -> Result<Infallible, Stop> {
         let (mut at, mut numbers_per_job) = (Position::at(0), 1);
         loop {
             let room = self.room_for_jobs().await?;
-            let (offer, share) = self.wait_for_work(stream).await?;
-            let count = share.min(room * numbers_per_job).min(LEASE_MAX);
+            if self.client.is_persistent {
+                // A member that leased jobs without room for them would keep them from the others.
+                self.room_in_queue().await?;
+            }
+            let mut turn = line.turn.lock().await;
+            let (offer, share) = match self.wait_for_work(stream, line, &mut turn).await? {
+                Work::Take(offer, share) => (offer, share),
+                other => {
+                    drop(turn);
+                    match other {
+                        Work::Join => _ = self.place_anew(stream).await?,
+                        _ => tokio::time::sleep(TURN_WAIT).await,
+                    }
+                    continue;
+                }
+            };
+            let foreign = offer.foreign.min(FOREIGN_MAX);
+            let count = foreign + share.min(room * numbers_per_job).min(LEASE_MAX);
+            let staged = line.stage(count);
+            drop(turn);
+            let leases = self.take(stream, count).await?;
+            drop(staged);
             let (mut numbers, mut jobs) = (0, 0);
-            for lease in self.take(stream, count).await? {
+            for lease in leases {
                 if lease.start == offer.first {
                     at.gap += offer.dropped;
                 }
-                numbers += lease.end - lease.start;
-                (at.next, at.end) = (lease.start, lease.end);
+                (at.next, at.end) = (
+                    line.interest.wanted_from(lease.start).min(lease.end),
+                    lease.end,
+                );
+                if at.next > lease.start {
+                    self.turn(|feeder| feeder.add_jobs(self, lease.start..at.next, []))?;
+                }
+                numbers += at.end - at.next;
                 jobs += self.deliver_lease(stream, &mut at).await?;
             }
             numbers_per_job = match numbers.checked_div(jobs) {
@@ -79,62 +110,6 @@ impl Task {
             }
             changed.await;
         }
-    }
-
-    /// Waits until there are numbers for this member, and returns its share of them. Members take turns while there are
-    /// fewer numbers than members. Otherwise the one nearest to the leader would get all of them.
-    async fn wait_for_work(&self, stream: StreamId) -> Result<(Offer, u64), Stop> {
-        let mut overdue = None;
-        loop {
-            let Some(offer) = self.offer(stream) else {
-                self.place_anew(stream).await?;
-                continue;
-            };
-            let (rank, members) = self.rank();
-            let place_in_line = (rank + members - offer.next % members) % members;
-            let pause = match offer.available {
-                0 => RETURNED_POLL,
-                available if place_in_line < available || overdue == Some(offer.next) => {
-                    return Ok((offer, available.div_ceil(members)));
-                }
-                _ => TURN_WAIT,
-            };
-            let grown = timeout(pause, self.files().wait_for(stream, offer.end)).await;
-            let has_grown = grown.ok().transpose()?.is_some();
-            overdue = (!has_grown && offer.available > 0).then_some(offer.next);
-            // The files can be ahead of the state, and then nothing above waits.
-            scheduler::yield_now().await;
-        }
-    }
-
-    /// `None` if the group has no position.
-    fn offer(&self, stream: StreamId) -> Option<Offer> {
-        let queues = self.engine.store.queues().read();
-        let stream = queues.stream(stream)?;
-        let group = stream.reader(self.source.key(self.client.claim.session))?;
-        Some(Offer {
-            available: match group.has_work(stream) {
-                true => group.unleased(stream),
-                false => 0,
-            },
-            next: group.next(),
-            dropped: group.missed_in(stream) - group.missed(),
-            first: stream.first(),
-            end: stream.next(),
-        })
-    }
-
-    /// The number of connected members before this one, and of all of them.
-    fn rank(&self) -> (u64, u64) {
-        let table = self.engine.store.table().read();
-        let members = table.share_members(&self.source.filter, &self.source.share);
-        let others = members.filter(|it| it.connected && **it.client_id != *self.client.id);
-        others.fold((0, 1), |(rank, count), other| {
-            (
-                rank + u64::from(**other.client_id < *self.client.id),
-                count + 1,
-            )
-        })
     }
 
     /// Leases up to `count` numbers, and returns those that it got.
@@ -176,7 +151,7 @@ impl Task {
 
     /// The queue assigns the packet identifiers of a persistent session, so its jobs must pass through the queue.
     async fn feed_jobs(&self, stream: StreamId, at: &mut Position) -> Result<(), Stop> {
-        let (_feeding, from) = (self.signals.feeding.lock().await, at.next);
+        let (_feeding, from, gap) = (self.signals.feeding.lock().await, at.next, at.gap);
         let feed = self.next_feed(stream, at).await?;
         let passed = from..at.next;
         if feed.sequences.is_empty() {
@@ -194,11 +169,15 @@ impl Task {
             feeder.stage_feed(self, stream, "", 0..0, &feed)
         })?;
         applied.await?;
-        self.turn(|feeder| {
+        let uncounted = self.turn(|feeder| {
             feeder.deliverer.finish_stream_jobs(self.client.key);
-            // Otherwise a later claim has kept the record from counting.
-            feeder.reader_of(self)?.staged.is_none().then_some(())
-        })
+            Some(feeder.reader_of(self)?.staged.take())
+        })?;
+        // Other readers have taken the room meanwhile, or the session has a later claim.
+        if uncounted.is_some() {
+            (at.next, at.gap) = (from, gap);
+        }
+        Ok(())
     }
 }
 

@@ -7,20 +7,25 @@
 //! | --- | --- |
 //! | `state` | the readers of one connection, and the jobs that its groups have not acknowledged |
 //! | `task` | the life of a task: its start, its turns, and a stream that is deleted |
+//! | `position` | gives a reader its position, and joins a group |
 //! | `select` | turns stored messages into deliveries: filter, access rules, expiry, user properties |
 //! | `direct` | ordinary sessions: from the files to the socket |
 //! | `fed` | persistent sessions: from the files into the replicated queue |
-//! | `group` | members of groups: leases |
+//! | `group`, `turns` | members of groups: leases; which member takes the next job |
 
 mod direct;
 mod fed;
 mod group;
+mod position;
 mod select;
 pub(super) mod state;
 mod task;
+mod turns;
 
 use super::{Shard, ShardRef, deliver::Deliverer, sessions::SessionKey};
+pub(super) use position::{Refusal, check_position};
 use raftmq_mqtt::{
+    budget::Holding,
     codec::{SubscriptionIdentifier, SubscriptionOptions, Version},
     stream_filter::StreamFilter,
 };
@@ -43,6 +48,8 @@ pub(super) struct Wanted {
     pub start: String,
     /// The stream and the first sequence number, once [`place`] has found them.
     pub placed: Option<(StreamId, u64)>,
+    /// The memory that is reserved for its task.
+    pub memory: Holding,
 }
 
 /// Starts and stops readers, and lends their tasks a turn.
@@ -59,15 +66,24 @@ impl Shard {
 }
 
 /// Fixes the positions of new subscriptions, so that each gets all messages that follow its SUBACK. A failure closes
-/// the connection.
-pub(super) async fn place(shard: &ShardRef, key: SessionKey, all: &mut [Wanted]) {
+/// the connection. Returns the readers that the replicated state has refused.
+pub(super) async fn place(
+    shard: &ShardRef,
+    key: SessionKey,
+    all: &mut [Wanted],
+) -> Vec<(Arc<Source>, Refusal)> {
+    let mut refused = Vec::new();
     let Some(client) = Shard::enter(shard).feeder().client(key) else {
-        return;
+        return refused;
     };
     for wanted in all {
         let task = Task::new(shard.clone(), client.clone(), wanted, Arc::default());
-        wanted.placed = task.place_for_suback().await;
+        match task.place_for_suback(wanted.granted).await {
+            Some(Err(refusal)) => refused.push((wanted.source.clone(), refusal)),
+            placed => wanted.placed = placed.and_then(Result::ok),
+        }
     }
+    refused
 }
 
 impl Feeder<'_> {
@@ -92,7 +108,7 @@ impl Feeder<'_> {
     }
 
     /// Starts a reader, or gives new options to one that runs. Returns `false` beyond [`READERS_MAX`].
-    pub fn start(&mut self, key: SessionKey, wanted: Wanted) -> bool {
+    pub fn start(&mut self, key: SessionKey, mut wanted: Wanted) -> bool {
         // An UNSUBSCRIBE may have overtaken the placing.
         let client = self.client(key);
         let Some(client) = client.filter(|it| self.is_subscribed(it, &wanted.source)) else {
@@ -112,6 +128,8 @@ impl Feeder<'_> {
         if readers.count() >= READERS_MAX {
             return false;
         }
+        // The session has this subscription, so a node that is beyond its limit must run the task too.
+        wanted.memory.set(wanted.source.task_bytes());
         let stopped = readers.add(wanted.source.clone(), wanted.granted);
         let signals = readers.signals.clone();
         self.deliverer.me.spawn(|shard| async move {
@@ -121,6 +139,7 @@ impl Feeder<'_> {
                 _ = stopped => {}
                 () = task.run(wanted.placed) => {}
             }
+            drop(wanted);
         });
         true
     }
@@ -147,6 +166,7 @@ impl Feeder<'_> {
                 },
                 start: start.unwrap_or_default().to_owned(),
                 placed: None,
+                memory: self.deliverer.engine.readers.tasks.holding(),
             })
         }));
         drop(table);

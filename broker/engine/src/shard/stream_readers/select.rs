@@ -1,9 +1,13 @@
 //! Turns stored messages into deliveries: filter, access rules, expiry and user properties.
 
-use super::{Feeder, task::Task};
+use super::{Feeder, state::Skipping, task::Task};
 use crate::{
     queues::log_damaged,
-    shard::{deliver::Deliverer, policy::streams::StreamAccess},
+    shard::{
+        deliver::{Deliverer, set_aside::Screened},
+        report::denials::Denied,
+    },
+    strikes::Subscriber,
 };
 use raftmq_mqtt::{
     codec::{PACKET_SIZE_MAX, Version},
@@ -14,7 +18,7 @@ use raftmq_mqtt::{
 };
 use raftmq_proto::versions::WITH_MISSED_JOBS;
 use raftmq_store::{Batch, queues::Record, streams::StreamRecord};
-use raftmq_telemetry::counters::LossReason;
+use raftmq_telemetry::counters::{LossReason, Metric};
 
 /// The most that a PUBLISH has beyond the frame of its message: packet identifier, subscription identifier and lengths.
 const PACKET_OVERHEAD_BYTES: usize = 32;
@@ -39,11 +43,23 @@ impl Position {
     }
 }
 
+/// The verdict of a reader's filter and rights on a topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Topic {
+    Allowed,
+    Denied,
+    /// Its filter does not match.
+    Other,
+}
+
 /// A message with its sequence number and the options of its delivery.
 pub(super) struct Selected<'m> {
     pub sequence: u64,
     pub publication: Publication<'m>,
     pub delivery: Delivery<'m>,
+    pub screened: Screened,
+    /// Whether it tells of dropped messages.
+    pub tells_gap: bool,
 }
 
 impl Feeder<'_> {
@@ -61,14 +77,9 @@ impl Feeder<'_> {
             &*task.source,
             self.reader_of(task)?.granted,
         );
-        let leased_in = self.reader_of(task)?.leased_in;
+        let (leased_in, skipping) = self.reader_of(task).map(|it| (it.leased_in, it.skipping))?;
         let (options, deliverer) = (granted.options, &mut self.deliverer);
-        let access = StreamAccess {
-            name: &source.name,
-            topics: &source.topics,
-            share: &source.share,
-            qos: options.qos,
-        };
+        let access = source.access(granted);
         let entry = deliverer.sessions.get(key)?;
         // The review of the session removes a denied subscription.
         let Some(check) = access.check_for(entry, deliverer.extensions) else {
@@ -92,7 +103,10 @@ impl Feeder<'_> {
         }
         (at.next, at.gap) = (at.next + gap, at.gap + gap);
         let (mut frames, mut stamps) = (FrameSeries::default(), Stamps::default());
-        let (now_ms, end, mut last) = (deliverer.clock.unix_ms(), at.end, ("", false));
+        let (now_ms, end, mut last) = (deliverer.clock.steady_ms(), at.end, ("", Topic::Other));
+        let subscriber = source
+            .group()
+            .map_or(Subscriber::Client(&task.client.id), Subscriber::Group);
         for stored in batch.entries.iter().take_while(|it| it.sequence < end) {
             at.next = stored.sequence + 1;
             let Ok((message, _)) = frames.parse(&stored.frame).inspect_err(log_damaged) else {
@@ -100,16 +114,41 @@ impl Feeder<'_> {
             };
             if last.0 != message.topic {
                 let entry = deliverer.sessions.get(key)?;
-                let is_wanted = (source.topics.is_empty()
-                    || topic::matches(&source.topics, message.topic))
-                    && access.allows(check, entry, deliverer.extensions, message.topic);
-                last = (message.topic, is_wanted);
+                let is_wanted =
+                    source.topics.is_empty() || topic::matches(&source.topics, message.topic);
+                let kind = match is_wanted {
+                    false => Topic::Other,
+                    true if access.allows(check, entry, deliverer.extensions, message.topic) => {
+                        Topic::Allowed
+                    }
+                    true => Topic::Denied,
+                };
+                last = (message.topic, kind);
             }
-            // [MQTT-3.3.2-5], [MQTT-3.8.3-3]
-            let has_expired =
-                (message.expiry).is_some_and(|it| it.remaining_seconds(now_ms).is_none());
-            let is_own = options.no_local && *message.publisher == *task.client.id;
-            if !last.1 || has_expired || is_own {
+            // [MQTT-3.8.3-3]
+            if last.1 == Topic::Other || (options.no_local && *message.publisher == *task.client.id)
+            {
+                continue;
+            }
+            if last.1 == Topic::Denied && skipping != Skipping::Allowed {
+                at.next = stored.sequence;
+                self.reader_of(task)?.skipping = Skipping::Needed;
+                return None;
+            }
+            if last.1 == Topic::Denied {
+                let (entry, denied) = (deliverer.sessions.get(key)?, Denied::of_reader(&message));
+                deliverer
+                    .reports
+                    .count_denied(entry, denied, deliverer.counters, deliverer.clock);
+                continue;
+            }
+            // [MQTT-3.3.2-5]
+            if (message.expiry).is_some_and(|it| it.remaining_seconds(now_ms).is_none()) {
+                deliverer.counters.add(Metric::MessagesSkipped, 1);
+                continue;
+            }
+            let screened = deliverer.screen(subscriber, &task.client.id, &message);
+            if screened == Screened::SetAside {
                 continue;
             }
             let publication = Publication {
@@ -133,6 +172,8 @@ impl Feeder<'_> {
             }
             let selected = Selected {
                 sequence: stored.sequence,
+                screened,
+                tells_gap: at.gap > 0,
                 publication,
                 delivery: Delivery {
                     qos: options.qos.min(message.qos),

@@ -1,6 +1,6 @@
 //! The readers of one connection, and the jobs that its groups have not acknowledged.
 
-use crate::shard::records::RecordBuffer;
+use crate::shard::{policy::streams::StreamAccess, records::RecordBuffer};
 use raftmq_mqtt::{
     codec::{SubscriptionIdentifier, SubscriptionOptions},
     session::Outbound,
@@ -12,6 +12,9 @@ use raftmq_store::{
 };
 use std::{ops::Range, sync::Arc};
 use tokio::sync::{Mutex, Notify, oneshot};
+
+/// The memory of a reader and its task, without its filter and its jobs.
+const READER_BYTES: u64 = 2560;
 
 /// A subscription to a stream, as the table has it.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,6 +43,21 @@ impl Source {
 
     pub fn group(&self) -> Option<&str> {
         Some(&*self.share).filter(|share| !share.is_empty())
+    }
+
+    /// The memory of a reader without jobs. The filter also stands in the index of the node's readers.
+    pub fn task_bytes(&self) -> u64 {
+        READER_BYTES + 4 * (self.filter.len() + self.share.len()) as u64
+    }
+
+    /// The subscription as the access rules see it.
+    pub fn access(&self, granted: Granted) -> StreamAccess<'_> {
+        StreamAccess {
+            name: &self.name,
+            topics: &self.topics,
+            share: &self.share,
+            qos: granted.options.qos,
+        }
     }
 
     /// The name of its durable position.
@@ -83,17 +101,30 @@ pub(super) struct StagedJobs {
     pub delivered: Vec<u64>,
 }
 
+/// Whether a reader passes the messages that it may not read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Skipping {
+    Allowed,
+    /// Another member of its group may have the right to them.
+    Forbidden,
+    /// It is forbidden, and the member has met such a message.
+    Needed,
+}
+
 /// One subscription with a running task.
 pub(super) struct Reader {
     pub source: Arc<Source>,
     pub granted: Granted,
     /// The stream in which a member has taken leases.
     pub leased_in: Option<StreamId>,
+    pub skipping: Skipping,
     /// By ascending number.
     pub jobs: Vec<Job>,
     pub staged: Option<StagedJobs>,
     /// The number of all jobs so far.
     pub jobs_added: u64,
+    /// For the progress of an ordinary session: the sequence number to send next; 0: it has not read yet.
+    pub next: u64,
     /// The task ends when this is dropped.
     _running: oneshot::Sender<()>,
 }
@@ -144,9 +175,11 @@ impl StreamReaders {
             source,
             granted,
             leased_in: None,
+            skipping: Skipping::Allowed,
             jobs: Vec::new(),
             staged: None,
             jobs_added: 0,
+            next: 0,
             _running: running,
         });
         stopped
@@ -178,6 +211,21 @@ impl StreamReaders {
 
     pub(in crate::shard) fn wake(&self) {
         self.signals.room.notify_waiters();
+    }
+
+    /// The share names of the groups for which the client has unfinished jobs.
+    pub(in crate::shard) fn groups_with_jobs(&self) -> impl Iterator<Item = &str> {
+        let busy = self
+            .all
+            .iter()
+            .filter(|it| !it.jobs.is_empty() || it.staged.is_some());
+        busy.filter_map(|it| it.source.group())
+    }
+
+    /// The subscriptions outside groups, each with [`Reader::next`].
+    pub(in crate::shard) fn own(&self) -> impl Iterator<Item = (&Source, u64)> {
+        let own = self.all.iter().filter(|it| it.source.group().is_none());
+        own.map(|it| (&*it.source, it.next))
     }
 
     pub(in crate::shard) fn has_jobs(&self) -> bool {
@@ -235,9 +283,9 @@ impl StreamReaders {
 
     /// The memory of the readers and their tasks.
     pub(in crate::shard) fn heap_bytes(&self) -> usize {
-        const READER_BYTES: usize = 2048;
-        let of = |it: &Reader| 2 * it.source.filter.len() + it.jobs.capacity() * size_of::<Job>();
-        self.all.iter().map(|it| READER_BYTES + of(it)).sum()
+        let of =
+            |it: &Reader| it.source.task_bytes() as usize + it.jobs.capacity() * size_of::<Job>();
+        self.all.iter().map(of).sum()
     }
 }
 

@@ -7,23 +7,21 @@ use super::{
 use crate::{
     engine::Engine,
     shard::{Shard, ShardRef, connection::state::ConnectionId, sessions::SessionKey},
+    streams::interests::Interest,
 };
+use futures::FutureExt;
 use raftmq_mqtt::{codec::ReasonCode, stream_filter::Start};
 use raftmq_store::{
     Batch, ReadLimits, StreamFiles, StreamReadError,
     queues::{Claim, Record},
-    streams::{StreamId, StreamRecord, When},
+    streams::{StreamId, StreamRecord},
 };
 use raftmq_telemetry::log_limit::LogLimit;
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::oneshot, time::timeout};
+use tokio::sync::oneshot;
 
-/// How often an idle task looks for changes that do not wake it: a moved position, a repaired file, a new stream.
+/// How often a waiting task looks for changes that do not wake it: a repaired file, a new stream, new rights.
 pub(super) const POLL: Duration = Duration::from_secs(1);
-/// How long a new reader waits until this node has all messages that were acknowledged before it.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a resumed subscription without a position waits for the client to repeat its SUBSCRIBE.
-const REPEAT_WAIT: Duration = Duration::from_secs(3);
 
 static UNREADABLE: LogLimit = LogLimit::new(10);
 
@@ -72,7 +70,7 @@ pub(super) struct Task {
     pub source: Arc<Source>,
     pub signals: Arc<Signals>,
     /// See [`Wanted::start`].
-    start: String,
+    pub start: String,
 }
 
 impl Task {
@@ -103,34 +101,13 @@ impl Task {
         while matches!(stop, Stop::Deleted) {
             tokio::time::sleep(POLL).await;
             if let Some(stream) = self.stream() {
-                stop = match self.place(stream, Start::Earliest, When::New).await {
+                stop = match self.place_when_possible(stream, Start::Earliest).await {
                     Ok(next) => self.read_stream(stream, Some(next)).await,
                     Err(stop) => stop,
                 };
             }
         }
         self.close_if_failed(&stop);
-    }
-
-    /// A connection that ends before SUBACK can leave a subscription without a position, and the table does not keep
-    /// the property `stream-offset`. So the client gets time to name its start again, before the reader begins at the
-    /// messages that have arrived since the session resumed.
-    async fn await_start(&self, stream: StreamId) -> Result<(), Stop> {
-        let has_position = {
-            let queues = self.engine.store.queues().read();
-            let reader = self.source.key(self.client.claim.session);
-            queues
-                .stream(stream)
-                .is_some_and(|it| it.reader(reader).is_some())
-        };
-        if has_position || !self.client.is_persistent || !self.start.is_empty() {
-            return Ok(());
-        }
-        let next = self.files().resolve(stream, Start::Latest, 0).await?;
-        tokio::time::sleep(REPEAT_WAIT).await;
-        self.place(stream, Start::Sequence(next), When::New)
-            .await
-            .map(drop)
     }
 
     async fn read_stream(&self, stream: StreamId, next: Option<u64>) -> Stop {
@@ -143,12 +120,12 @@ impl Task {
         stop
     }
 
-    fn stream(&self) -> Option<StreamId> {
+    pub fn stream(&self) -> Option<StreamId> {
         let table = self.engine.store.table().read();
         table.stream_read_by(&self.source.filter)
     }
 
-    fn close_if_failed(&self, stop: &Stop) {
+    pub fn close_if_failed(&self, stop: &Stop) {
         let Stop::Failed(reason, why) = *stop else {
             return;
         };
@@ -162,65 +139,22 @@ impl Task {
         }
     }
 
-    fn named_start(&self) -> Start {
-        Start::parse(&self.start).unwrap_or(Start::Latest)
-    }
-
-    /// The start of a new member does not move its group, because the other members depend on that position.
-    pub async fn place_for_suback(&self) -> Option<(StreamId, u64)> {
-        let stream = self.stream()?;
-        let when = match self.source.group() {
-            Some(_) => When::New,
-            None => When::StartDiffers,
-        };
-        let placed = self.place(stream, self.named_start(), when).await;
-        let next = placed.map_err(|stop| self.close_if_failed(&stop)).ok()?;
-        Some((stream, next))
-    }
-
-    /// Gives a reader without a position the start of its subscription.
-    pub async fn place_anew(&self, stream: StreamId) -> Result<u64, Stop> {
-        self.place(stream, self.named_start(), When::New).await
-    }
-
-    /// Finds the sequence number of the start. For a durable reader, also sets the position in the replicated state.
-    async fn place(&self, stream: StreamId, start: Start, when: When) -> Result<u64, Stop> {
-        let queues = self.engine.store.queues();
-        let why = "this node could not catch up with the stream in time";
-        let caught_up = timeout(CATCH_UP_TIMEOUT, Box::pin(queues.caught_up())).await;
-        caught_up.map_err(|_| Stop::Failed(ReasonCode::ServerBusy, why))?;
-        let now_ms = self.turn(|feeder| Some(feeder.deliverer.clock.unix_ms()))?;
-        let next = self.files().resolve(stream, start, now_ms).await?;
-        if !self.client.is_persistent && self.source.group().is_none() {
-            return Ok(next);
-        }
-        let reader = self.source.key(self.client.claim.session);
-        let applied = self.turn(|feeder| {
-            let set = StreamRecord::ReaderSet {
-                stream,
-                reader,
-                next,
-                start: &self.start,
-                when,
-            };
-            let is_subscribed = feeder.is_subscribed(&self.client, &self.source);
-            is_subscribed.then(|| feeder.stage(set))
-        })?;
-        applied.await?;
-        let has_room = queues
-            .read()
-            .stream(stream)
-            .map(|it| it.has_room_for(reader));
-        let why = "the stream has as many readers as it may have";
-        match has_room {
-            Some(true) => Ok(next),
-            Some(false) => Err(Stop::Failed(ReasonCode::QuotaExceeded, why)),
-            None => Err(Stop::Deleted),
-        }
-    }
-
     pub fn files(&self) -> &StreamFiles {
         self.engine.store.queues().streams()
+    }
+
+    /// Whether this node has the message with this number, or has dropped it.
+    pub fn has_message(&self, stream: StreamId, sequence: u64) -> Result<bool, Stop> {
+        let arrived = self.files().wait_for(stream, sequence).now_or_never();
+        Ok(arrived.transpose()?.is_some())
+    }
+
+    /// Has the node wake this task for the messages of its filter. It is not for members of groups.
+    pub fn interest(&self, stream: StreamId) -> Interest {
+        let key =
+            Some(self.source.key(self.client.claim.session)).filter(|_| self.client.is_persistent);
+        let queues = self.engine.store.queues().read();
+        (self.engine.readers.interests).add(&queues, stream, &self.source.topics, key)
     }
 
     /// Waits for a file that is damaged, because the node repairs it.

@@ -155,10 +155,17 @@ impl Subscriptions<'_> {
         }
         let connection = entry.connection.as_deref()?;
         let max = match source {
-            Source::Client(_) | Source::Api => connection.listener.settings.max_subscriptions,
+            Source::Client(_) | Source::Api => {
+                let of_role = connection
+                    .identity
+                    .limits()
+                    .map_or(0, |it| it.subscriptions as usize);
+                let set = [connection.listener.settings.max_subscriptions, of_role];
+                set.into_iter().filter(|max| *max > 0).min().unwrap_or(0)
+            }
             Source::Automatic => 0,
         };
-        let (epoch, now_ms) = (entry.ownership.epoch(), self.clock.unix_ms());
+        let (epoch, now_ms) = (entry.ownership.epoch(), self.clock.steady_ms());
         let op = subscribe_op(&entry.client_id, epoch, &entries, max, now_ms);
         let request = Request {
             key,

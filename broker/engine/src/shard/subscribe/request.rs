@@ -138,7 +138,7 @@ impl Subscriptions<'_> {
 
     /// Closes the connection with 0x89 (Server busy) when the table could not be changed, so that the client reconnects
     /// and retries.
-    fn refuse_subscribe(&mut self, request: &Request) {
+    pub(super) fn refuse_subscribe(&mut self, request: &Request) {
         self.count_unsettled(request);
         if self
             .deliverer

@@ -110,8 +110,13 @@ impl Subscriptions<'_> {
         if identity.is_withdrawn {
             self.end_revoked_login(key);
         } else if has_new_roles {
+            let is_in_doubt = connection.has_withheld_output();
             let denied = entry.begin_review(self.engine, self.extensions);
             self.end_denied(key, denied);
+            if is_in_doubt {
+                let why = "the rights of the client have changed while this node had no contact with a majority";
+                self.disconnector().close(key, ReasonCode::ServerBusy, why);
+            }
         }
     }
 

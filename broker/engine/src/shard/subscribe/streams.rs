@@ -3,17 +3,19 @@
 use super::{
     Subscriptions,
     flow::{CheckedFilter, Request},
+    removal::unsubscribe_op,
 };
 use crate::shard::{
     Shard,
-    policy::{rights::Rights, streams::StreamAccess},
+    policy::rights::Rights,
     sessions::SessionKey,
     stream_readers::{
-        self, Feeder, READERS_MAX, Wanted,
+        self, Feeder, READERS_MAX, Refusal, Wanted, check_position,
         state::{Granted, Source},
     },
 };
 use raftmq_mqtt::{
+    budget::{Holding, Part},
     codec::{QoS, ReasonCode, SubscriptionIdentifier, SubscriptionOptions},
     stream_filter::{Start, StreamFilter, StreamFilterError},
     topic::SharedFilter,
@@ -21,9 +23,6 @@ use raftmq_mqtt::{
 use raftmq_proto::v1;
 use raftmq_store::table::Subscribed;
 use std::sync::Arc;
-
-/// A reason code with its Reason String.
-type Refusal = (ReasonCode, &'static str);
 
 const BAD_START: Refusal = (
     ReasonCode::TopicFilterInvalid,
@@ -42,9 +41,14 @@ const TOO_MANY: Refusal = (
     ReasonCode::QuotaExceeded,
     "the session has too many subscriptions to streams",
 );
-const NO_ROOM: Refusal = (
+const NO_ROOM: Refusal = (ReasonCode::QuotaExceeded, "the disk is nearly full");
+const NO_MEMORY: Refusal = (
     ReasonCode::QuotaExceeded,
-    "the stream has too many readers, or the disk is nearly full",
+    "this node has no memory left for further subscriptions to streams",
+);
+const ALL_DENIED: Refusal = (
+    ReasonCode::NotAuthorized,
+    "access rules allow none of the topics of this group",
 );
 
 /// The part of a request that concerns streams.
@@ -100,6 +104,27 @@ impl Request {
             })
         });
         !self.streams.wanted.is_empty()
+    }
+
+    /// Refuses a reader whose subscription the table has, and takes its outcome out of `each`. Returns the subscription
+    /// if this request has added it.
+    fn refuse_reader(
+        &mut self,
+        source: &Source,
+        refusal: Refusal,
+        each: &mut Vec<Subscribed>,
+    ) -> Option<v1::Subscription> {
+        let is_it = |filter: &str, share: &str| filter == source.filter && share == source.share;
+        let wanted = &mut self.streams.wanted;
+        wanted.retain(|it| !is_it(&it.source.filter, &it.source.share));
+        self.streams.refusal.get_or_insert(refusal);
+        let proposed = self.entries.iter_mut().filter(|it| it.subscription.is_ok());
+        let (index, entry) = proposed.take(each.len()).enumerate().find(|(_, entry)| {
+            (entry.subscription.as_ref()).is_ok_and(|it| is_it(&it.filter, &it.share))
+        })?;
+        let subscription = std::mem::replace(&mut entry.subscription, Err(refusal.0));
+        let is_added = each.remove(index) == Subscribed::Added;
+        subscription.ok().filter(|_| is_added)
     }
 }
 
@@ -174,17 +199,16 @@ impl Subscriptions<'_> {
         let filter = policy.mounted_stream_filter(parsed);
         raftmq_mqtt::topic::validate_filter(&filter).map_err(|_| BAD_FILTER)?;
         let source = Source::new(share, &filter).ok_or(BAD_FILTER)?;
-        let access = StreamAccess {
-            name: &source.name,
-            topics: &source.topics,
-            share,
-            qos: granted.options.qos,
-        };
+        let access = source.access(granted);
         // The rules come first, so that a client cannot probe for names.
         if !policy.may_read_stream(access) {
             return Err(DENIED);
         }
-        self.check_room(key, &source, request.wanted.len())?;
+        let entry = self.deliverer.sessions.get(key).ok_or(NO_STREAM)?;
+        if source.group().is_some() && access.is_all_denied(entry) {
+            return Err(ALL_DENIED);
+        }
+        let memory = self.check_room(key, &source, granted, request.wanted.len())?;
         if !policy.has_disk_space_for_subscription(&filter, share) {
             return Err(NO_ROOM);
         }
@@ -193,11 +217,19 @@ impl Subscriptions<'_> {
             granted,
             start: start.unwrap_or_default().to_owned(),
             placed: None,
+            memory,
         })
     }
 
-    /// Checks that the stream exists and takes the reader. The request has `earlier` other readers.
-    fn check_room(&self, key: SessionKey, source: &Source, earlier: usize) -> Result<(), Refusal> {
+    /// Checks that the stream exists and takes the reader. The request has `earlier` other readers. Returns the
+    /// memory for the task of a new reader.
+    fn check_room(
+        &self,
+        key: SessionKey,
+        source: &Source,
+        granted: Granted,
+        earlier: usize,
+    ) -> Result<Holding, Refusal> {
         let entry = self.deliverer.sessions.get(key).ok_or(NO_STREAM)?;
         let table = self.engine.store.table().read();
         let stream = table.stream_read_by(&source.filter).ok_or(NO_STREAM)?;
@@ -208,18 +240,40 @@ impl Subscriptions<'_> {
         if earlier + running.map_or(0, |readers| readers.count()) >= READERS_MAX {
             return Err(TOO_MANY);
         }
-        let is_durable = entry.cursor.is_some() || source.group().is_some();
-        let queues = self.engine.store.queues().read();
-        match queues.stream(stream).filter(|_| is_durable) {
-            Some(stream) if !stream.has_room_for(source.key(entry.id())) => Err(NO_ROOM),
-            _ => Ok(()),
+        if entry.cursor.is_some() || source.group().is_some() {
+            check_position(&self.deliverer, entry, (stream, source), granted)?;
         }
+        let mut memory = self.engine.readers.tasks.holding();
+        if is_new && !memory.try_grow(source.task_bytes()) {
+            self.engine.budget.of(Part::Sessions).count_limited();
+            return Err(NO_MEMORY);
+        }
+        Ok(memory)
     }
 
     /// Answers a SUBSCRIBE once its readers have their positions.
-    pub(super) fn finish_when_placed(&self, mut request: Request, each: Vec<Subscribed>) {
+    ///
+    /// The first check can miss a member that has just joined on another node. The replicated state then refuses the
+    /// reader, and the client gets the same SUBACK as from that check.
+    pub(super) fn finish_when_placed(&self, mut request: Request, mut each: Vec<Subscribed>) {
+        let entry = self.deliverer.sessions.get(request.key);
+        let owner = entry.map(|it| (it.client_id.clone(), it.ownership.epoch()));
+        let engine = self.engine.clone();
         self.me.spawn(|shard| async move {
-            stream_readers::place(&shard, request.key, &mut request.streams.wanted).await;
+            let wanted = &mut request.streams.wanted;
+            let mut added = Vec::new();
+            for (source, refusal) in stream_readers::place(&shard, request.key, wanted).await {
+                added.extend(request.refuse_reader(&source, refusal, &mut each));
+            }
+            if let Some((client_id, epoch)) = owner.filter(|_| !added.is_empty())
+                && Box::pin(engine.propose(unsubscribe_op(&client_id, epoch, added)))
+                    .await
+                    .is_err()
+            {
+                let mut shard = Shard::enter(&shard);
+                shard.subscriptions().refuse_subscribe(&request);
+                return;
+            }
             let mut shard = Shard::enter(&shard);
             shard.subscriptions().finish_subscribe(request, &each);
         });

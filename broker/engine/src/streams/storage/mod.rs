@@ -17,10 +17,10 @@ use raftmq_mqtt::{
 use raftmq_plugin_api::{MessageStorage, StorageCounts};
 use raftmq_proto::v1;
 use raftmq_store::{
-    ReadLimits, StoredEntry, StreamReadError,
+    Batch, ReadLimits, StoredEntry, StreamReadError,
     streams::{Stream, StreamId},
 };
-use raftmq_telemetry::clock::wall_clock_ms;
+use raftmq_telemetry::clock::steady_ms;
 use std::{ops::Range, sync::Arc};
 use tokio::sync::Mutex;
 
@@ -121,7 +121,7 @@ pub(crate) fn message_of(stored: &StoredEntry) -> Option<StreamMessage<'_>> {
     })
 }
 
-/// When a message leaves the storage, in Unix milliseconds.
+/// The steady time at which a message leaves the storage.
 pub(crate) fn expires_ms(message: &StreamMessage<'_>, settings: MessageStorage) -> u64 {
     let own = message.publication.expiry.map(|it| u64::from(it.seconds));
     let seconds = own.unwrap_or(settings.default_expiry_seconds);
@@ -174,7 +174,7 @@ impl Engine {
             indexed.map_err(|error| StreamError::Unavailable(error.to_string()))?;
         }
         let index = &mut self.storage.0.lock().await.index;
-        index.remove_expired(wall_clock_ms());
+        index.remove_expired(steady_ms());
         Ok(StorageCounts {
             messages: index.messages,
             displaced: index.displaced,
@@ -208,17 +208,12 @@ impl Engine {
             state.index = Index::default();
         }
         loop {
-            let now_ms = wall_clock_ms();
+            let now_ms = steady_ms();
             (state.index).shrink(numbers.start, settings.messages_max, bytes_max, now_ms);
             if state.next >= numbers.end {
                 return Ok(state.next);
             }
-            let batch = self
-                .store
-                .queues()
-                .streams()
-                .read(stream, state.next, INDEX_STEP)
-                .await?;
+            let batch = self.read_storage(stream, state.next, INDEX_STEP).await?;
             if batch.next <= state.next {
                 return Ok(state.next);
             }
@@ -240,6 +235,24 @@ impl Engine {
         }
     }
 
+    /// The entries have the steady time, because their expiry counts from it.
+    async fn read_storage(
+        &self,
+        stream: StreamId,
+        from: u64,
+        limits: ReadLimits,
+    ) -> Result<Batch, StreamReadError> {
+        let log = self.store.queues();
+        let mut batch = log.streams().read(stream, from, limits).await?;
+        if let Some(state) = log.read().stream(stream) {
+            for entry in &mut batch.entries {
+                let segment = state.segment_of(entry.sequence);
+                entry.at_ms = segment.map_or(entry.at_ms, |it| it.steady_ms(entry.at_ms));
+            }
+        }
+        Ok(batch)
+    }
+
     /// The first stored messages of a filter among `numbers`, and the number at which the search continues.
     pub(crate) async fn find_stored(&self, filter: &str, numbers: Range<u64>) -> (Vec<Found>, u64) {
         self.storage.0.lock().await.index.find(filter, numbers)
@@ -251,12 +264,7 @@ impl Engine {
         stream: StreamId,
         sequence: u64,
     ) -> Result<Option<StoredEntry>, StreamReadError> {
-        let mut batch = self
-            .store
-            .queues()
-            .streams()
-            .read(stream, sequence, ONE)
-            .await?;
+        let mut batch = self.read_storage(stream, sequence, ONE).await?;
         Ok(batch.entries.pop().filter(|it| it.sequence == sequence))
     }
 

@@ -37,7 +37,7 @@ fn roles() -> [Role; 5] {
 /// The meter's message `n` is in the stream as `n + 1`, and each reader has all five.
 fn sound() -> History {
     let mut history = History::default();
-    history.settled_at_ms = Some(0);
+    (history.nodes, history.settled_at_ms) = (3, Some(0));
     history.stream = Some(StreamHistory {
         definition: v1::Stream {
             max_bytes: MAX_BYTES,
@@ -78,6 +78,7 @@ fn sound() -> History {
                 item,
                 connection: 0,
                 at_ms,
+                unleased_at_ms: None,
                 is_retained: false,
                 qos: QoS::ExactlyOnce,
                 place: Some(Place { sequence, gap: 0 }),
@@ -199,6 +200,28 @@ fn a_trim_within_the_limits_is_reported() {
         stream(history).definition.max_age_seconds = 60;
         trim(history, 3, 300);
     });
+}
+
+#[test]
+fn only_a_majority_of_tight_disks_explains_an_early_drop() {
+    let found = |tight: &[usize]| {
+        found(|history| {
+            tight.iter().for_each(|node| history.is_tight(*node));
+            trim(history, 3, 300);
+        })
+    };
+    assert!(found(&[3]).contains("no limit explains"));
+    assert_eq!(found(&[1, 3]), "");
+}
+
+#[test]
+fn a_time_stamp_from_a_wrong_clock_is_reported() {
+    for error_ms in [30_000, -30_000] {
+        assert_reports("has the wrong time", |history| {
+            let stored = stream(history).messages.get_mut(&5).unwrap();
+            stored.unix_ms = stored.unix_ms.saturating_add_signed(error_ms);
+        });
+    }
 }
 
 #[test]

@@ -95,6 +95,11 @@ fn limits(general: &Scope, mqtt: &mut Section, report: &mut Report) {
     mqtt.offer("max_connections", general.limit("global_max_connections"));
     mqtt.offer("retain_available", general.flag("retain_available"));
     mqtt.explain(
+        "refuse_control_characters",
+        true,
+        "mosquitto refuses a topic with a control character, and its clients close their connection on one.",
+    );
+    mqtt.explain(
         "delayed_publish",
         false,
         "In mosquitto, $delayed/... is an ordinary topic.",

@@ -80,6 +80,21 @@ pub struct Role {
     /// Put before each topic of the user, such as 'tenants/%u/'; '': none
     #[arg(long, value_name = "PREFIX")]
     topic_prefix: Option<String>,
+    /// Subscriptions of each session; 0: no limit
+    #[arg(long, value_name = "NUMBER")]
+    subscriptions: Option<u32>,
+    /// Offline sessions of each user, beyond which it gets no new one; 0: no limit
+    #[arg(long, value_name = "NUMBER")]
+    offline_sessions: Option<u32>,
+    /// Delayed messages of each user; 0: no limit
+    #[arg(long, value_name = "NUMBER")]
+    delayed_messages: Option<u32>,
+    /// Groups that each user may add to streams; 0: no limit
+    #[arg(long, value_name = "NUMBER")]
+    stream_groups: Option<u32>,
+    /// Whether users only join the groups that a stream has [at first: false]
+    #[arg(long, value_name = "BOOL")]
+    adds_no_groups: Option<bool>,
     /// Free text
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -156,6 +171,11 @@ impl Role {
                 "queue_bytes": self.queue_bytes,
                 "retained_bytes": self.retained_bytes,
                 "topic_prefix": self.topic_prefix,
+                "subscriptions": self.subscriptions,
+                "offline_sessions": self.offline_sessions,
+                "delayed_messages": self.delayed_messages,
+                "stream_groups": self.stream_groups,
+                "adds_no_groups": self.adds_no_groups,
             })),
         })
     }
@@ -226,12 +246,18 @@ fn limits(role: &Value) -> String {
     let prefix = role["limits"]["topic_prefix"]
         .as_str()
         .filter(|text| !text.is_empty());
+    let count = |field: &str| Some(format!("{} {}", field.replace('_', "-"), number(field)?));
     let set = [
-        number("connections").map(|number| format!("connections {number}")),
-        number("messages_per_second").map(|number| format!("messages-per-second {number}")),
+        count("connections"),
+        count("messages_per_second"),
         bytes("queue_bytes").map(|size| format!("queue-bytes {size}")),
         bytes("retained_bytes").map(|size| format!("retained-bytes {size}")),
         prefix.map(|prefix| format!("topic-prefix {prefix}")),
+        count("subscriptions"),
+        count("offline_sessions"),
+        count("delayed_messages"),
+        count("stream_groups"),
+        (role["limits"]["adds_no_groups"] == true).then(|| "adds-no-groups".to_owned()),
     ];
     set.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

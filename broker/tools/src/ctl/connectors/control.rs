@@ -1,4 +1,4 @@
-//! `connector pause`, `resume`, `rewind`, `remove` and `discard`.
+//! `connector pause`, `resume`, `rewind` and `remove`.
 
 use super::{path, status::Connector};
 use crate::ctl::{
@@ -109,7 +109,11 @@ impl Removal {
         let with_losses = match losses.is_empty() {
             true => String::new(),
             false => {
-                self.confirm(&losses, format!("Remove connector {}?", name(&self.name)))?;
+                confirm(
+                    &self.consent,
+                    &losses,
+                    format!("Remove connector {}?", name(&self.name)),
+                )?;
                 format!(" with {losses}")
             }
         };
@@ -119,33 +123,14 @@ impl Removal {
             &format!("Removed connector {}{with_losses}.", name(&self.name)),
         )
     }
+}
 
-    pub(super) async fn discard(self, server: &Server) -> Result<(), Failure> {
-        let letters = |number| count(number, "dead letter", "dead letters");
-        let waiting = Connector::get(server, &self.name).await?.dead_letters;
-        if waiting > 0 {
-            self.confirm(&letters(waiting), "Discard them?".to_owned())?;
-        }
-        let answer = json(
-            &server
-                .ask(Verb::Delete, &(path(&self.name) + "/dead-letters"))
-                .await?,
-        )?;
-        server.show(&answer, |_| {
-            format!(
-                "Discarded {}.\n",
-                letters(answer["count"].as_u64().unwrap_or(0))
-            )
-        })
+pub(super) fn confirm(consent: &Yes, losses: &str, question: String) -> Result<(), Failure> {
+    if !consent.asks() {
+        return Ok(());
     }
-
-    fn confirm(&self, losses: &str, question: String) -> Result<(), Failure> {
-        if !self.consent.asks() {
-            return Ok(());
-        }
-        confirmation::ask(&Forecast {
-            sentences: vec![format!("All nodes delete {losses} for good.")],
-            question,
-        })
-    }
+    confirmation::ask(&Forecast {
+        sentences: vec![format!("All nodes delete {losses} for good.")],
+        question,
+    })
 }

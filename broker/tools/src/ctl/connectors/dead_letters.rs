@@ -1,10 +1,11 @@
-//! `connector dead-letters` and `resend`.
+//! `connector dead-letters`, `resend` and `discard`.
 
-use super::path;
+use super::{control::confirm, path, status::Connector};
 use crate::ctl::{
     Failure, Format,
+    confirmation::Yes,
     output::{count, facts, json_line, note, print, shown_rfc3339},
-    request::{Server, json},
+    request::{Server, Verb, json},
     streams::typed,
 };
 use clap::Args;
@@ -98,18 +99,73 @@ fn text(letter: &Value) -> String {
     ])
 }
 
-pub async fn resend(server: &Server, name: &str) -> Result<(), Failure> {
-    let answer = json(
-        &server
-            .post(&(path(name) + "/dead-letters/resend"), &object!({}))
-            .await?,
-    )?;
-    let letters = count(
-        answer["count"].as_u64().unwrap_or(0),
-        "dead letter",
-        "dead letters",
-    );
-    server.show(&answer, |_| {
-        format!("The connector sends {letters} again.\n")
-    })
+/// The dead letters that an order concerns.
+#[derive(Debug, PartialEq, Args)]
+pub struct Chosen {
+    /// Name of the connector
+    name: String,
+    /// Their numbers, as dead-letters prints them; without any, all
+    #[arg(value_name = "NUMBER")]
+    numbers: Vec<u64>,
+}
+
+/// Dead letters to delete.
+#[derive(Debug, PartialEq, Args)]
+pub struct Discard {
+    #[command(flatten)]
+    chosen: Chosen,
+    #[command(flatten)]
+    consent: Yes,
+}
+
+fn letters(number: u64) -> String {
+    count(number, "dead letter", "dead letters")
+}
+
+impl Chosen {
+    pub(super) async fn resend(self, server: &Server) -> Result<(), Failure> {
+        let (order, body) = match self.numbers.is_empty() {
+            true => ("resend", object!({})),
+            false => ("resend-chosen", object!({"numbers": self.numbers})),
+        };
+        let path = format!("{}/dead-letters/{order}", path(&self.name));
+        let answer = json(&server.post(&path, &body).await?)?;
+        let letters = letters(answer["count"].as_u64().unwrap_or(0));
+        let moved = match self.numbers.is_empty() {
+            true => "",
+            false => " Others with lower numbers get new numbers.",
+        };
+        server.show(&answer, |_| {
+            format!("The connector sends {letters} again.{moved}\n")
+        })
+    }
+}
+
+impl Discard {
+    pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let Chosen { name, numbers } = self.chosen;
+        let concerned = match numbers.len() {
+            0 => Connector::get(server, &name).await?.dead_letters,
+            some => some as u64,
+        };
+        if concerned > 0 {
+            confirm(
+                &self.consent,
+                &letters(concerned),
+                "Discard them?".to_owned(),
+            )?;
+        }
+        let path = path(&name) + "/dead-letters";
+        let reply = match numbers.is_empty() {
+            true => server.ask(Verb::Delete, &path).await?,
+            false => {
+                server
+                    .post(&(path + "/discard-chosen"), &object!({"numbers": numbers}))
+                    .await?
+            }
+        };
+        let answer = json(&reply)?;
+        let letters = letters(answer["count"].as_u64().unwrap_or(0));
+        server.show(&answer, |_| format!("Discarded {letters}.\n"))
+    }
 }

@@ -58,10 +58,13 @@ pub enum ConnectorCommand {
     Test(trial::Test),
     /// Print the messages that the target has refused, with its reasons
     DeadLetters(dead_letters::Read),
-    /// Send all dead letters again
-    Resend(One),
-    /// Delete all dead letters
-    Discard(control::Removal),
+    /// Send dead letters again: all, or those with the given numbers
+    #[command(
+        after_help = "With numbers, the other dead letters before them move to the end, and get new numbers."
+    )]
+    Resend(dead_letters::Chosen),
+    /// Delete dead letters: all, or those with the given numbers
+    Discard(dead_letters::Discard),
 }
 
 /// One connector.
@@ -83,8 +86,8 @@ pub(super) async fn perform(server: &Server, command: ConnectorCommand) -> Resul
         ConnectorCommand::Rewind(rewind) => rewind.run(server).await,
         ConnectorCommand::Test(test) => test.run(server).await,
         ConnectorCommand::DeadLetters(read) => read.run(server).await,
-        ConnectorCommand::Resend(one) => dead_letters::resend(server, &one.name).await,
-        ConnectorCommand::Discard(removal) => removal.discard(server).await,
+        ConnectorCommand::Resend(chosen) => chosen.resend(server).await,
+        ConnectorCommand::Discard(discard) => discard.run(server).await,
     }
 }
 

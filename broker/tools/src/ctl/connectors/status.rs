@@ -28,6 +28,8 @@ pub struct Connector {
     max_bytes: u64,
     is_full: bool,
     sent: u64,
+    #[serde(default)]
+    skipped: u64,
     last_sent_at: Option<String>,
     missed: u64,
     pub dead_letters: u64,
@@ -126,6 +128,13 @@ impl Connector {
             ("lag", count(self.lag, "message", "messages") + &oldest),
             ("unsent size", unless_0(self.max_bytes, size)),
             ("sent", self.sent.to_string()),
+            (
+                "skipped",
+                unless_0(
+                    self.skipped,
+                    format!("{} of them, of which the mapping made no row", self.skipped),
+                ),
+            ),
             ("last sent", time(&self.last_sent_at).unwrap_or_default()),
             (
                 "missed",
@@ -246,7 +255,7 @@ fn table(connectors: &[Connector]) -> String {
     table.render()
 }
 
-/// A paragraph for each connector that fails now.
+/// A paragraph for each connector that fails now, or has skipped messages.
 fn errors(connectors: &[Connector]) -> String {
     let failing = connectors
         .iter()
@@ -256,8 +265,16 @@ fn errors(connectors: &[Connector]) -> String {
             Page::of_terminal().paragraph("", &format!("{}: {}", it.name, it.last_error.as_ref()?)),
         )
     };
+    let skipping = connectors.iter().filter(|it| it.skipped > 0).map(|it| {
+        let text = format!(
+            "{}: the mapping made no row of {} of the sent messages",
+            it.name, it.skipped
+        );
+        Page::of_terminal().paragraph("", &text)
+    });
     failing
         .filter_map(paragraph)
+        .chain(skipping)
         .map(|text| "\n".to_owned() + &text)
         .collect()
 }

@@ -1,4 +1,4 @@
-//! `stream add`, `change`, `empty` and `delete`.
+//! `stream add`, `change`, `empty`, `delete` and `repair-times`.
 
 use super::{
     STREAMS, filter,
@@ -149,6 +149,11 @@ fn show_definition(server: &Server, verb: &str, reply: &Reply) -> Result<(), Fai
         ),
     ];
     server.show(&answer, |_| Page::of_terminal().sentences(&sentences))
+}
+
+pub(super) async fn repair_times(server: &Server) -> Result<(), Failure> {
+    let reply = server.ask(Verb::Put, "/stream_times/repair").await?;
+    server.show_text(&reply, "No stream has a time in the future any more.")
 }
 
 /// The stream to empty or delete.

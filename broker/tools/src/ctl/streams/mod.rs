@@ -1,6 +1,7 @@
 //! `stream`: the commands for streams. Each file has the arguments of its commands, and runs them.
 
 mod copying;
+mod dead_letters;
 mod definition;
 pub(super) mod measures;
 mod read;
@@ -46,6 +47,11 @@ pub enum StreamCommand {
     /// Delete a stream with its messages and the positions of its readers
     #[command(alias = "remove")]
     Delete(definition::Removal),
+    /// Give the present time to all messages whose time is in the future, after a wrong clock
+    #[command(
+        after_help = "It concerns all streams, also those of connectors, and loses no message. 'raftmq ctl doctor' tells whether it is needed."
+    )]
+    RepairTimes,
     /// List the persistent sessions and the groups that read a stream, with their lag
     Readers(One),
     /// Move a reader to another message, or add a group
@@ -56,6 +62,17 @@ pub enum StreamCommand {
     /// Remove the position of a reader
     #[command(after_help = "Example:\n  raftmq ctl stream forget telemetry --group workers")]
     Forget(readers::Forget),
+    /// Limit how often a group gets one job, so that no job blocks it
+    #[command(
+        after_help = "Example:\n  raftmq ctl stream limit telemetry --group workers --max-deliveries 5"
+    )]
+    Limit(dead_letters::Limit),
+    /// Print the jobs that have reached the limit of a group, as JSON
+    DeadLetters(dead_letters::Group),
+    /// Give the dead letters of a group to its members again
+    Resend(dead_letters::Group),
+    /// Discard the dead letters of a group
+    Discard(dead_letters::Discard),
     /// Print messages as JSON, one on each line
     #[command(
         after_help = "Warnings, such as of messages that the stream has dropped, go to standard error.\n\n\
@@ -82,9 +99,14 @@ pub(super) async fn perform(server: &Server, command: StreamCommand) -> Result<(
         StreamCommand::Change(change) => change.run(server).await,
         StreamCommand::Empty(removal) => removal.empty(server).await,
         StreamCommand::Delete(removal) => removal.delete(server).await,
+        StreamCommand::RepairTimes => definition::repair_times(server).await,
         StreamCommand::Readers(one) => readers::list(server, &one.name).await,
         StreamCommand::Seek(seek) => seek.run(server).await,
         StreamCommand::Forget(forget) => forget.run(server).await,
+        StreamCommand::Limit(limit) => limit.run(server).await,
+        StreamCommand::DeadLetters(group) => group.print(server).await,
+        StreamCommand::Resend(group) => group.resend(server).await,
+        StreamCommand::Discard(discard) => discard.run(server).await,
         StreamCommand::Read(read) => read.run(server).await,
     }
 }

@@ -25,6 +25,12 @@ pub struct Reader {
     in_flight: u64,
     connected: bool,
     at_risk: bool,
+    #[serde(default)]
+    max_deliveries: u32,
+    #[serde(default)]
+    dead_letters: u64,
+    #[serde(default)]
+    username: String,
 }
 
 impl Reader {
@@ -96,7 +102,28 @@ pub fn table(readers: &[Reader]) -> String {
             reader.filter.clone(),
         ]);
     }
-    table.render()
+    let limited = readers
+        .iter()
+        .filter(|it| it.max_deliveries > 0 || it.dead_letters > 0);
+    let limits = limited.map(|it| {
+        let limit = match it.max_deliveries {
+            0 => "no limit".to_owned(),
+            most => format!("at most {most} deliveries of a job"),
+        };
+        let letters = count(it.dead_letters, "dead letter", "dead letters");
+        format!("Group {} has {limit}, and {letters}.\n", name(&it.name))
+    });
+    let left = readers
+        .iter()
+        .filter(|it| !it.connected && it.lag > 0 && !it.username.is_empty());
+    let left = left.map(|it| {
+        format!(
+            "Group {} of the user {} has no connected member.\n",
+            name(&it.name),
+            name(&it.username)
+        )
+    });
+    table.render() + &String::from_iter(limits.chain(left))
 }
 
 /// A group or a persistent session.

@@ -3,7 +3,7 @@
 use tokio::process::Child;
 
 use super::nodes::{Contender, Secure, tls_address};
-use super::watch::{busy_cores, largest_bytes, needed_budget_bytes, usage};
+use super::watch::{busy_cores, counted_bytes, largest_bytes, usage};
 use super::{Run, Table, number};
 use crate::Failure;
 use crate::fleet::{Certificate, KeyExchange, topic_of};
@@ -159,9 +159,9 @@ pub(super) async fn connections(run: &mut Run<'_, '_>, who: &Contender) -> Resul
                 "socket_bytes".into(),
                 each(before.slab_bytes, after.slab_bytes) / 2.0,
             ));
-            let budgets = before.budget_bytes.zip(after.budget_bytes);
+            let counted = before.counted_bytes.zip(after.counted_bytes);
             figures.extend(
-                budgets.map(|(before, after)| ("tls_budget_bytes".into(), each(before, after))),
+                counted.map(|(before, after)| ("tls_counted_bytes".into(), each(before, after))),
             );
             let target = format!(
                 "{} --key-exchange {}",
@@ -205,8 +205,8 @@ struct Memory {
     resident_bytes: f64,
     /// Objects of the kernel, on the whole machine.
     slab_bytes: f64,
-    /// The `node.max_memory` that its connections need.
-    budget_bytes: Option<f64>,
+    /// The account of its connections.
+    counted_bytes: Option<f64>,
 }
 
 impl Memory {
@@ -215,8 +215,8 @@ impl Memory {
         Ok(Self {
             resident_bytes: largest_bytes(running)?,
             slab_bytes: slab_bytes()? as f64,
-            budget_bytes: match who.is_raftmq() {
-                true => needed_budget_bytes(running, "connections").await?,
+            counted_bytes: match who.is_raftmq() {
+                true => counted_bytes(running, "connections").await?,
                 false => None,
             },
         })

@@ -27,7 +27,7 @@ const ROWS: &[(&str, &str)] = &[
     ("p384_us", "the same with the key exchange P-384: CPU µs"),
     ("tls_bytes", "connection with TLS: bytes"),
     ("socket_bytes", "its socket in the kernel: bytes"),
-    ("tls_budget_bytes", "`node.max_memory` that it needs: bytes"),
+    ("tls_counted_bytes", "the node counts for it: bytes"),
     ("retain_1_us", "one node: CPU µs"),
     ("retain_3_us", "three nodes together: CPU µs"),
     ("even_s", "evenly: duration, s"),

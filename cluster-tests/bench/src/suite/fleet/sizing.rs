@@ -9,6 +9,11 @@ use crate::suite::report::{Part, Report};
 
 /// A node warns when a part of its budget is this full.
 const WARNING_LEVEL: f64 = 0.8;
+/// The limit of the connections with all that they can borrow, as a part of the budget.
+const CONNECTIONS_SHARE_MAX: f64 = 0.675;
+/// The shares of the table and the queues. They lend in proportion, while both stay below this level.
+const LENDERS_SHARE: f64 = 0.45;
+const LENDER_FILL_LEVEL: f64 = 0.7;
 /// The assumed time between two visits of a device.
 const VISIT_INTERVAL_S: f64 = 600.0;
 /// The part of its cores that a node should keep busy at most.
@@ -77,7 +82,9 @@ fn column(report: &Report, title: &str) -> Option<(String, [f64; 9])> {
     let connections_gb = |bytes: f64| devices / 2.0 * bytes / 1e9;
     let online_gb = offline_gb + connections_gb(cost("tls_bytes")? + cost("socket_bytes")?);
     let table_budget_gb = own("table_budget_mb")? / 1e3 / WARNING_LEVEL;
-    let budget_gb = table_budget_gb.max(connections_gb(cost("tls_budget_bytes")?) / WARNING_LEVEL);
+    let unlendable_gb = own("table_budget_mb")? / 1e3 * LENDERS_SHARE / LENDER_FILL_LEVEL;
+    let needed_gb = connections_gb(cost("tls_counted_bytes")?) / WARNING_LEVEL + unlendable_gb;
+    let budget_gb = table_budget_gb.max(needed_gb / CONNECTIONS_SHARE_MAX);
     let of_node_s = |us: f64| devices * us / 1e6 / 3.0;
     let connect_s = of_node_s(cost("return_3_us")? + cost("tls_us")? - cost("tcp_us")?);
     let visits_s = connect_s + of_node_s(cost("queue_3_us")?);
@@ -116,7 +123,7 @@ mod tests {
         let costs = [
             ("tls_bytes", 5_000.0),
             ("socket_bytes", 3_000.0),
-            ("tls_budget_bytes", 20_000.0),
+            ("tls_counted_bytes", 9_000.0),
             ("tls_us", 700.0),
             ("tcp_us", 100.0),
             ("return_3_us", 300.0),

@@ -53,20 +53,29 @@ pub(super) async fn settle(
     }
 }
 
-/// The `node.max_memory` at which a part of the first node would just fill its share. `None`: the broker has no budget.
-pub(super) async fn needed_budget_bytes(
-    running: &Running,
-    part: &str,
-) -> Result<Option<f64>, Failure> {
+/// The used bytes of a part of the first node, and its limit as a part of the budget. `None`: the broker has no budget.
+async fn account(running: &Running, part: &str) -> Result<Option<(f64, f64)>, Failure> {
     let cluster = http::cluster(running.http()[0]).await?;
     let memory = &cluster["nodes"][0]["memory"];
     let mut parts = memory["parts"].as_array().into_iter().flatten();
     Ok(parts.find(|own| own["part"] == part).and_then(|own| {
-        Some(
-            own["used_bytes"].as_f64()? / own["limit_bytes"].as_f64()?
-                * memory["budget_bytes"].as_f64()?,
-        )
+        let share = own["limit_bytes"].as_f64()? / memory["budget_bytes"].as_f64()?;
+        Some((own["used_bytes"].as_f64()?, share))
     }))
+}
+
+pub(super) async fn counted_bytes(running: &Running, part: &str) -> Result<Option<f64>, Failure> {
+    Ok(account(running, part).await?.map(|(used, _)| used))
+}
+
+/// The `node.max_memory` at which the part would just fill its share.
+pub(super) async fn needed_budget_bytes(
+    running: &Running,
+    part: &str,
+) -> Result<Option<f64>, Failure> {
+    Ok(account(running, part)
+        .await?
+        .map(|(used, share)| used / share))
 }
 
 /// Figures by their names.

@@ -21,8 +21,9 @@ pub(in crate::suite) fn sections(report: &Report) -> String {
          Messages have QoS 0 and, except in the curve of the payload, 64 bytes. The factors compare with `wirelimit`. The brokers keep running\n\
          between the rounds.\n\n\
          ![Processor time for each delivery against connections, subscriptions, fan-out, payload and nodes]({GROWTH_PLOT})\n\
-         {curves}{}",
-        clients(report)
+         {curves}{}{}",
+        clients(report),
+        super::readers::section(report)
     )
 }
 
@@ -65,7 +66,7 @@ fn clients(report: &Report) -> String {
     )
 }
 
-fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(super) fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut table = format!(
         "| {} |\n|{}\n",
         headings.join(" | "),

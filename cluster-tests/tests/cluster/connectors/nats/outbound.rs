@@ -5,6 +5,8 @@ use async_nats::jetstream::message::StreamMessage;
 use futures::StreamExt;
 use raftmq_cluster_tests::{Cluster, Nats, NumberedStream, START, numbered, within};
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::{PORT, order, outbound, stream, with_stream};
 use crate::connectors::{
@@ -83,13 +85,42 @@ async fn no_message_overtakes_a_refused_one(
     numbers_of(&nats.stored("S", 100).await).assert_exactly(100);
 }
 
+/// The connector chains messages only on a newer server than Debian's. Without mirrors, that one takes chains, too.
+async fn claim_a_new_version(
+    listener: TcpListener,
+    server: std::net::SocketAddr,
+) -> std::io::Result<()> {
+    loop {
+        let (mut client, _) = listener.accept().await?;
+        let (mut server, mut info) = (
+            BufReader::new(TcpStream::connect(server).await?),
+            String::new(),
+        );
+        client.set_nodelay(true)?;
+        server.get_ref().set_nodelay(true)?;
+        server.read_line(&mut info).await?;
+        client
+            .write_all(
+                info.replace(r#""version":"2."#, r#""version":"2.99."#)
+                    .as_bytes(),
+            )
+            .await?;
+        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+    }
+}
+
 #[tokio::test]
 async fn a_single_server_keeps_the_order_with_a_full_stream_and_with_another_writer() {
     let cluster = Cluster::start(1).await;
     let Some(nats) = Nats::start(cluster.address().port(PORT)).await else {
         return;
     };
-    no_message_overtakes_a_refused_one(&cluster, &nats, &nats.url(), 1).await;
+    let front = cluster.address().port(PORT + 1);
+    let listener = TcpListener::bind(front).await.expect("our own port");
+    tokio::spawn(claim_a_new_version(listener, cluster.address().port(PORT)));
+    no_message_overtakes_a_refused_one(&cluster, &nats, &format!("nats://{front}"), 1).await;
+    let is_chained = |it: &StreamMessage| it.headers.get("Nats-Expected-Last-Msg-Id").is_some();
+    assert!(nats.stored("S", 100).await.iter().any(is_chained));
 
     let (publisher, writer) = (cluster.connect(1, "p").open().await, nats.client().await);
     let mut written = 0;
@@ -147,6 +178,8 @@ async fn a_cluster_of_servers_keeps_the_order_with_a_full_stream_and_without_one
     );
     publish_numbers(&cluster.connect(1, "p").open().await, "t/1", 100..=199).await;
     numbers_of(&servers[0].stored("S", 200).await).assert_exactly(200);
+    let log = cluster.node(1).log_text();
+    assert!(!log.contains("has no JetStream stream"), "{log}");
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{cluster_and_server, definition, done, publish};
 use crate::connectors::{add_connector, connector_when, dead_letters, error_with};
 
-fn mapped(name: &str, url: &str, mapping: &Value) -> Value {
+pub(super) fn mapped(name: &str, url: &str, mapping: &Value) -> Value {
     let mut definition = definition(name, url);
     definition["mapping"] = mapping.clone();
     definition

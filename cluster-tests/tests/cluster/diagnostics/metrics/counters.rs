@@ -12,7 +12,10 @@ use super::deltas::{Book, values};
 use super::traffic::{asked, connect_v5, published, raw, refused, subscribed, took};
 
 /// Counters that need special settings or faults, each with the file whose test asserts it.
-const ELSEWHERE: [(&str, &str); 22] = [
+const ELSEWHERE: [(&str, &str); 25] = [
+    ("messages.dropped.set_aside", "sessions/set_aside.rs"),
+    ("messages.skipped", "streams/reading.rs"),
+    ("messages.withheld", "diagnostics/not_arriving.rs"),
     (
         "client.connack.unavailable.error",
         "diagnostics/metrics/unavailable.rs",

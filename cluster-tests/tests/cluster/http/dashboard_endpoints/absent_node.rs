@@ -78,10 +78,10 @@ mod timed {
             .replace("{clientid}", "holder")
             .replace("{name}", "nobody")
             .replace("{topic}", "a");
-        let query = if endpoint == "/routes/explain" {
-            "?topic=a"
-        } else {
-            ""
+        let query = match endpoint {
+            "/routes/explain" => "?topic=a",
+            "/streams/{name}/dead-letters" => "?group=g",
+            _ => "",
         };
         let began = Instant::now();
         let path = format!("/api/v1{path}{query}");

@@ -112,7 +112,11 @@ async fn no_messages_are_lost_to_members_that_have_left() {
     for round in 0..ROUNDS {
         let id = format!("leaves-{round}");
         let mut leaves = Talk::clean(&cluster, 1 + round % 3, 5, &id).await;
-        leaves.subscribed("$share/group/left", 1).await;
+        leaves
+            .send(&packet::subscribe(5, 1, "$share/group/left", 1))
+            .await;
+        // The message of the previous member can come before SUBACK (§3.8.4).
+        while leaves.frame().await.first != 0x90 {}
         leaves.send(&packet::DISCONNECT).await;
         publisher.published("left", &round.to_string()).await;
     }

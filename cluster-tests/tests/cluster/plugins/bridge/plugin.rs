@@ -97,3 +97,45 @@ async fn no_other_client_can_use_the_identifier_of_a_bridge() {
     let entry = bridged.entry(1, EGRESS).await.expect("it");
     assert_eq!(entry["role"], "running", "{entry}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_words_of_a_refusing_broker_reach_only_the_log() {
+    use raftmq_cluster_tests::{RawClient, START, packet};
+
+    const WORDS: &str = "no user zq7";
+    let mut bridged = Bridged::build(1, EGRESS);
+    let listener = tokio::net::TcpListener::bind(bridged.remote())
+        .await
+        .expect("our own port");
+    bridged.write(EGRESS, bridged.remote(), "mqtt_ver = 'v5'", &[("a", "x")]);
+    bridged.run().await;
+    tokio::spawn(async move {
+        let reason = [&[0x1F][..], &packet::string(WORDS)].concat();
+        let connack = packet::framed(
+            0x20,
+            &[&[0, 0x87, reason.len() as u8], &reason[..]].concat(),
+        );
+        while let Ok((stream, _)) = listener.accept().await {
+            let mut bridge = RawClient::over(stream);
+            bridge.next_frame(START).await;
+            bridge.send(&connack).await;
+        }
+    });
+    let entry = eventually("the refusal", START, async || {
+        let entry = bridged.entry(1, EGRESS).await?.to_string();
+        entry
+            .contains("NotAuthorized")
+            .then(|| entry.clone())
+            .ok_or(entry)
+    })
+    .await;
+    let node = bridged.cluster.node(1);
+    let (doctor, metrics) = tokio::join!(
+        node.http().get("/api/v1/cluster/doctor"),
+        node.http().get("/metrics")
+    );
+    for text in [entry, doctor.body, metrics.body] {
+        assert!(!text.contains("zq7"), "{text}");
+    }
+    assert!(node.log_text().contains(WORDS));
+}

@@ -61,7 +61,9 @@ async fn a_backup_restores_everything_once_and_a_cut_one_nothing() {
         "{cut:?}"
     );
     std::fs::write(file, whole).unwrap();
-    let first = json(&new, 1, &["import", file]).await;
+    let first = ctl(&new, 1, &["import", file, "--json"]).await;
+    assert!(first.stderr.contains("have taken messages"), "{first:?}");
+    let first: serde_json::Value = serde_json::from_str(&first.stdout).expect("a report");
     new.node_mut(1).restart();
     new.all_ready().await;
     let second = json(&new, 1, &["import", file]).await;

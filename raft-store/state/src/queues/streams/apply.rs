@@ -5,10 +5,10 @@ use std::ops::Range;
 
 use super::super::messages::Slot;
 use super::super::reader::{Malformed, Reader as Fields};
-use super::super::{Claim, Effects, Frame, ImportedDelivery, Message, Options, Queues, SessionId};
-use super::reader::spans_max;
+use super::super::{Claim, Effects, Frame, Message, Queues, SessionId};
 use super::{
-    Entry, Limits, Reader, ReaderKey, SEQUENCE_MAX, Stream, StreamId, StreamRecord, Streams, When,
+    Applicant, Entry, Limits, Members, Reader, ReaderKey, SEQUENCE_MAX, Stream, StreamId,
+    StreamRecord, Streams, When,
 };
 
 impl Streams {
@@ -34,14 +34,14 @@ impl Streams {
     }
 
     /// Like `change`. Reports the change if the closure returns `Some(true)`.
-    fn change_group(
+    fn change_reader(
         &mut self,
-        id: StreamId,
+        (id, key): (StreamId, ReaderKey<'_>),
         effects: &mut dyn Effects,
         change: impl FnOnce(&mut Stream) -> Option<bool>,
     ) {
         if self.change(id, change) == Some(true) {
-            effects.group_changed(id);
+            effects.reader_changed(id, key);
         }
     }
 
@@ -96,6 +96,7 @@ impl Streams {
         mut entries: &[u8],
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
+        let offset_ms = self.calendar_offset_ms;
         let Some(stream) = self.created(id) else {
             return Ok(());
         };
@@ -104,8 +105,18 @@ impl Streams {
             entries = &entries[size..];
             if (stream.next..=SEQUENCE_MAX).contains(&entry.sequence) {
                 stream.skip_to(id, entry.sequence, effects);
-                let (frame, at_ms) = (Frame::copy_of(entry.frame), entry.at_ms);
-                stream.append(id, entry.user, &Message { frame, at_ms }, effects);
+                // An entry has the time of the calendar, and can be older than the steady time can tell.
+                let at_ms = entry
+                    .at_ms
+                    .saturating_add_signed(offset_ms.saturating_neg());
+                let offset_ms = entry.at_ms.wrapping_sub(at_ms).cast_signed();
+                let frame = Frame::copy_of(entry.frame);
+                stream.append(
+                    id,
+                    entry.user,
+                    (&Message { frame, at_ms }, offset_ms),
+                    effects,
+                );
             }
         }
         stream.skip_to(id, next.min(SEQUENCE_MAX), effects);
@@ -129,9 +140,7 @@ impl Stream {
             }
             moves
         });
-        moved.unwrap_or_else(|| {
-            self.readers.has_room_for(key) && self.readers.insert(Reader::new(key, next, start))
-        })
+        moved.unwrap_or_else(|| self.readers.insert(Reader::new(key, next, start)))
     }
 }
 
@@ -144,8 +153,9 @@ impl Queues {
         slot: Slot,
         effects: &mut dyn Effects,
     ) {
+        let message = (self.messages.get(slot), self.streams.calendar_offset_ms);
         if let Some(stream) = self.streams.created(id) {
-            stream.append(id, user, self.messages.get(slot), effects);
+            stream.append(id, user, message, effects);
         }
     }
 
@@ -161,6 +171,19 @@ impl Queues {
             }
             StreamRecord::Trimmed { stream, before } => self.streams.trim(stream, before, effects),
             StreamRecord::Emptied { stream } => self.streams.trim(stream, u64::MAX, effects),
+            StreamRecord::Retimed { at_ms } => {
+                let latest_ms = at_ms.saturating_add_signed(self.streams.calendar_offset_ms);
+                for (id, stream) in &mut self.streams.all {
+                    if stream.retime(at_ms, latest_ms) {
+                        effects.stream_retimed(*id, latest_ms);
+                    }
+                }
+            }
+            StreamRecord::Calendar { offset_ms } => {
+                if std::mem::replace(&mut self.streams.calendar_offset_ms, offset_ms) != offset_ms {
+                    self.streams.all.values_mut().for_each(Stream::end_segment);
+                }
+            }
             StreamRecord::Restored {
                 stream,
                 next,
@@ -196,15 +219,28 @@ impl Queues {
                 next,
                 start,
                 when,
-            } => {
-                self.streams.created(stream);
-                self.streams.change_group(stream, effects, |it| {
-                    Some(it.set_reader(reader, next, start, when))
-                });
-            }
+            } => self.set_reader((stream, reader), (next, start, when), None, effects),
+            StreamRecord::Joined {
+                reader: ReaderKey::Session { .. },
+                ..
+            } => {}
+            StreamRecord::Joined {
+                stream,
+                reader,
+                next,
+                start,
+                applicant,
+            } => self.set_reader(
+                (stream, reader),
+                (next, start, When::New),
+                Some(applicant),
+                effects,
+            ),
+            StreamRecord::Budgeted => self.streams.is_budgeted = true,
             StreamRecord::ReaderEnded { stream, reader } => {
-                self.streams
-                    .change_group(stream, effects, |it| Some(it.readers.remove(reader)));
+                (self.streams).change_reader((stream, reader), effects, |it| {
+                    Some(it.readers.remove(reader))
+                });
             }
             StreamRecord::Fed {
                 claim,
@@ -213,8 +249,15 @@ impl Queues {
                 from,
                 next,
                 deliveries,
+                positions,
             } => {
-                self.feed(claim, stream, filter, from..next, deliveries, effects)?;
+                self.feed(
+                    claim,
+                    (stream, filter),
+                    from..next,
+                    (deliveries, positions),
+                    effects,
+                )?;
             }
             StreamRecord::Taken { claim, .. } if self.is_replaced(claim) => {}
             StreamRecord::Taken {
@@ -222,37 +265,55 @@ impl Queues {
                 reader,
                 claim,
                 count,
-            } => self.streams.change_group(stream, effects, |it| {
-                let (available, most) = (it.first()..it.next, spans_max(it));
-                it.readers
-                    .change(reader, |group| group.take(claim, count, available, most))
+            } => self.change_group((stream, reader), effects, |group, available, most| {
+                group.take(claim, count, available, most)
             }),
             StreamRecord::Finished {
                 stream,
                 reader,
                 first,
                 last,
-            } => self.streams.change_group(stream, effects, |it| {
-                let most = spans_max(it);
-                it.readers
-                    .change(reader, |group| group.finish(first, last, most))
+            } => self.change_group((stream, reader), effects, |group, _, most| {
+                group.finish(first, last, most)
             }),
             StreamRecord::Missed {
                 stream,
                 reader,
                 first,
                 last,
-            } => self.streams.change_group(stream, effects, |it| {
-                let most = spans_max(it);
-                it.readers
-                    .change(reader, |group| group.miss(first, last, most))
+            } => self.change_group((stream, reader), effects, |group, _, most| {
+                group.miss(first, last, most)
             }),
             StreamRecord::Returned {
                 stream,
                 reader,
                 claim,
-            } => self.streams.change_group(stream, effects, |it| {
-                it.readers.change(reader, |group| group.give_back(claim))
+            } => self.change_group((stream, reader), effects, |group, _, _| {
+                group.give_back(claim)
+            }),
+            StreamRecord::Limited {
+                reader: ReaderKey::Session { .. },
+                ..
+            } => {}
+            StreamRecord::Limited {
+                stream,
+                reader,
+                deliveries_max,
+                dead_letters,
+            } => self.change_group((stream, reader), effects, |group, _, _| {
+                group.limit(deliveries_max, dead_letters.as_chunks().0);
+                true
+            }),
+            StreamRecord::LettersOrdered {
+                stream,
+                reader,
+                order,
+            } => self.change_group((stream, reader), effects, |group, _, _| {
+                match order {
+                    super::LetterOrder::Resend => group.resend_dead_letters(),
+                    super::LetterOrder::Discard => group.discard_dead_letters(),
+                }
+                true
             }),
         }
         Ok(())
@@ -263,57 +324,45 @@ impl Queues {
             .is_some_and(|queue| queue.epoch() > claim.epoch)
     }
 
-    fn feed(
+    /// Creates a reader, or moves it as `when` says. An applicant joins the group, if that takes it.
+    fn set_reader(
         &mut self,
-        claim: Claim,
-        id: StreamId,
-        filter: &str,
-        numbers: Range<u64>,
-        deliveries: &[u8],
+        (id, key): (StreamId, ReaderKey<'_>),
+        (next, start, when): (u64, &str, When),
+        applicant: Option<Applicant<'_>>,
         effects: &mut dyn Effects,
-    ) -> Result<(), Malformed> {
-        let (mut from, mut all) = (Fields(deliveries), Vec::new());
-        while !from.is_empty() {
-            all.push(ImportedDelivery::read(&mut from)?);
+    ) {
+        self.streams.created(id);
+        let checked = self
+            .stream(id)
+            .map(|it| self.check_reader(it, key, applicant));
+        if checked != Some(Ok(())) {
+            return;
         }
-        let session = claim.session;
-        let Some(queue) = self
-            .sessions
-            .get_mut(&session)
-            .filter(|queue| queue.epoch() == claim.epoch)
-        else {
-            return Ok(());
-        };
-        let has_moved = self.streams.change(id, |stream| {
-            let (key, first) = (ReaderKey::Session { session, filter }, stream.first());
-            let is_next = stream.reader(key)?.next() == numbers.start;
-            if !is_next || !(numbers.start..=stream.next).contains(&numbers.end) {
-                return None;
+        self.streams.change_reader((id, key), effects, |stream| {
+            let has_moved = stream.set_reader(key, next, start, when);
+            if let Some(applicant) = applicant {
+                let known = stream.reader(key)?.members();
+                stream
+                    .readers
+                    .set_members(key, Members::with(known, applicant));
             }
-            stream.readers.change(key, |reader| {
-                reader.feed(numbers.end, all.len() as u64, first)
-            })
+            Some(has_moved)
         });
-        if has_moved.is_none() && !filter.is_empty() {
-            return Ok(());
-        }
-        for fed in &all {
-            // No other member may get the delivery when the session ends.
-            let options = Options {
-                group: "",
-                ..fed.options
-            };
-            let slot = self.messages.insert(fed.frame, fed.at_ms);
-            let delivery = self.messages.delivery(slot, options);
-            self.messages.release(slot);
-            self.sums
-                .change(queue, |queue| queue.push_fed(delivery, &self.messages));
-            effects.queued(queue, self.messages.get(slot), options);
-        }
-        queue.assign_ids(self.id_space);
-        if queue.is_connected() {
-            effects.sendable(session, queue);
-        }
-        Ok(())
+    }
+
+    /// Changes a group. The closure gets the stream's numbers and the limit on spans, and returns whether to report it.
+    fn change_group(
+        &mut self,
+        (id, key): (StreamId, ReaderKey<'_>),
+        effects: &mut dyn Effects,
+        change: impl FnOnce(&mut Reader, Range<u64>, usize) -> bool,
+    ) {
+        let most = self.stream(id).map_or(0, |it| self.spans_max(it));
+        self.streams.change_reader((id, key), effects, |it| {
+            let available = it.first()..it.next;
+            it.readers
+                .change(key, |group| change(group, available, most))
+        });
     }
 }

@@ -13,7 +13,7 @@ use super::{Entry, Reader, ReaderKey, StreamId, Streams};
 pub struct Progress {
     /// Rises with each rewind.
     pub generation: u64,
-    /// The sequence number of the next message.
+    /// The sequence number of the next message. An inbound connector keeps the bookmark of its source here; 1: none.
     pub next: u64,
     /// `next` at the last batch that the target has confirmed. The messages from here to `next` need no write.
     pub confirmed: u64,
@@ -193,7 +193,7 @@ impl Streams {
                 stream.append(
                     state.dead_letters,
                     entry.user,
-                    &Message { frame, at_ms },
+                    (&Message { frame, at_ms }, self.calendar_offset_ms),
                     effects,
                 );
             }
@@ -205,7 +205,10 @@ impl Streams {
 
     /// Stores the state, and puts the readers at its positions.
     fn keep_connector(&mut self, id: u64, mut state: ConnectorState) {
-        let next = self.place_reader(state.stream, state.key(), state.progress.next);
+        let next = match state.stream {
+            StreamId(0) => state.progress.next.max(1),
+            stream => self.place_reader(stream, state.key(), state.progress.next),
+        };
         let letter = state.progress.next_dead_letter;
         state.progress.next_dead_letter =
             self.place_reader(state.dead_letters, state.key(), letter);

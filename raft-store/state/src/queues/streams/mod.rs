@@ -8,6 +8,7 @@
 //! | `entry` | one message in a segment file |
 //! | `stream` | one stream: appending, and dropping segments |
 //! | `reader`, `readers` | one position with its leases; all positions of a stream |
+//! | `members`, `feeding` | the clients that get a position or join a group; messages for the queue of a reader |
 //! | `connectors` | the progress of the connectors |
 //! | `record`, `apply` | the records, and the effect of each |
 //! | `snapshot` | the streams as items of the snapshot |
@@ -16,6 +17,8 @@ mod apply;
 mod connectors;
 mod definition;
 mod entry;
+mod feeding;
+mod members;
 mod reader;
 mod readers;
 mod record;
@@ -31,9 +34,10 @@ pub use self::definition::{
     encode_limits,
 };
 pub use self::entry::Entry;
-pub use self::reader::{Lease, Reader, ReaderKey};
+pub use self::members::{Applicant, Likeness, Members, ReaderRefusal};
+pub use self::reader::{DEAD_LETTERS_MAX, DELIVERIES_MIN, Lease, Reader, ReaderKey};
 pub use self::readers::{GROUPS_MAX, READERS_BYTES_MAX};
-pub use self::record::{StreamRecord, When};
+pub use self::record::{LetterOrder, StreamRecord, When};
 pub use self::stream::{Segment, Stream};
 pub use super::Malformed;
 use super::Queues;
@@ -63,14 +67,31 @@ pub(super) struct Streams {
     all: BTreeMap<StreamId, Stream>,
     /// By the id of the connector.
     connectors: BTreeMap<u64, ConnectorState>,
+    /// That of the latest [`StreamRecord::Calendar`].
+    calendar_offset_ms: i64,
     /// The sum of [`Stream::readers_bytes`].
     pub readers_bytes: u64,
+    /// See [`StreamRecord::Budgeted`].
+    pub is_budgeted: bool,
 }
 
 impl Streams {
     /// Whether there is or was a stream.
     pub fn is_used(&self) -> bool {
-        self.version != 0 || !self.all.is_empty()
+        self.version != 0
+            || !self.all.is_empty()
+            || self.calendar_offset_ms != 0
+            || self.is_budgeted
+    }
+
+    /// Whether the calendar differs from the steady time, or did for a message that is still there.
+    pub fn has_offsets(&self) -> bool {
+        self.calendar_offset_ms != 0 || self.all.values().any(Stream::has_offsets)
+    }
+
+    pub fn has_delivery_limits(&self) -> bool {
+        let mut groups = self.all.values().flat_map(Stream::groups);
+        groups.any(|(_, group)| group.has_limit_or_letters())
     }
 
     pub fn has_connectors(&self) -> bool {
@@ -102,6 +123,11 @@ impl Queues {
     /// A connector. `None`: it has ended, or no record has named it yet.
     pub fn connector(&self, id: u64) -> Option<&ConnectorState> {
         self.streams.connectors.get(&id)
+    }
+
+    /// The lead of the calendar over the steady time, as the streams have it.
+    pub fn calendar_offset_ms(&self) -> i64 {
+        self.streams.calendar_offset_ms
     }
 
     /// The version of the table's definitions that the state has; 0: none.

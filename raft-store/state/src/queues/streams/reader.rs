@@ -2,11 +2,14 @@
 //!
 //! Dropping a segment visits no reader. So a position can lie below [`Stream::first`] until the reader moves on.
 
+mod dead_letters;
+
 use std::ops::Range;
 
+pub use self::dead_letters::{DEAD_LETTERS_MAX, DELIVERIES_MIN};
 use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
-use super::super::{Claim, SessionId};
-use super::{READERS_BYTES_MAX, Stream};
+use super::super::{Claim, Queues, SessionId};
+use super::{Members, Stream};
 
 /// The memory of a reader beside its texts: itself, its allocations, and its entries in the indexes.
 const READER_BYTES: u64 = 224;
@@ -90,6 +93,8 @@ struct Span {
     first: u64,
     /// The number behind the last one.
     end: u64,
+    /// The leases that have ended without a result. Only a group with a limit counts them.
+    failures: u32,
 }
 
 /// The position of a persistent session or of a group.
@@ -104,6 +109,12 @@ pub struct Reader {
     missed: u64,
     /// Ascending, disjoint, and below `next`.
     spans: Vec<Span>,
+    /// 0: no limit.
+    deliveries_max: u32,
+    /// Ascending, below `next`, and in no span.
+    dead_letters: Box<[u64]>,
+    /// `None` for a session, and for a group that no member has joined under protocol version 15.
+    pub(super) members: Option<Box<Members>>,
 }
 
 impl Reader {
@@ -120,6 +131,9 @@ impl Reader {
             next,
             missed: 0,
             spans: Vec::new(),
+            deliveries_max: 0,
+            dead_letters: Box::default(),
+            members: None,
         }
     }
 
@@ -130,6 +144,11 @@ impl Reader {
             Some(session) => ReaderKey::Session { session, filter },
             None => ReaderKey::Group { name, filter },
         }
+    }
+
+    /// The members that a group has had.
+    pub fn members(&self) -> Option<&Members> {
+        self.members.as_deref()
     }
 
     /// The start that its subscription named last; empty: none.
@@ -170,12 +189,12 @@ impl Reader {
     }
 
     /// Whether a [`StreamRecord::Taken`](super::StreamRecord::Taken) would lease a number.
-    pub fn has_work(&self, stream: &Stream) -> bool {
+    pub fn has_work(&self, queues: &Queues, stream: &Stream) -> bool {
         let first = stream.first();
         let kept = |span: &&Span| span.holder.is_some() || span.end > first;
         let has_new = self.next.max(first) < stream.next();
         self.returned().any(|span| span.end > first)
-            || (has_new && self.spans.iter().filter(kept).count() < spans_max(stream))
+            || (has_new && self.spans.iter().filter(kept).count() < queues.spans_max(stream))
     }
 
     /// The number of the stream's messages that are neither leased nor finished.
@@ -189,7 +208,10 @@ impl Reader {
 
     pub(super) fn bytes(&self) -> u64 {
         let texts = self.name.len() + self.filter.len() + self.start.len();
-        READER_BYTES + texts as u64 + SPAN_BYTES * self.spans.len() as u64
+        READER_BYTES
+            + (texts + size_of_val(&*self.dead_letters)) as u64
+            + SPAN_BYTES * self.spans.len() as u64
+            + self.members().map_or(0, Members::bytes)
     }
 
     fn returned(&self) -> impl Iterator<Item = &Span> {
@@ -200,12 +222,14 @@ impl Reader {
         let returned = self
             .returned()
             .map(|span| span.end.min(first).saturating_sub(span.first));
-        returned.sum::<u64>() + first.saturating_sub(self.next)
+        let letters = self.dead_letters.partition_point(|it| *it < first);
+        returned.sum::<u64>() + first.saturating_sub(self.next) + letters as u64
     }
 
     /// Ends all leases.
     pub(super) fn move_to(&mut self, next: u64) {
         (self.next, self.spans) = (next, Vec::new());
+        self.keep_dead_letters(0..next);
     }
 
     /// Moves on behind `delivered` messages. They may have been read before the stream dropped them.
@@ -220,6 +244,7 @@ impl Reader {
     fn skip_to(&mut self, first: u64) {
         self.missed = self.missed.saturating_add(self.unleased_below(first));
         self.next = self.next.max(first);
+        self.keep_dead_letters(first..u64::MAX);
         self.spans.retain_mut(|span| {
             if span.holder.is_none() {
                 span.first = span.first.max(first);
@@ -237,6 +262,9 @@ impl Reader {
         spans_max: usize,
     ) -> bool {
         self.skip_to(available.start);
+        if self.has_last_attempt_for(claim) {
+            return self.take_last_attempt(claim);
+        }
         let (holder, mut wanted, mut at) = (Some(claim), count, 0);
         while wanted > 0
             && let Some(&span) = self.spans.get(at)
@@ -264,7 +292,12 @@ impl Reader {
         );
         let takes_new = first < end && self.spans.len() < spans_max;
         if takes_new {
-            self.spans.push(Span { holder, first, end });
+            self.spans.push(Span {
+                holder,
+                first,
+                end,
+                failures: 0,
+            });
             self.next = end;
         }
         takes_new || wanted < count
@@ -310,11 +343,12 @@ impl Reader {
 
     /// Ends the leases of a connection. Returns whether it had any.
     pub(super) fn give_back(&mut self, claim: Claim) -> bool {
+        let has_buried = self.count_failure(claim);
         let held = self
             .spans
             .iter_mut()
             .filter(|span| span.holder == Some(claim));
-        held.map(|span| span.holder = None).count() > 0
+        held.map(|span| span.holder = None).count() > 0 || has_buried
     }
 
     pub(super) fn append_to(&self, out: &mut Vec<u8>) {
@@ -343,16 +377,23 @@ impl Reader {
             if first < lowest || first >= end || end > reader.next {
                 return Err(Malformed);
             }
-            reader.spans.push(Span { holder, first, end });
+            reader.spans.push(Span {
+                holder,
+                first,
+                end,
+                failures: 0,
+            });
         }
         Ok(reader)
     }
 }
 
-/// The number of spans from which a reader of this stream leases no new numbers. Holes may double it.
-pub(super) fn spans_max(stream: &Stream) -> usize {
-    match stream.readers_bytes() < READERS_BYTES_MAX {
-        true => SPANS_MAX,
-        false => SPANS_MAX_WHEN_SHORT,
+impl Queues {
+    /// The number of spans from which a reader of this stream leases no new numbers. Holes may double it.
+    pub(super) fn spans_max(&self, stream: &Stream) -> usize {
+        match self.are_positions_short(stream) {
+            false => SPANS_MAX,
+            true => SPANS_MAX_WHEN_SHORT,
+        }
     }
 }

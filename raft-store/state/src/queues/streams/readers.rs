@@ -6,11 +6,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::super::SessionId;
-use super::{Reader, ReaderKey};
+use super::{Members, Reader, ReaderKey};
 
 /// The memory from which a stream takes no new reader. It holds about 250,000 with short filters.
 pub const READERS_BYTES_MAX: u64 = 64 << 20;
-/// The most groups of one stream. They outlive their members, and the leader examines all their leases.
+/// The most groups of one stream, apart from the first few of each user. They outlive their members, and the leader examines all their leases.
 pub const GROUPS_MAX: usize = 1024;
 
 /// The sessions are spread over `1 << SHARD_BITS` shards.
@@ -23,6 +23,8 @@ pub(super) struct Readers {
     /// None of them is empty.
     shards: BTreeMap<u8, Arc<Shard>>,
     bytes: u64,
+    /// The number of groups that count for each user. None is 0.
+    groups_by_user: Arc<BTreeMap<Box<str>, u32>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -119,9 +121,29 @@ impl Readers {
         lowest.min().copied()
     }
 
-    pub fn has_room_for(&self, key: ReaderKey<'_>) -> bool {
-        self.bytes < READERS_BYTES_MAX
-            && (shard_of(key) != GROUPS || self.all_groups().len() < GROUPS_MAX)
+    pub fn group_count(&self) -> usize {
+        self.all_groups().len()
+    }
+
+    pub fn groups_of(&self, user: &str) -> u32 {
+        self.groups_by_user.get(user).copied().unwrap_or(0)
+    }
+
+    pub fn groups_by_user(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.groups_by_user
+            .iter()
+            .map(|(user, count)| (&**user, *count))
+    }
+
+    /// The user of a group's members never changes.
+    pub fn set_members(&mut self, key: ReaderKey<'_>, members: Members) {
+        let user = members.user().into();
+        let earlier = self.change(key, |group| group.members.replace(Box::new(members)));
+        if let Some(None) = earlier {
+            *Arc::make_mut(&mut self.groups_by_user)
+                .entry(user)
+                .or_default() += 1;
+        }
     }
 
     /// Returns `false` if a reader has this key already.
@@ -131,7 +153,7 @@ impl Readers {
             return false;
         };
         self.bytes += reader.bytes();
-        shard.enter(reader.position());
+        shard.enter(reader.kept_from());
         shard.readers.insert(at, Arc::new(reader));
         true
     }
@@ -146,10 +168,10 @@ impl Readers {
         let at = shard.find(key).ok()?;
         let shard = Arc::make_mut(shard);
         let reader = Arc::make_mut(&mut shard.readers[at]);
-        let (before, bytes) = (reader.position(), reader.bytes());
+        let (before, bytes) = (reader.kept_from(), reader.bytes());
         let result = change(reader);
         self.bytes = self.bytes - bytes + reader.bytes();
-        let after = reader.position();
+        let after = reader.kept_from();
         if after != before {
             shard.enter(after);
             shard.leave(before);
@@ -179,7 +201,14 @@ impl Readers {
         let shard = Arc::make_mut(shard);
         for reader in shard.readers.drain(places).collect::<Vec<_>>() {
             self.bytes -= reader.bytes();
-            shard.leave(reader.position());
+            shard.leave(reader.kept_from());
+            if let Some(user) = reader.members().map(Members::user) {
+                let counts = Arc::make_mut(&mut self.groups_by_user);
+                match counts.get_mut(user) {
+                    Some(count @ 2..) => *count -= 1,
+                    _ => _ = counts.remove(user),
+                }
+            }
         }
         if shard.readers.is_empty() {
             self.shards.remove(&number);

@@ -2,7 +2,7 @@
 
 use super::super::Claim;
 use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
-use super::{Progress, ReaderKey, StreamId};
+use super::{Applicant, Progress, ReaderKey, StreamId};
 
 /// Whether a [`StreamRecord::ReaderSet`] moves a reader that exists. It always creates a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +13,15 @@ pub enum When {
     StartDiffers = 1,
     /// Always. The reader keeps its start, so a repeated SUBSCRIBE does not undo an operator's move.
     Always = 2,
+}
+
+/// An operator's order for all dead letters of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LetterOrder {
+    /// They become jobs again.
+    Resend = 0,
+    /// They count as finished.
+    Discard = 1,
 }
 
 /// One change of the streams. A message enters a stream as a [`Target`](crate::queues::Target).
@@ -28,9 +37,14 @@ pub enum StreamRecord<'a> {
     Trimmed { stream: StreamId, before: u64 },
     /// Drops all messages. The numbers go on.
     Emptied { stream: StreamId },
+    /// From here on, a message gets its steady time plus this offset as its time in a stream. Protocol version 15.
+    Calendar { offset_ms: i64 },
+    /// In all streams, the messages whose time is after the steady time `at_ms` get that time. The files stay as they are,
+    /// so readers must take no time beyond [`Segment::last_ms`](super::Segment::last_ms). Protocol version 15.
+    Retimed { at_ms: u64 },
     /// Puts a reader at `next`, or at the end of the stream if that is lower, and ends its leases. `start` is the text
-    /// that the subscription named. Ignored for a session without a queue, and if the stream has no
-    /// [room](super::Stream::has_room_for).
+    /// that the subscription named. Ignored for a session without a queue, and if the
+    /// [check](super::Queues::check_reader) fails.
     ReaderSet {
         stream: StreamId,
         reader: ReaderKey<'a>,
@@ -38,6 +52,16 @@ pub enum StreamRecord<'a> {
         start: &'a str,
         when: When,
     },
+    /// Like `ReaderSet` with [`When::New`], for a client that joins a group. It follows `Budgeted`.
+    Joined {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        next: u64,
+        start: &'a str,
+        applicant: Applicant<'a>,
+    },
+    /// From here on, fed deliveries have a room of their own, and all positions have one limit. Protocol version 15.
+    Budgeted,
     /// Removes a reader. [`Record::Ended`](crate::queues::Record::Ended) removes all readers of a session.
     ReaderEnded {
         stream: StreamId,
@@ -47,7 +71,9 @@ pub enum StreamRecord<'a> {
     /// reader to `next`. Counts if the claim is the latest, and the reader is at `from`. With an empty `filter` it moves
     /// no reader: the deliveries are the jobs of a member of a group.
     ///
-    /// No limit drops such a delivery, so the proposer must bound [`Queue::fed`](crate::queues::Queue::fed).
+    /// No limit drops such a delivery, so the proposer must keep to the [allowance](super::Queues::fed_allowance). After
+    /// `Budgeted`, the record does not count without one. It may then have `positions`, in little endian: for each
+    /// delivery, one at which the reader gets it next, or 0.
     Fed {
         claim: Claim,
         stream: StreamId,
@@ -55,6 +81,7 @@ pub enum StreamRecord<'a> {
         from: u64,
         next: u64,
         deliveries: &'a [u8],
+        positions: &'a [u8],
     },
     /// Leases up to `count` numbers: returned ones first, then new ones. Dropped numbers are skipped and counted.
     /// Ignored if a persistent session has a later claim.
@@ -84,6 +111,20 @@ pub enum StreamRecord<'a> {
         stream: StreamId,
         reader: ReaderKey<'a>,
         claim: Claim,
+    },
+    /// Sets a group's limit on the deliveries of one job; 0: none. Adds the dead letters of a backup, as sequence numbers
+    /// in little endian. Protocol version 15.
+    Limited {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        deliveries_max: u32,
+        dead_letters: &'a [u8],
+    },
+    /// Protocol version 15.
+    LettersOrdered {
+        stream: StreamId,
+        reader: ReaderKey<'a>,
+        order: LetterOrder,
     },
     /// Appends encoded [`Entry`](super::Entry)s of a backup under their own numbers, and then continues at `next` or
     /// above. Skips the numbers that the stream has used. A jump to a higher number drops all earlier messages.
@@ -121,8 +162,15 @@ const CONNECTORS: u8 = 11;
 const CONNECTOR_BEGUN: u8 = 12;
 const CONNECTOR_ADVANCED: u8 = 13;
 const MISSED: u8 = 14;
+const CALENDAR: u8 = 15;
+const RETIMED: u8 = 16;
+const LIMITED: u8 = 17;
+const LETTERS_ORDERED: u8 = 18;
+const BUDGETED: u8 = 19;
+const JOINED: u8 = 20;
+const FED_WITH_POSITIONS: u8 = 21;
 
-/// Each record begins with its tag, and with its stream, connector or version.
+/// Each record begins with its tag, and with its stream, connector, version or time.
 fn begin(out: &mut Vec<u8>, tag: u8, number: u64) {
     out.push(tag);
     put_u64(out, number);
@@ -140,6 +188,8 @@ impl<'a> StreamRecord<'a> {
                 put_u64(out, before);
             }
             Self::Emptied { stream } => begin(out, EMPTIED, stream.0),
+            Self::Retimed { at_ms } => begin(out, RETIMED, at_ms),
+            Self::Calendar { offset_ms } => begin(out, CALENDAR, offset_ms.cast_unsigned()),
             Self::ReaderSet {
                 stream,
                 reader,
@@ -153,6 +203,20 @@ impl<'a> StreamRecord<'a> {
                 put_bytes(out, start.as_bytes());
                 out.push(when as u8);
             }
+            Self::Budgeted => begin(out, BUDGETED, 0),
+            Self::Joined {
+                stream,
+                reader,
+                next,
+                start,
+                applicant,
+            } => {
+                begin(out, JOINED, stream.0);
+                reader.append_to(out);
+                put_u64(out, next);
+                put_bytes(out, start.as_bytes());
+                applicant.append_to(out);
+            }
             Self::ReaderEnded { stream, reader } => {
                 begin(out, READER_ENDED, stream.0);
                 reader.append_to(out);
@@ -164,13 +228,22 @@ impl<'a> StreamRecord<'a> {
                 from,
                 next,
                 deliveries,
+                positions,
             } => {
-                begin(out, FED, stream.0);
+                let tag = if positions.is_empty() {
+                    FED
+                } else {
+                    FED_WITH_POSITIONS
+                };
+                begin(out, tag, stream.0);
                 claim.append_to(out);
                 put_bytes(out, filter.as_bytes());
                 put_u64(out, from);
                 put_u64(out, next);
                 put_bytes(out, deliveries);
+                if tag == FED_WITH_POSITIONS {
+                    put_bytes(out, positions);
+                }
             }
             Self::Taken {
                 stream,
@@ -209,6 +282,26 @@ impl<'a> StreamRecord<'a> {
                 begin(out, RETURNED, stream.0);
                 reader.append_to(out);
                 claim.append_to(out);
+            }
+            Self::Limited {
+                stream,
+                reader,
+                deliveries_max,
+                dead_letters,
+            } => {
+                begin(out, LIMITED, stream.0);
+                reader.append_to(out);
+                put_u64(out, deliveries_max.into());
+                put_bytes(out, dead_letters);
+            }
+            Self::LettersOrdered {
+                stream,
+                reader,
+                order,
+            } => {
+                begin(out, LETTERS_ORDERED, stream.0);
+                reader.append_to(out);
+                out.push(order as u8);
             }
             Self::Restored {
                 stream,
@@ -258,6 +351,10 @@ impl<'a> StreamRecord<'a> {
                 before: from.u64()?,
             },
             EMPTIED => Self::Emptied { stream },
+            RETIMED => Self::Retimed { at_ms: stream.0 },
+            CALENDAR => Self::Calendar {
+                offset_ms: stream.0.cast_signed(),
+            },
             READER_SET => Self::ReaderSet {
                 stream,
                 reader: ReaderKey::read(from)?,
@@ -269,13 +366,22 @@ impl<'a> StreamRecord<'a> {
                 stream,
                 reader: ReaderKey::read(from)?,
             },
-            FED => Self::Fed {
+            BUDGETED => Self::Budgeted,
+            JOINED => Self::Joined {
+                stream,
+                reader: ReaderKey::read(from)?,
+                next: from.u64()?,
+                start: from.text()?,
+                applicant: Applicant::read(from)?,
+            },
+            FED | FED_WITH_POSITIONS => Self::Fed {
                 stream,
                 claim: Claim::read(from)?,
                 filter: from.text()?,
                 from: from.u64()?,
                 next: from.u64()?,
                 deliveries: from.bytes()?,
+                positions: if tag == FED { &[] } else { from.bytes()? },
             },
             TAKEN => Self::Taken {
                 stream,
@@ -299,6 +405,21 @@ impl<'a> StreamRecord<'a> {
                 stream,
                 reader: ReaderKey::read(from)?,
                 claim: Claim::read(from)?,
+            },
+            LIMITED => Self::Limited {
+                stream,
+                reader: ReaderKey::read(from)?,
+                deliveries_max: from.u64()?.try_into().map_err(|_| Malformed)?,
+                dead_letters: from.bytes()?,
+            },
+            LETTERS_ORDERED => Self::LettersOrdered {
+                stream,
+                reader: ReaderKey::read(from)?,
+                order: match from.u8()? {
+                    0 => LetterOrder::Resend,
+                    1 => LetterOrder::Discard,
+                    _ => return Err(Malformed),
+                },
             },
             RESTORED => Self::Restored {
                 stream,

@@ -3,12 +3,22 @@
 use std::io;
 
 use super::super::reader::{Malformed, Reader as Fields, put_u64};
-use super::{ConnectorState, Limits, Reader, Segment, Stream, StreamId, Streams};
+use super::{
+    ConnectorState, Limits, Members, Reader, ReaderKey, Segment, Stream, StreamId, Streams,
+};
 
 const VERSION: u8 = 1;
 const STREAM: u8 = 2;
 const READER: u8 = 3;
 const CONNECTOR: u8 = 4;
+/// These two stand only where an offset is not 0.
+const CALENDAR: u8 = 5;
+const SEGMENT_OFFSETS: u8 = 6;
+/// Follows a group that has a limit on deliveries, or dead letters.
+const DELIVERY_LIMIT: u8 = 7;
+const BUDGETED: u8 = 8;
+/// Follows a group that knows its members.
+const MEMBERS: u8 = 9;
 
 impl Streams {
     /// Passes each item to `write`.
@@ -24,10 +34,37 @@ impl Streams {
             write(&bytes)
         };
         item(VERSION, &|out| put_u64(out, self.version))?;
+        if self.is_budgeted {
+            item(BUDGETED, &|_| {})?;
+        }
+        if self.calendar_offset_ms != 0 {
+            item(CALENDAR, &|out| {
+                put_u64(out, self.calendar_offset_ms.cast_unsigned())
+            })?;
+        }
         for (id, stream) in &self.all {
             item(STREAM, &|out| put_stream(out, *id, stream))?;
+            if stream.has_offsets() {
+                item(SEGMENT_OFFSETS, &|out| {
+                    for segment in &stream.segments {
+                        put_u64(out, segment.offset_ms.cast_unsigned());
+                    }
+                })?;
+            }
             for reader in stream.readers.iter() {
                 item(READER, &|out| reader.append_to(out))?;
+                if reader.has_limit_or_letters() {
+                    item(DELIVERY_LIMIT, &|out| {
+                        reader.key().append_to(out);
+                        reader.append_limit_to(out);
+                    })?;
+                }
+                if let Some(members) = reader.members() {
+                    item(MEMBERS, &|out| {
+                        reader.key().append_to(out);
+                        members.append_to(out);
+                    })?;
+                }
             }
         }
         for (id, state) in &self.connectors {
@@ -53,6 +90,13 @@ impl Streams {
                 }
                 self.all.insert(id, read_stream(from)?);
             }
+            CALENDAR => self.calendar_offset_ms = from.u64()?.cast_signed(),
+            SEGMENT_OFFSETS => {
+                let stream = self.all.values_mut().next_back().ok_or(Malformed)?;
+                for segment in &mut stream.segments {
+                    segment.offset_ms = from.u64()?.cast_signed();
+                }
+            }
             READER => {
                 let stream = self.all.values_mut().next_back().ok_or(Malformed)?;
                 let reader = Reader::read(from)?;
@@ -60,6 +104,24 @@ impl Streams {
                 if !(1..=stream.next).contains(&reader.next()) || !stream.readers.insert(reader) {
                     return Err(Malformed);
                 }
+            }
+            DELIVERY_LIMIT => {
+                let stream = self.all.values_mut().next_back().ok_or(Malformed)?;
+                let (key, before) = (ReaderKey::read(from)?, stream.readers_bytes());
+                let read = stream.readers.change(key, |group| group.read_limit(from));
+                read.ok_or(Malformed)??;
+                self.readers_bytes = self.readers_bytes - before + stream.readers_bytes();
+            }
+            BUDGETED => self.is_budgeted = true,
+            MEMBERS => {
+                let id = *self.all.keys().next_back().ok_or(Malformed)?;
+                let (key, members) = (ReaderKey::read(from)?, Members::read(from)?);
+                let set = self.change(id, |stream| {
+                    stream.reader(key).filter(|it| it.members().is_none())?;
+                    stream.readers.set_members(key, members);
+                    Some(())
+                });
+                set.ok_or(Malformed)?;
             }
             CONNECTOR => {
                 _ = self
@@ -116,6 +178,7 @@ fn read_stream(from: &mut Fields<'_>) -> Result<Stream, Malformed> {
             bytes: from.u64()?,
             first_ms: from.u64()?,
             last_ms: from.u64()?,
+            offset_ms: 0,
         };
         let previous_ms = stream
             .segments

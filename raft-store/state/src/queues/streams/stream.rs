@@ -19,9 +19,21 @@ pub struct Segment {
     pub first_ms: u64,
     /// The time of its last message.
     pub last_ms: u64,
+    /// The lead of the calendar over the cluster's steady time at its last message.
+    pub offset_ms: i64,
 }
 
 impl Segment {
+    /// The steady time of its last message. Its age counts from there, so no jump of the clocks makes it older.
+    pub fn last_steady_ms(&self) -> u64 {
+        self.steady_ms(self.last_ms)
+    }
+
+    /// The steady time of one of its messages.
+    pub fn steady_ms(&self, at_ms: u64) -> u64 {
+        at_ms.saturating_add_signed(self.offset_ms.saturating_neg())
+    }
+
     /// The sequence number behind its last message.
     pub fn end(&self) -> u64 {
         self.first + self.count
@@ -33,7 +45,7 @@ impl Segment {
 pub struct Stream {
     pub(super) limits: Limits,
     pub(super) next: u64,
-    /// The time of the latest message, which may have been dropped.
+    /// No further message gets an earlier time. If it is after the last message, that message has ended its segment.
     pub(super) last_ms: u64,
     pub(super) lost_unread: u64,
     pub(super) bytes: u64,
@@ -76,6 +88,19 @@ impl Stream {
     /// The segments, without gaps, the oldest first. Only the last one can grow.
     pub fn segments(&self) -> &VecDeque<Segment> {
         &self.segments
+    }
+
+    /// The segment with this message.
+    pub fn segment_of(&self, sequence: u64) -> Option<&Segment> {
+        let found = self
+            .segments
+            .get(self.segments.partition_point(|it| it.end() <= sequence));
+        found.filter(|it| it.first <= sequence)
+    }
+
+    /// The earliest time that the next message can get, in Unix milliseconds.
+    pub fn last_ms(&self) -> u64 {
+        self.last_ms
     }
 
     /// The limits of the latest definition.
@@ -147,24 +172,32 @@ impl Stream {
         self.readers.bytes()
     }
 
-    /// Whether this reader exists or can be created. If not, its subscription must be refused.
-    pub fn has_room_for(&self, key: ReaderKey<'_>) -> bool {
-        self.readers.get(key).is_some() || self.readers.has_room_for(key)
+    /// The number of groups.
+    pub fn group_count(&self) -> usize {
+        self.readers.group_count()
     }
 
+    /// The number of groups that count for each user.
+    pub fn groups_by_user(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.readers.groups_by_user()
+    }
+
+    /// The message has the steady time, and the calendar is `offset_ms` ahead of that.
     pub(super) fn append(
         &mut self,
         id: StreamId,
         user: &str,
-        message: &Message,
+        (message, offset_ms): (&Message, i64),
         effects: &mut dyn Effects,
     ) {
-        let (sequence, at_ms) = (self.next, message.at_ms.max(self.last_ms));
+        let on_calendar_ms = message.at_ms.saturating_add_signed(offset_ms);
+        let (sequence, at_ms) = (self.next, on_calendar_ms.max(self.last_ms));
         let bytes = Entry::OVERHEAD_BYTES + (user.len() + message.frame.len()) as u64;
         let limits = self.limits;
         let has_space = |open: &Segment| {
             open.bytes + bytes <= limits.segment_bytes()
                 && at_ms - open.first_ms <= limits.segment_ms()
+                && open.last_ms == self.last_ms
         };
         let goes_on = self.segments.back().is_some_and(has_space);
         let open = goes_on.then(|| self.segments.pop_back()).flatten();
@@ -187,9 +220,39 @@ impl Stream {
             );
         }
         (open.count, open.bytes, open.last_ms) = (open.count + 1, open.bytes + bytes, at_ms);
+        if offset_ms != 0 {
+            open.offset_ms = at_ms.wrapping_sub(message.at_ms).cast_signed();
+        }
         self.segments.push_back(open);
         (self.next, self.last_ms, self.bytes) = (sequence + 1, at_ms, self.bytes + bytes);
         self.make_space(id, effects);
+    }
+
+    /// Leaves no time after `latest_ms`, which is `steady_ms` on the calendar. Returns whether there was one.
+    pub(super) fn retime(&mut self, steady_ms: u64, latest_ms: u64) -> bool {
+        if self.last_ms <= latest_ms {
+            return false;
+        }
+        for segment in self.segments.iter_mut().filter(|it| it.last_ms > latest_ms) {
+            let aged_from_ms = segment.last_steady_ms().min(steady_ms);
+            (segment.first_ms, segment.last_ms) = (segment.first_ms.min(latest_ms), latest_ms);
+            segment.offset_ms = latest_ms.wrapping_sub(aged_from_ms).cast_signed();
+        }
+        self.last_ms = latest_ms;
+        // A further message would raise the time of this segment, and with it that of its repaired messages.
+        self.end_segment();
+        true
+    }
+
+    pub(super) fn has_offsets(&self) -> bool {
+        self.segments.iter().any(|it| it.offset_ms != 0)
+    }
+
+    /// Makes the next message begin a segment.
+    pub(super) fn end_segment(&mut self) {
+        if let Some(open) = self.segments.back() {
+            self.last_ms = self.last_ms.max(open.last_ms.saturating_add(1));
+        }
     }
 
     /// Drops the oldest segments until the stream is within its size. The open one stays.

@@ -4,6 +4,7 @@ mod broadcasts;
 mod connections;
 mod counts;
 mod encoding;
+mod fed_room;
 mod limits;
 mod packet_ids;
 mod publishers;

@@ -140,7 +140,8 @@ impl Model {
         }
     }
 
-    fn check(&self, stream: &Stream, files: &Files) {
+    fn check(&self, queues: &Queues, files: &Files) {
+        let stream = stream(queues);
         let mut number = stream.first();
         assert_eq!(files.0.len(), stream.segments().len());
         for segment in stream.segments() {
@@ -182,7 +183,7 @@ impl Model {
         );
         let is_free = |n: u64| n >= self.next || self.open.get(&n) == Some(&None);
         assert_eq!(
-            group.has_work(stream),
+            group.has_work(queues, stream),
             (stream.first()..stream.next()).any(is_free)
         );
     }
@@ -240,7 +241,7 @@ proptest! {
                 _ => queues = reloaded(&queues),
             }
             model.lost += (first..stream(&queues).first()).filter(|number| *number >= position).count() as u64;
-            model.check(stream(&queues), &files);
+            model.check(&queues, &files);
         }
     }
 }
@@ -331,6 +332,7 @@ fn fed_deliveries_count_once_and_only_a_purge_drops_them() {
                 from: 1,
                 next: 4,
                 deliveries,
+                positions: &[],
             }));
             assert_eq!(replica.queue().fed().count, count);
         }

@@ -30,7 +30,13 @@ fn of_role(role: &v1::Role) -> u64 {
     let texts = 2 * role.name.len() + role.text_name.len() + role.text_description.len();
     let rules = role.rules.iter();
     let rules = rules.map(|rule| RULE_BYTES + allocated(rule.topic.len()));
-    OBJECT_BYTES + allocated(texts + prefix) + rules.sum::<u64>()
+    // The index takes up to twice as much as the rules.
+    let copies = if role.rules.len() < super::role::INDEXED_RULES_MIN {
+        1
+    } else {
+        3
+    };
+    OBJECT_BYTES + allocated(texts + prefix) + copies * rules.sum::<u64>()
 }
 
 fn of_token(token: &v1::ApiToken) -> u64 {

@@ -290,7 +290,7 @@ impl State {
             }
             _ => {}
         }
-        self.roles.put(&role.name, Arc::new(new));
+        self.roles.put(&role.name, Arc::new(super::Role::new(new)));
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `check`, `change` | the limits of one object; changes, all or none |
-//! | `permissions` | the decision of a user's roles |
+//! | `permissions`, `role` | the decision of a user's roles; the index of the rules of one |
 //! | `tree`, `catalog`, `user`, `removed`, `audit` | storage that is copied on write |
 //! | `bytes` | the memory of the objects |
 //! | `stored` | the records of snapshots and backups |
@@ -15,6 +15,7 @@ mod change;
 mod check;
 mod permissions;
 mod removed;
+mod role;
 mod stored;
 mod tree;
 mod user;
@@ -32,6 +33,7 @@ pub use permissions::{Decision, Names, Permissions, Request};
 pub use user::Login;
 
 use catalog::{Catalog, Link};
+use role::Role;
 use tree::Tree;
 use user::{Profile, User};
 
@@ -45,8 +47,7 @@ struct State {
     policy: v1::AccountPolicy,
     users: Tree<User>,
     removed: removed::Removed,
-    /// The rules of each role are in the order of their falling priority.
-    roles: Catalog<Arc<v1::Role>>,
+    roles: Catalog<Arc<Role>>,
     groups: Catalog<Group>,
     tokens: Arc<BTreeMap<String, v1::ApiToken>>,
     audit: Arc<audit::Trail>,
@@ -242,7 +243,7 @@ impl State {
     }
 
     /// The user's own roles, then those of each of its groups.
-    fn roles_of<'a>(&'a self, user: &'a User) -> impl Iterator<Item = &'a Arc<v1::Role>> {
+    fn roles_of<'a>(&'a self, user: &'a User) -> impl Iterator<Item = &'a Arc<Role>> {
         let groups = self.groups.linked(&user.profile.groups);
         let of_groups = groups.flat_map(|group| self.roles.linked(&group.roles));
         self.roles.linked(&user.profile.roles).chain(of_groups)

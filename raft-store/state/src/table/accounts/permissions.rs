@@ -3,7 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use raftmq_mqtt::topic;
 use raftmq_proto::v1::{self, RuleKind};
+
+use super::role::Role;
 
 /// No default opens the topics that begin with this text.
 const CONTROL: &str = "$CONTROL";
@@ -11,7 +14,7 @@ const CONTROL: &str = "$CONTROL";
 /// The roles of one user in their order, and the defaults. A clone shares the roles.
 #[derive(Clone, Debug)]
 pub struct Permissions {
-    roles: Arc<[Arc<v1::Role>]>,
+    roles: Arc<[Arc<Role>]>,
     defaults: Defaults,
 }
 
@@ -122,7 +125,7 @@ impl PartialEq for Permissions {
 
 impl Permissions {
     pub(super) fn new<'a>(
-        roles: impl Iterator<Item = &'a Arc<v1::Role>>,
+        roles: impl Iterator<Item = &'a Arc<Role>>,
         policy: &v1::AccountPolicy,
     ) -> Permissions {
         Permissions {
@@ -136,7 +139,7 @@ impl Permissions {
         }
     }
 
-    /// The first matching rule decides. Within a role, a literal rule precedes all patterns. Allocates nothing.
+    /// The first matching rule decides. Within a role, a literal rule precedes all patterns.
     pub fn decide(&self, who: Names<'_>, request: Request<'_>) -> Decision<'_> {
         use RuleKind::{
             SubscribeLiteral, SubscribePattern, UnsubscribeLiteral, UnsubscribePattern,
@@ -162,9 +165,11 @@ impl Permissions {
             if role.denies_wildcards && pattern == SubscribePattern && topic.contains(['+', '#']) {
                 return Decision::NoWildcards { role: &role.name };
             }
-            let rules = |kind: RuleKind| role.rules.iter().filter(move |it| it.kind == kind as i32);
-            let equal = literal.and_then(|kind| rules(kind).find(|rule| rule.topic == topic));
-            let found = equal.or_else(|| rules(pattern).find(|rule| covers(rule, who, topic)));
+            let name = || Some(topic).filter(|topic| is_plain(who, topic));
+            let equal =
+                literal.and_then(|kind| role.first_rule(kind, name, |it| it.topic == topic));
+            let found =
+                equal.or_else(|| role.first_rule(pattern, name, |it| covers(it, who, topic)));
             if let Some(rule) = found {
                 let role = &role.name;
                 return Decision::Rule { role, rule };
@@ -176,8 +181,44 @@ impl Permissions {
 
     /// Whether a delivery outside `$CONTROL` can be denied.
     pub fn restricts_receiving(&self) -> bool {
+        !self.defaults.receive || self.roles.iter().any(|role| role.denies_some_receiving)
+    }
+
+    /// `false` if the user may subscribe to none of the topics that the filter matches.
+    pub fn may_subscribe_within(&self, who: Names<'_>, filter: &str) -> bool {
+        let overlaps = |rule: &v1::RoleRule| {
+            let levels = rule.topic.split('/').map(|level| match level {
+                "%u" => who.user_name,
+                "%c" => who.client_id,
+                text => text,
+            });
+            [&Vec::from_iter(levels).join("/"), &rule.topic]
+                .iter()
+                .any(|it| topic::overlaps(it, filter))
+        };
         let mut rules = self.roles.iter().flat_map(|role| &role.rules);
-        !self.defaults.receive || rules.any(|rule| rule.kind() == RuleKind::Receive && !rule.allow)
+        self.defaults.subscribe
+            || rules.any(|it| {
+                let is_for_subscribing = matches!(
+                    it.kind(),
+                    RuleKind::SubscribeLiteral | RuleKind::SubscribePattern
+                );
+                it.allow && is_for_subscribing && overlaps(it)
+            })
+    }
+
+    /// Whether a rule for subscribing or receiving has `%u`, and whether one has `%c`.
+    pub fn reading_depends_on_names(&self) -> (bool, bool) {
+        let depends = |on: fn(&Role) -> bool| self.roles.iter().any(|role| on(role));
+        (
+            depends(|it| it.reads_by_user),
+            depends(|it| it.reads_by_client),
+        )
+    }
+
+    /// The names of the roles, in their order.
+    pub fn role_names(&self) -> impl Iterator<Item = &str> {
+        self.roles.iter().map(|role| &*role.name)
     }
 
     /// Each limit from the first role that sets it.
@@ -194,9 +235,23 @@ impl Permissions {
             fill(&mut limits.queue_bytes, &next.queue_bytes);
             fill(&mut limits.retained_bytes, &next.retained_bytes);
             fill(&mut limits.topic_prefix, &next.topic_prefix);
+            fill(&mut limits.subscriptions, &next.subscriptions);
+            fill(&mut limits.offline_sessions, &next.offline_sessions);
+            fill(&mut limits.delayed_messages, &next.delayed_messages);
+            fill(&mut limits.stream_groups, &next.stream_groups);
+            fill(&mut limits.adds_no_groups, &next.adds_no_groups);
         }
         limits
     }
+}
+
+/// Whether [`covers`] follows the ordinary matching of topic names for this request.
+fn is_plain(who: Names<'_>, topic: &str) -> bool {
+    let has_one_level = |name: &str| !name.as_bytes().contains(&b'/');
+    !topic.starts_with('$')
+        && !topic.bytes().any(|byte| matches!(byte, b'+' | b'#'))
+        && has_one_level(who.user_name)
+        && has_one_level(who.client_id)
 }
 
 /// Whether the rule's filter matches a topic name, or every name that a filter matches.

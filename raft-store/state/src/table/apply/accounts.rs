@@ -68,6 +68,13 @@ impl Run<'_> {
         if connections > 0 && !is_takeover && limit().is_some_and(is_reached) {
             return Err(Refusal::TooManyConnections);
         }
+        if op.expiry_seconds > 0 && is_table_user && !known.is_some_and(|it| it.is_persistent) {
+            let offline = self.table.session_count_of(name) - connections;
+            let limit = || accounts.limit(name, |limits| limits.offline_sessions.into());
+            if offline > 0 && limit().is_some_and(|max| offline as u64 >= max) {
+                return Err(Refusal::TooManySessions);
+            }
+        }
         Ok(())
     }
 

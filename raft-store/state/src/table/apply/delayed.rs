@@ -25,7 +25,10 @@ impl Run<'_> {
         if topic::validate_name(&message.topic).is_err() {
             return Outcome::Refused(Refusal::InvalidTopic);
         }
-        if self.table.delayed.len() as u64 >= op.messages_max {
+        let of_user = (self.table.accounts).limit(&op.user, |it| it.delayed_messages.into());
+        if self.table.delayed.len() as u64 >= op.messages_max
+            || of_user.is_some_and(|max| self.table.delayed.count_of(&op.user) >= max)
+        {
             return Outcome::Refused(Refusal::TooMany);
         }
         let kept = Message {

@@ -36,6 +36,7 @@ fn add_stream(name: &str) -> Kind {
         ..Default::default()
     });
     Kind::SetStream(v1::SetStream {
+        replaces: None,
         stream,
         is_new: true,
     })

@@ -169,6 +169,48 @@ fn a_rule_matches_as_a_subscription_does() {
 }
 
 #[test]
+fn the_index_of_many_rules_finds_the_first_that_matches_alone() {
+    let pairs = |levels: &'static [&str]| {
+        let pairs = levels
+            .iter()
+            .flat_map(move |a| levels.iter().map(move |b| format!("{a}/{b}")));
+        pairs
+            .chain(levels.iter().map(|it| it.to_string()))
+            .filter(|it| raftmq_mqtt::topic::validate_filter(it).is_ok())
+    };
+    let mut filters = Vec::from_iter(pairs(&["a", "%u", "%c", "", "$s", "+", "#"]));
+    let slashed = Names {
+        user_name: "a/a",
+        ..ANN
+    };
+    for kind in [Publish, SubscribePattern] {
+        filters.reverse();
+        let rules = Vec::from_iter(filters.iter().map(|it| rule(kind, it, it.len() % 2 == 0)));
+        let all = with_rules(&rules);
+        for (topic, who) in pairs(&["a", "ann", "c", "%u", "", "$s", "+"])
+            .flat_map(|it| [(it.clone(), ANN), (it, slashed)])
+        {
+            let request = match kind {
+                Publish if topic.contains('+') => continue,
+                Publish => Request::Publish(&topic),
+                _ => Request::Subscribe(&topic),
+            };
+            let found = match all.decide(who, request) {
+                Decision::Rule { rule, .. } => Some(rule),
+                _ => None,
+            };
+            assert_eq!(
+                found,
+                rules
+                    .iter()
+                    .find(|it| is_matched((*it).clone(), who, request)),
+                "{topic}"
+            );
+        }
+    }
+}
+
+#[test]
 fn the_policy_decides_without_a_rule_but_never_opens_control() {
     let verdicts = |permissions: &Permissions, topic| {
         let requests = [

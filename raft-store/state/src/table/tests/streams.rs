@@ -9,7 +9,11 @@ fn set(name: &str, filters: &[&str], is_new: bool) -> Kind {
         max_bytes: 1 << 20,
         ..Default::default()
     });
-    Kind::SetStream(v1::SetStream { stream, is_new })
+    Kind::SetStream(v1::SetStream {
+        stream,
+        is_new,
+        replaces: None,
+    })
 }
 
 #[test]

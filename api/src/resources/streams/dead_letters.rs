@@ -1,0 +1,256 @@
+//! `/streams/{name}/delivery-limit` and `dead-letters`: the jobs on which the workers of a group keep failing.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use raftmq_store::ReadLimits;
+use raftmq_store::streams::{DELIVERIES_MIN, LetterOrder};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::{change, find, freshen, message::Message, readers::title};
+use crate::api::Api;
+use crate::http::{body::JsonBody, caller::Caller, code::Code, error::ApiError};
+use crate::http::{parameters::Parameters, reply, segment::Segment};
+use crate::openapi::{Operation, Text, query};
+use crate::router::Endpoints;
+use crate::streams::{ReaderChoice, ReaderKind, StreamChange};
+
+/// A page ends at this many letters, each of which can cost a read of 128 KiB, or at this size.
+const PAGE_LETTERS_MAX: usize = 100;
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
+const GROUP: &str = "The name of the group.";
+const FILTER: &str = "The group's filter, as in the list of readers; empty if left out.";
+const LIMITING: &str = "A delivery fails if its connection ends before the acknowledgement. A job has its last attempt \
+    alone, and then becomes a dead letter.";
+
+pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
+    let failures = [
+        Code::UnknownStream,
+        Code::UnknownReader,
+        Code::InvalidStream,
+    ];
+    let group = || {
+        [
+            query::text("group", GROUP).required(),
+            query::text("filter", FILTER),
+        ]
+    };
+    let order = |id, summary| {
+        let operation = Operation::text(id, summary, Text::Ok).query(group());
+        operation.fails(change::FAILURES).fails(failures)
+    };
+    let limiting = Operation::text(
+        "limit_stream_deliveries",
+        "Limit how often a group gets one job",
+        Text::Ok,
+    )
+    .detail(LIMITING)
+    .body::<Limit>()
+    .fails(change::FAILURES)
+    .fails(failures)
+    .fails([Code::InvalidParameter]);
+    let listing = Operation::json::<Page>(
+        "get_stream_dead_letters",
+        "Return a page of the dead letters of a group",
+    )
+    .query(group())
+    .query([query::number(
+        "from",
+        u64::MAX,
+        "The lowest sequence number.",
+    )])
+    .consistent()
+    .needs_full_token()
+    .fails([
+        Code::UnknownStream,
+        Code::UnknownReader,
+        Code::StreamUnreadable,
+    ]);
+    let resending = order(
+        "resend_stream_dead_letters",
+        "Give the dead letters of a group to its members again",
+    );
+    let discarding = order(
+        "discard_stream_dead_letters",
+        "Discard the dead letters of a group",
+    );
+    endpoints
+        .put("/streams/{name}/delivery-limit", limit, limiting)
+        .get("/streams/{name}/dead-letters", list, listing)
+        .post("/streams/{name}/dead-letters/resend", resend, resending)
+        .delete("/streams/{name}/dead-letters", discard, discarding)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "StreamDeliveryLimit")]
+struct Limit {
+    #[schemars(description = GROUP)]
+    group: String,
+    #[schemars(description = FILTER)]
+    filter: Option<String>,
+    /// At least 2; 0: no limit.
+    max_deliveries: u32,
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+#[schemars(rename = "StreamDeadLetters")]
+struct Page {
+    /// All dead letters of the group.
+    count: u64,
+    /// By ascending sequence number.
+    #[schemars(with = "Vec<Message<'static>>")]
+    items: Vec<Box<RawValue>>,
+    /// The `from` of the next page; null: this is the last.
+    next: Option<u64>,
+}
+
+fn group(name: String, filter: Option<String>) -> ReaderChoice {
+    let kind = ReaderKind::Group;
+    ReaderChoice { kind, name, filter }
+}
+
+fn group_in(parameters: &Parameters) -> Result<ReaderChoice, ApiError> {
+    Ok(group(
+        parameters.required("group")?,
+        parameters.text("filter"),
+    ))
+}
+
+async fn limit(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(stream): Segment,
+    JsonBody(body): JsonBody<Limit>,
+) -> Result<Response, ApiError> {
+    let (group, most) = (group(body.group, body.filter), body.max_deliveries);
+    if (1..DELIVERIES_MIN).contains(&most) {
+        let message = "'max_deliveries' is at least 2, because a job has its first attempt beside others. 0 means no limit.";
+        return Err(ApiError::new(Code::InvalidParameter, message));
+    }
+    let action = format!(
+        "set the most deliveries of {} of stream {stream:?} to {most}",
+        title(&group)
+    );
+    change::make(
+        &api,
+        caller,
+        &stream,
+        StreamChange::Limit(group, most),
+        action,
+    )
+    .await?;
+    Ok(reply::text("ok"))
+}
+
+async fn list(
+    State(api): State<Api>,
+    Segment(name): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let (group, from) = (
+        group_in(&parameters)?,
+        parameters.number("from")?.unwrap_or(0),
+    );
+    freshen(&api, parameters.consistency()?).await?;
+    let (stream, streams) = (find(&api, &name)?.id, api.replicated().streams());
+    let unknown = || {
+        ApiError::new(
+            Code::UnknownReader,
+            format!("The stream has no {}.", title(&group)),
+        )
+    };
+    let numbers = streams.dead_letters(stream, &group).ok_or_else(unknown)?;
+    let (mut page, mut bytes) = (Page::default(), 0);
+    page.count = numbers.len() as u64;
+    for number in numbers.into_iter().filter(|number| *number >= from) {
+        if page.items.len() >= PAGE_LETTERS_MAX || bytes >= PAGE_BYTES_MAX {
+            page.next = Some(number);
+            break;
+        }
+        let batch = streams
+            .read(
+                stream,
+                number,
+                ReadLimits {
+                    messages: 1,
+                    bytes: 0,
+                },
+            )
+            .await?;
+        // The stream may have dropped it meanwhile.
+        for entry in batch
+            .entries
+            .iter()
+            .filter(|entry| entry.sequence == number)
+        {
+            let message = Message::read(entry, streams).map_err(ApiError::internal)?;
+            let item =
+                to_raw_value(&message).map_err(|error| ApiError::internal(error.to_string()))?;
+            bytes += item.get().len();
+            page.items.push(item);
+        }
+    }
+    Ok(reply::json(&page))
+}
+
+async fn order(
+    api: &Api,
+    caller: Caller,
+    stream: &str,
+    group: ReaderChoice,
+    order: LetterOrder,
+) -> Result<Response, ApiError> {
+    let verb = match order {
+        LetterOrder::Resend => "resent",
+        LetterOrder::Discard => "discarded",
+    };
+    let action = format!(
+        "{verb} the dead letters of {} of stream {stream:?}",
+        title(&group)
+    );
+    change::make(
+        api,
+        caller,
+        stream,
+        StreamChange::Letters(group, order),
+        action,
+    )
+    .await?;
+    Ok(reply::text("ok"))
+}
+
+async fn resend(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(stream): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    order(
+        &api,
+        caller,
+        &stream,
+        group_in(&parameters)?,
+        LetterOrder::Resend,
+    )
+    .await
+}
+
+async fn discard(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Segment(stream): Segment,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    order(
+        &api,
+        caller,
+        &stream,
+        group_in(&parameters)?,
+        LetterOrder::Discard,
+    )
+    .await
+}

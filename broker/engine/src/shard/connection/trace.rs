@@ -1,0 +1,188 @@
+//! Reports the packets of a connection while an operator traces its client, or a topic.
+//!
+//! It decodes the bytes a second time, behind the reader and before the writer. So no handler of a packet knows of traces.
+
+use super::{Reader, state::Connection};
+use crate::{
+    engine::Engine,
+    events::{EventSink, shown_payload},
+    shard::{report::tail::named, sessions::SessionKey},
+};
+use raftmq_mqtt::codec::{self, PACKET_SIZE_MAX, Packet, Publish, ReasonCode, Version};
+use raftmq_plugin_api::AccessRequest;
+use raftmq_telemetry::event::{EventClient, TraceStep};
+use std::sync::Arc;
+
+/// A trace names this many filters or reason codes of one packet.
+const LISTED_MAX: usize = 8;
+
+/// Follows the out-buffer of one connection.
+pub(crate) struct Tracer {
+    events: Arc<EventSink>,
+    node_id: u64,
+    client: EventClient,
+    /// The packets before this offset are reported.
+    reported: usize,
+}
+
+impl Tracer {
+    /// The out-buffer has lost its first bytes.
+    pub fn forget(&mut self, bytes: usize) {
+        self.reported = self.reported.saturating_sub(bytes);
+    }
+}
+
+impl Connection {
+    /// Reports all further output, if the client is traced.
+    #[inline]
+    pub fn begin_trace(&mut self, client_id: &str, engine: &Engine) {
+        if engine.events.is_tracing() && engine.events.traces(client_id, None) && !self.is_traced()
+        {
+            self.extras().tracer = Some(Box::new(Tracer {
+                events: engine.events.clone(),
+                node_id: engine.node_id,
+                client: named(&client_id.into(), Some(self)),
+                reported: self.out.len(),
+            }));
+        }
+    }
+
+    /// Reports the packets before the offset `end`.
+    #[cold]
+    pub(super) fn trace_output(&mut self, end: usize) {
+        let Some(extras) = self.extras.as_deref_mut() else {
+            return;
+        };
+        extras
+            .tracer
+            .take_if(|it| !it.events.traces(&it.client.client_id, None));
+        let Some(tracer) = &mut extras.tracer else {
+            return;
+        };
+        let bytes = self.out.get(tracer.reported..end).unwrap_or_default();
+        for packet in packets_in(bytes, self.version) {
+            let step = step("sent", &packet, self.version);
+            tracer
+                .events
+                .trace(tracer.node_id, tracer.client.clone(), step);
+        }
+        tracer.reported = tracer.reported.max(end);
+    }
+}
+
+impl Reader<'_> {
+    /// Reports the packets that were just handled.
+    #[cold]
+    pub(super) fn trace_input(&self, key: SessionKey, bytes: &[u8]) {
+        let entry = self.entry(key);
+        let Some((entry, connection)) = entry.zip(entry.and_then(|it| it.connection.as_deref()))
+        else {
+            return;
+        };
+        let (events, version) = (&self.engine.events, connection.version);
+        let policy = self.publishing.policy(key);
+        for packet in packets_in(bytes, version) {
+            let publish = match &packet {
+                Packet::Publish(it) if !it.topic.is_empty() => Some(it),
+                _ => None,
+            };
+            let topic = publish.map(|it| policy.rewritten_name(it.topic));
+            if !events.traces(&entry.client_id, topic.as_deref()) {
+                continue;
+            }
+            let mut step = step("received", &packet, version);
+            if let Some((publish, topic)) = publish.zip(topic) {
+                let request = AccessRequest::publish(&topic, publish.qos, publish.retain);
+                if let Some(judgement) = policy.judgement(request) {
+                    let verdict = if judgement.denies() {
+                        "denied"
+                    } else {
+                        "allowed"
+                    };
+                    step.detail += &format!("; {verdict}: {judgement}");
+                }
+                step.payload = step.payload.and(shown_payload(&topic, publish.payload));
+                step.topic = Some(topic.into_owned());
+            }
+            events.trace(
+                self.engine.node_id,
+                named(&entry.client_id, Some(connection)),
+                step,
+            );
+        }
+    }
+}
+
+/// Ends before a packet that is incomplete or malformed.
+fn packets_in(mut bytes: &[u8], version: Version) -> impl Iterator<Item = Packet<'_>> {
+    std::iter::from_fn(move || {
+        let frame = codec::frame(bytes, PACKET_SIZE_MAX).ok()??;
+        bytes = &bytes[frame.total_len..];
+        codec::decode(version, &frame).ok()
+    })
+}
+
+fn step(direction: &'static str, packet: &Packet<'_>, version: Version) -> TraceStep {
+    let mut step = TraceStep {
+        step: direction.into(),
+        detail: described(packet, version),
+        ..TraceStep::default()
+    };
+    // The topic of an alias is not known here, and its payload could have a password.
+    if let Packet::Publish(Publish { topic, payload, .. }) = packet
+        && !topic.is_empty()
+    {
+        (step.topic, step.payload) = (Some((*topic).to_owned()), shown_payload(topic, payload));
+    }
+    step
+}
+
+/// Leaves out all data of logins.
+fn described(packet: &Packet<'_>, version: Version) -> String {
+    let code = |reason: ReasonCode| format!("0x{:02X} {reason:?}", reason.byte());
+    let listed =
+        |items: &mut dyn Iterator<Item = String>| Vec::from_iter(items.take(LISTED_MAX)).join(", ");
+    let answer = |name: &str, ack: &codec::Ack<'_>| match version {
+        Version::V5 => format!("{name} {}: {}", ack.packet_id.get(), code(ack.reason_code)),
+        _ => format!("{name} {}", ack.packet_id.get()),
+    };
+    match packet {
+        Packet::Publish(it) => {
+            let id = it.packet_id.map(|id| format!(" {}", id.get()));
+            let flags = [(it.retain, ", RETAIN"), (it.dup, ", DUP")];
+            let flags = String::from_iter(flags.iter().filter(|it| it.0).map(|it| it.1));
+            let (id, qos, bytes) = (id.unwrap_or_default(), it.qos.number(), it.payload.len());
+            format!("PUBLISH{id}, QoS {qos}{flags}, {bytes} bytes")
+        }
+        Packet::PubAck(ack) => answer("PUBACK", ack),
+        Packet::PubRec(ack) => answer("PUBREC", ack),
+        Packet::PubRel(ack) => answer("PUBREL", ack),
+        Packet::PubComp(ack) => answer("PUBCOMP", ack),
+        Packet::Subscribe(it) => {
+            let mut filters = it
+                .filters
+                .iter()
+                .map(|it| format!("{} with QoS {}", it.filter, it.options.qos.number()));
+            format!("SUBSCRIBE {}: {}", it.packet_id.get(), listed(&mut filters))
+        }
+        Packet::SubAck(it) => {
+            let mut codes = it.reason_codes.iter().map(code);
+            format!("SUBACK {}: {}", it.packet_id.get(), listed(&mut codes))
+        }
+        Packet::Unsubscribe(it) => {
+            let mut filters = it.filters.iter().map(str::to_owned);
+            format!(
+                "UNSUBSCRIBE {}: {}",
+                it.packet_id.get(),
+                listed(&mut filters)
+            )
+        }
+        Packet::UnsubAck(it) => format!("UNSUBACK {}", it.packet_id.get()),
+        Packet::ConnAck(it) => format!("CONNACK: {}", code(it.reason_code)),
+        Packet::Disconnect(it) => format!("DISCONNECT: {}", code(it.reason_code)),
+        Packet::Connect(_) => "CONNECT".to_owned(),
+        Packet::Auth(_) => "AUTH".to_owned(),
+        Packet::PingReq => "PINGREQ".to_owned(),
+        Packet::PingResp => "PINGRESP".to_owned(),
+    }
+}

@@ -1,0 +1,261 @@
+//! The progress of each kind of consumer. It comes from the queues and the streams wherever they have it.
+
+use super::watch::{Oldest, Reading};
+use crate::node::{local::LocalNode, streams::connected_groups};
+use futures::future::join_all;
+use raftmq_connector_runner::State;
+use raftmq_engine::{Consumer, Engine};
+use raftmq_mqtt::publication::Publication;
+use raftmq_net::connect_request::is_reserved;
+use raftmq_proto::v1::OldestMessage;
+use raftmq_store::streams::{ReaderKey, connector_of};
+use raftmq_telemetry::clock::{on_calendar, steady_ms};
+use serde_json::Value;
+use std::time::Duration;
+
+/// The most consumers of one shard.
+const OF_SHARD_MAX: usize = 4096;
+/// Sessions read per lock, so that neither log waits for long.
+const PIECE_SESSIONS: usize = 256;
+
+const UNACKNOWLEDGED: &str = "the client does not acknowledge its messages";
+const UNREAD: &str = "the client does not read from its connection";
+
+/// `interval` is the time since the last round.
+pub(super) async fn all(node: &LocalNode, interval: Duration) -> Vec<Reading> {
+    let engine = &*node.engine;
+    let mut readings = of_shards(engine).await;
+    for piece in node.sampler.waiting_sessions().chunks(PIECE_SESSIONS) {
+        let of_clients = piece.iter().filter(|client_id| !is_reserved(client_id));
+        readings.extend(of_clients.filter_map(|it| of_queue(engine, it, interval)));
+        tokio::task::yield_now().await;
+    }
+    readings.extend(of_groups(engine));
+    readings.extend(of_connectors(node));
+    for plugin in node.plugins.rows().await.iter().filter(|it| it.active) {
+        let (list, read): (_, fn(&Engine, &Value) -> Option<Reading>) = match &*plugin.name {
+            "rmqtt-web-hook" => ("urls", of_web_hook),
+            name if name.starts_with("rmqtt-bridge-") => ("entries", of_bridge),
+            _ => continue,
+        };
+        let attributes: Value = serde_json::from_str(&plugin.attributes_json).unwrap_or_default();
+        let entries = attributes[list].as_array().into_iter().flatten();
+        readings.extend(entries.filter_map(|entry| read(engine, entry)));
+    }
+    readings.retain(|reading| reading.waiting > 0);
+    readings
+}
+
+async fn of_shards(engine: &Engine) -> Vec<Reading> {
+    let mailboxes = engine.mailboxes.iter();
+    let asked = mailboxes.map(|it| it.ask(|shard| shard.inspector().consumers(OF_SHARD_MAX)));
+    let consumers = join_all(asked).await.into_iter().flatten().flatten();
+    let reading = |it: Consumer| {
+        let (kind, source, oldest) = match it.stream {
+            Some((stream, filter)) => ("stream_reader", filter, Oldest::Stored(stream, it.front)),
+            None => (
+                "session",
+                String::new(),
+                it.oldest.map_or(Oldest::Unknown, Oldest::Known),
+            ),
+        };
+        Reading {
+            name: (kind, it.client_id.to_string(), source),
+            front: it.front,
+            done: it.done,
+            waiting: it.waiting,
+            is_present: true,
+            is_own: true,
+            oldest,
+            cause: if it.is_blocked {
+                UNREAD
+            } else {
+                UNACKNOWLEDGED
+            }
+            .to_owned(),
+        }
+    };
+    consumers
+        .filter(|it| !is_reserved(&it.client_id))
+        .map(reading)
+        .collect()
+}
+
+fn of_queue(engine: &Engine, client_id: &str, interval: Duration) -> Option<Reading> {
+    let queues = engine.store.queues().read();
+    let table = engine.store.table().read();
+    let session = table.session(client_id)?;
+    let queue = queues.queue(session.id)?;
+    let first = queue.after(0).next()?;
+    let message = queues.message(first);
+    let (publication, _) = Publication::parse(&message.frame).ok()?;
+    let is_recent =
+        |at_ms: u64| u128::from(steady_ms().saturating_sub(at_ms)) <= interval.as_millis();
+    Some(Reading {
+        name: ("session", client_id.to_owned(), String::new()),
+        front: first.number,
+        done: first.number,
+        waiting: queue.counts().deliveries(),
+        is_present: session.connected || is_recent(session.disconnected_at_ms),
+        is_own: u64::from(session.node) == engine.node_id,
+        oldest: Oldest::Known(OldestMessage {
+            topic: publication.topic.to_owned(),
+            sequence: 0,
+            at_ms: on_calendar(message.at_ms),
+        }),
+        cause: match session.connected && !is_recent(session.attributes().connected_at_ms) {
+            true => UNACKNOWLEDGED,
+            false => "its connections end before it acknowledges",
+        }
+        .to_owned(),
+    })
+}
+
+fn of_groups(engine: &Engine) -> Vec<Reading> {
+    let (has_joined, mut readings) = (engine.joined_groups.take(), Vec::new());
+    let ids = Vec::from_iter(engine.store.queues().read().streams().map(|(id, _)| id));
+    for id in ids {
+        let queues = engine.store.queues().read();
+        let table = engine.store.table().read();
+        let found = queues.stream(id).zip(table.stream_by_id(id));
+        let Some((stream, definition)) = found.filter(|(_, it)| connector_of(&it.name).is_none())
+        else {
+            continue;
+        };
+        let is_connected = std::cell::LazyCell::new(|| connected_groups(&table, id));
+        for (key, group) in stream.groups().filter(|(key, _)| !key.is_of_connector()) {
+            let position = group.position();
+            let ReaderKey::Group { name, filter } = key else {
+                continue;
+            };
+            if position >= stream.next() {
+                continue;
+            }
+            let is_coming_back = has_joined(id, key);
+            let source = [&*definition.name, filter].join("/");
+            readings.push(Reading {
+                name: (
+                    "stream_group",
+                    name.to_owned(),
+                    source.trim_end_matches('/').to_owned(),
+                ),
+                front: position,
+                done: position,
+                waiting: stream.next() - position.max(stream.first()),
+                is_present: is_coming_back || (*is_connected)(name, filter),
+                is_own: true,
+                oldest: Oldest::Stored(id, position),
+                cause: match group.leases().next().filter(|it| it.first == position) {
+                    Some(_) if !is_coming_back => {
+                        "a member has the job, and does not acknowledge it"
+                    }
+                    _ => "the connections of its members end before they acknowledge the job",
+                }
+                .to_owned(),
+            });
+        }
+    }
+    readings
+}
+
+/// A connector's errors can have secrets. They are in its own log lines and findings.
+fn of_connectors(node: &LocalNode) -> Vec<Reading> {
+    let statuses = node.connectors.statuses();
+    let all = node.connectors.cluster.all().into_iter();
+    let reading = |known: raftmq_connector_runner::Known| {
+        let (connector, progress) = (known.connector, known.progress);
+        let status = statuses
+            .iter()
+            .find(|it| it.id == connector.id && it.state.is_some());
+        let (done, waiting) = match connector.stream {
+            Some(_) => (
+                progress.next + progress.next_dead_letter,
+                known.lag + known.dead_letters_to_resend,
+            ),
+            None => (
+                progress.sent + progress.dead_letters,
+                status.and_then(|it| it.waiting).unwrap_or(0),
+            ),
+        };
+        let cause = match status.and_then(|it| it.state) {
+            Some(State::Starting | State::Running) => "its target confirms nothing",
+            Some(_) if connector.stream.is_none() => "it cannot read or store its messages",
+            Some(_) => "it fails to use its target",
+            None if connector.node.is_none() => "no node runs it",
+            None => "",
+        };
+        Reading {
+            name: ("connector", connector.definition.name, String::new()),
+            front: done,
+            done,
+            waiting,
+            is_present: !connector.is_paused,
+            is_own: connector.node.is_none_or(|it| it == node.engine.node_id),
+            oldest: connector
+                .stream
+                .map_or(Oldest::Unknown, |it| Oldest::Stored(it, progress.next)),
+            cause: cause.to_owned(),
+        }
+    };
+    all.map(reading).collect()
+}
+
+/// Outgoing messages wait in the queue of the bridge's session, and incoming ones in the bridge.
+fn of_bridge(engine: &Engine, entry: &Value) -> Option<Reading> {
+    let (number, text) = (
+        |name: &str| entry[name].as_u64().unwrap_or(0),
+        |name: &str| entry[name].as_str(),
+    );
+    let is_running = entry["role"] == "running";
+    let in_bridge = || Reading {
+        front: number("forwarded"),
+        done: number("forwarded"),
+        waiting: number("under_way").max(number("unstored")),
+        ..Reading::default()
+    };
+    let cause = match (is_running, text("last_error")) {
+        (_, Some(error)) if number("unstored") > 0 => {
+            format!("this cluster does not take its messages: {error}")
+        }
+        (true, Some(error)) if entry["remote_connected"] != true => {
+            format!("it is not connected: {error}")
+        }
+        (true, _) => "its messages are not acknowledged".to_owned(),
+        (false, _) => String::new(),
+    };
+    Some(Reading {
+        name: (
+            "bridge",
+            text("bridge")?.to_owned(),
+            text("entry")?.to_owned(),
+        ),
+        is_present: true,
+        is_own: is_running || number("unstored") > 0,
+        cause,
+        ..of_queue(engine, text("clientid")?, Duration::ZERO).unwrap_or_else(in_bridge)
+    })
+}
+
+/// The path of a URL can be a secret.
+fn of_web_hook(_: &Engine, url: &Value) -> Option<Reading> {
+    let (name, sent) = (url["url"].as_str()?, url["sent"].as_u64()?);
+    let cause = url["problem"]
+        .as_str()
+        .map(|it| format!("its requests fail: {it}"));
+    Some(Reading {
+        name: (
+            "web_hook",
+            raftmq_api::without_url_paths(name),
+            String::new(),
+        ),
+        front: sent,
+        done: sent,
+        waiting: url["waiting"].as_u64()?,
+        is_present: true,
+        is_own: true,
+        oldest: Oldest::Unknown,
+        cause: raftmq_api::without_url_paths(
+            cause.as_deref().unwrap_or("its server does not answer"),
+        ),
+    })
+}

@@ -1,0 +1,208 @@
+//! Decides which consumers stand still or fall behind. It knows no kind of consumer, and reads no clock.
+
+use raftmq_proto::v1::{OldestMessage, Stall};
+use raftmq_store::streams::StreamId;
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+/// A consumer falls behind if it has lost ground in this many periods in a row.
+const LOSING_PERIODS: u32 = 2;
+/// Bounds the memory. Further consumers are watched when others have caught up.
+const WATCHED_MAX: usize = 32_768;
+
+/// Kind, name and source, as in [`Stall`].
+pub(super) type Name = (&'static str, String, String);
+
+/// The progress of a consumer for which messages wait.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reading {
+    pub name: Name,
+    /// Changes when the oldest waiting message is done.
+    pub front: u64,
+    /// Grows by one with each message that is done.
+    pub done: u64,
+    pub waiting: u64,
+    /// It is connected or running, or has been since the last round.
+    pub is_present: bool,
+    /// This node writes it into the log.
+    pub is_own: bool,
+    pub oldest: Oldest,
+    /// Completes "because". It may be the consumer's own word, which decides nothing.
+    pub cause: String,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) enum Oldest {
+    #[default]
+    Unknown,
+    Known(OldestMessage),
+    /// It is read only if the consumer is reported.
+    Stored(StreamId, u64),
+}
+
+struct Watched {
+    front: u64,
+    moved_at: Instant,
+    present_at: Instant,
+    /// The beginning of the present period, with `done` and `waiting` at that time.
+    period: (Instant, u64, u64),
+    losing_periods: u32,
+}
+
+pub(super) struct Watch {
+    patience: Duration,
+    all: HashMap<Name, Watched>,
+}
+
+impl Watch {
+    pub fn new(patience: Duration) -> Watch {
+        Watch {
+            patience,
+            all: HashMap::new(),
+        }
+    }
+
+    /// Takes one round of readings, and returns those that are stalled. A consumer without a reading has caught up.
+    pub fn round(&mut self, readings: Vec<Reading>, now: Instant) -> Vec<(Stall, Reading)> {
+        let (mut before, mut stalled) = (std::mem::take(&mut self.all), Vec::new());
+        let (known, new): (Vec<_>, Vec<_>) = readings
+            .into_iter()
+            .partition(|it| before.contains_key(&it.name));
+        for reading in known.into_iter().chain(new) {
+            let mut watched = match before.remove(&reading.name) {
+                Some(watched) => watched,
+                None if reading.is_present && self.all.len() < WATCHED_MAX => {
+                    Watched::new(&reading, now)
+                }
+                None => continue,
+            };
+            watched.follow(&reading, self.patience, now);
+            // A client that fails and returns is mostly away.
+            if now - watched.present_at > self.patience / 2 {
+                continue;
+            }
+            let stall = watched.stall(&reading, self.patience, now);
+            self.all.insert(reading.name.clone(), watched);
+            stalled.extend(stall.map(|stall| (stall, reading)));
+        }
+        stalled
+    }
+}
+
+impl Watched {
+    fn new(reading: &Reading, now: Instant) -> Watched {
+        Watched {
+            front: reading.front,
+            moved_at: now,
+            present_at: now,
+            period: (now, reading.done, reading.waiting),
+            losing_periods: 0,
+        }
+    }
+
+    fn follow(&mut self, reading: &Reading, patience: Duration, now: Instant) {
+        if std::mem::replace(&mut self.front, reading.front) != reading.front {
+            self.moved_at = now;
+        }
+        if reading.is_present {
+            self.present_at = now;
+        }
+        let (began_at, done, waiting) = self.period;
+        if now - began_at >= patience {
+            // A fast consumer can have more waiting by chance. But it has finished all that waited before.
+            let has_finished_them = reading.done.wrapping_sub(done) >= waiting;
+            self.losing_periods = match reading.waiting > waiting && !has_finished_them {
+                true => self.losing_periods + 1,
+                false => 0,
+            };
+            self.period = (now, reading.done, reading.waiting);
+        }
+    }
+
+    fn stall(&self, reading: &Reading, patience: Duration, now: Instant) -> Option<Stall> {
+        let (is_falling_behind, lasted) = match now - self.moved_at {
+            still if still >= patience => (false, still),
+            _ if self.losing_periods >= LOSING_PERIODS => {
+                (true, patience * self.losing_periods + (now - self.period.0))
+            }
+            _ => return None,
+        };
+        let (kind, name, source) = reading.name.clone();
+        Some(Stall {
+            kind: kind.to_owned(),
+            name,
+            source,
+            is_falling_behind,
+            seconds: lasted.as_secs(),
+            waiting: reading.waiting,
+            oldest: None,
+            cause: match is_falling_behind {
+                true => "it takes messages more slowly than they arrive".to_owned(),
+                false => reading.cause.clone(),
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plays five minutes of `(done, waiting, is_present)`. Returns the second of the first report, and whether the
+    /// consumer falls behind.
+    fn first_report(state: impl Fn(u64) -> (u64, u64, bool)) -> Option<(u64, bool)> {
+        let (mut watch, start) = (Watch::new(Duration::from_secs(60)), Instant::now());
+        (0..300).step_by(5).find_map(|second| {
+            let (done, waiting, is_present) = state(second);
+            let reading = Reading {
+                front: done,
+                done,
+                waiting,
+                is_present,
+                ..Reading::default()
+            };
+            let readings = Vec::from_iter((waiting > 0).then_some(reading));
+            let stalled = watch.round(readings, start + Duration::from_secs(second));
+            stalled
+                .first()
+                .map(|(stall, _)| (second, stall.is_falling_behind))
+        })
+    }
+
+    #[test]
+    fn a_consumer_that_stands_still_is_reported_after_a_minute_also_if_it_keeps_reconnecting() {
+        assert_eq!(first_report(|_| (7, 1, true)), Some((60, false)));
+        assert_eq!(
+            first_report(|second| (7, 1, second % 20 == 0)),
+            Some((60, false))
+        );
+        assert_eq!(
+            first_report(|second| (second.min(50), 1, true)),
+            Some((110, false))
+        );
+    }
+
+    #[test]
+    fn a_consumer_that_is_away_or_idle_is_not_reported() {
+        assert_eq!(first_report(|second| (7, 1, second < 20)), None);
+        assert_eq!(
+            first_report(|second| (7, u64::from(second % 50 != 0), true)),
+            None
+        );
+    }
+
+    #[test]
+    fn only_a_backlog_that_grows_and_outlasts_a_period_means_falling_behind() {
+        assert_eq!(
+            first_report(|second| (second, 100 + second, true)),
+            Some((120, true))
+        );
+        assert_eq!(first_report(|second| (second, 1000 - second, true)), None);
+        assert_eq!(
+            first_report(|second| (1000 * second, 100 + second, true)),
+            None
+        );
+    }
+}

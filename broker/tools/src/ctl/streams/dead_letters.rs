@@ -1,0 +1,126 @@
+//! `stream limit`, `dead-letters`, `resend` and `discard`: the jobs on which the workers of a group keep failing.
+
+use super::path;
+use crate::ctl::{
+    Failure,
+    confirmation::{self, Forecast, Yes},
+    encoding::query,
+    output::{count, json, name, print},
+    request::{Server, Verb},
+};
+use clap::Args;
+use serde_json::{Value, json as object};
+
+/// One group of one stream.
+#[derive(Debug, PartialEq, Args)]
+pub struct Group {
+    /// Name of the stream
+    #[arg(value_name = "NAME")]
+    stream: String,
+    /// The share group with this name
+    #[arg(long, value_name = "GROUP")]
+    group: String,
+    /// The group's filter as 'stream readers' prints it, if it has one
+    #[arg(long, value_name = "FILTER")]
+    filter: Option<String>,
+}
+
+impl Group {
+    fn address(&self, order: &str) -> String {
+        let filter = self.filter.as_deref().map(|filter| ("filter", filter));
+        let query = query([("group", &*self.group)].into_iter().chain(filter));
+        format!("{}/dead-letters{order}{query}", path(&self.stream))
+    }
+
+    async fn page(&self, server: &Server, from: u64) -> Result<Value, Failure> {
+        server
+            .get(&format!(
+                "{}&from={from}&_consistency=leader",
+                self.address("")
+            ))
+            .await
+    }
+
+    /// `3 dead letters of group billing`.
+    async fn letters(&self, server: &Server) -> Result<String, Failure> {
+        let number = self.page(server, u64::MAX).await?["count"]
+            .as_u64()
+            .unwrap_or(0);
+        Ok(format!(
+            "{} of group {}",
+            count(number, "dead letter", "dead letters"),
+            name(&self.group)
+        ))
+    }
+
+    pub(super) async fn print(self, server: &Server) -> Result<(), Failure> {
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let page = self.page(server, from).await?;
+            for letter in page["items"].as_array().into_iter().flatten() {
+                print(&(json(&letter.to_string()) + "\n"))?;
+            }
+            next = page["next"].as_u64();
+        }
+        Ok(())
+    }
+
+    pub(super) async fn resend(self, server: &Server) -> Result<(), Failure> {
+        let letters = self.letters(server).await?;
+        let reply = server.post(&self.address("/resend"), &object!({})).await?;
+        server.show_text(&reply, &format!("Sent {letters} again."))
+    }
+}
+
+/// A group and its new limit.
+#[derive(Debug, PartialEq, Args)]
+pub struct Limit {
+    #[command(flatten)]
+    of: Group,
+    /// A job becomes a dead letter after this many failed deliveries: at least 2, or 0 for no limit
+    #[arg(long, value_name = "COUNT")]
+    max_deliveries: u32,
+}
+
+impl Limit {
+    pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let Group {
+            stream,
+            group,
+            filter,
+        } = &self.of;
+        let body =
+            object!({"group": group, "filter": filter, "max_deliveries": self.max_deliveries});
+        let reply = server
+            .put(&format!("{}/delivery-limit", path(stream)), &body)
+            .await?;
+        let effect = match self.max_deliveries {
+            0 => "gets each job until a member acknowledges it".to_owned(),
+            most => format!("gets a job at most {most} times"),
+        };
+        server.show_text(&reply, &format!("Group {} {effect}.", name(group)))
+    }
+}
+
+/// The group whose dead letters go.
+#[derive(Debug, PartialEq, Args)]
+pub struct Discard {
+    #[command(flatten)]
+    of: Group,
+    #[command(flatten)]
+    consent: Yes,
+}
+
+impl Discard {
+    pub(super) async fn run(self, server: &Server) -> Result<(), Failure> {
+        let letters = self.of.letters(server).await?;
+        if self.consent.asks() {
+            confirmation::ask(&Forecast {
+                sentences: vec!["No member gets these jobs again.".to_owned()],
+                question: format!("Discard {letters}?"),
+            })?;
+        }
+        let reply = server.ask(Verb::Delete, &self.of.address("")).await?;
+        server.show_text(&reply, &format!("Discarded {letters}."))
+    }
+}

@@ -1,0 +1,229 @@
+//! The memory of fed deliveries and of positions, and the members of groups.
+
+use super::*;
+use crate::streams::{Applicant, Likeness, ReaderKey, ReaderRefusal, When};
+
+const ID: StreamId = StreamId(7);
+/// The readers have a fifth of it.
+const ROOM_BYTES: u64 = 500_000;
+const FRAME_BYTES: usize = 30_000;
+
+fn run(replica: &mut Replica, record: StreamRecord<'_>) {
+    replica.apply(Record::Stream(record));
+}
+
+/// A stream of ten messages, under the rules of protocol version 14.
+fn unbudgeted() -> Replica {
+    let mut replica = Replica::default();
+    let room = Room {
+        bytes: ROOM_BYTES,
+        ..Room::default()
+    };
+    replica.apply(Record::Room { room, at_ms: 0 });
+    (0..10).for_each(|_| _ = replica.publish(Source::Unchecked, &[Target::stream(ID, "")]));
+    replica
+}
+
+fn budgeted() -> Replica {
+    let mut replica = unbudgeted();
+    run(&mut replica, StreamRecord::Budgeted);
+    replica
+}
+
+fn key(claim: Claim) -> ReaderKey<'static> {
+    ReaderKey::Session {
+        session: claim.session,
+        filter: "f",
+    }
+}
+
+/// Connects a reader, and feeds it these messages. The frame of each has its number.
+fn read(replica: &mut Replica, claim: Claim, numbers: std::ops::Range<u64>, qos: u8) {
+    replica.connect(claim, ROOMY);
+    let (stream, reader) = (ID, key(claim));
+    run(
+        replica,
+        StreamRecord::ReaderSet {
+            stream,
+            reader,
+            next: numbers.start,
+            start: "",
+            when: When::New,
+        },
+    );
+    for from in numbers {
+        let (options, deliveries) = (target(claim, qos).options, &mut Vec::new());
+        let frame = &(from as u32).to_le_bytes().repeat(FRAME_BYTES / 4);
+        ImportedDelivery {
+            stage: Stage::Waiting,
+            packet_id: 0,
+            options,
+            at_ms: 0,
+            frame,
+        }
+        .append_to(deliveries);
+        let positions = &from.to_le_bytes()[..if replica.queues.are_readers_budgeted() {
+            8
+        } else {
+            0
+        }];
+        run(
+            replica,
+            StreamRecord::Fed {
+                claim,
+                stream,
+                filter: "f",
+                from,
+                next: from + 1,
+                deliveries,
+                positions,
+            },
+        );
+    }
+}
+
+fn position(replica: &Replica, claim: Claim) -> u64 {
+    replica
+        .queues
+        .stream(ID)
+        .unwrap()
+        .reader(key(claim))
+        .unwrap()
+        .position()
+}
+
+fn reload(replica: &mut Replica) {
+    let loaded = Queues::read_from(&mut &snapshot(&replica.queues)[..]).unwrap();
+    let facts = |it: &Queues| (snapshot(it), it.bytes(), it.fed_bytes());
+    assert!(facts(&loaded) == facts(&replica.queues));
+    replica.queues = loaded;
+}
+
+#[test]
+fn readers_share_a_large_message_also_from_older_records_and_snapshots() {
+    for mut replica in [unbudgeted(), budgeted()] {
+        (1..=50).for_each(|session| read(&mut replica, claim(session, session), 1..2, 1));
+        reload(&mut replica);
+        assert_eq!(replica.queues.fed_bytes() / FRAME_BYTES as u64, 1);
+        let frames = (1..=50).map(|session| {
+            let queue = replica.queues.queue(SessionId(session)).unwrap();
+            replica
+                .queues
+                .message(queue.after(0).next().unwrap())
+                .frame
+                .as_ptr()
+        });
+        assert_eq!(std::collections::BTreeSet::from_iter(frames).len(), 1);
+        (1..=50).for_each(|session| replica.done(claim(session, session), 1));
+        assert_eq!(replica.queues.fed_bytes(), 0);
+    }
+}
+
+#[test]
+fn a_reader_without_room_stays_at_its_position_and_takes_nothing_from_the_queues() {
+    let mut replica = budgeted();
+    read(&mut replica, FIRST, 1..11, 1);
+    assert_eq!(
+        (replica.serials(), position(&replica, FIRST)),
+        (vec![1, 2, 3], 4)
+    );
+    assert_eq!(replica.queues.message_bytes(), 0);
+}
+
+#[test]
+fn a_session_that_leaves_while_room_is_short_gives_back_all_that_can_come_again() {
+    // The QoS, the delivery that is done, the messages that stay, and the position.
+    for (qos, done, kept, next) in [(1, 1, &[][..], 2), (1, 2, &[1], 3), (2, 1, &[2], 3)] {
+        let mut replica = budgeted();
+        read(&mut replica, FIRST, 1..4, qos);
+        replica.done(FIRST, done);
+        reload(&mut replica);
+        replica.disconnect(FIRST, Some(2));
+        assert_eq!(
+            (&replica.serials()[..], position(&replica, FIRST)),
+            (kept, next),
+            "{qos} {done}"
+        );
+        assert_eq!(replica.seen.lost, []);
+    }
+}
+
+#[test]
+fn a_session_keeps_its_deliveries_while_there_is_room_or_if_the_stream_has_dropped_them() {
+    let mut replica = budgeted();
+    read(&mut replica, FIRST, 1..2, 1);
+    replica.disconnect(FIRST, Some(1));
+    assert_eq!(replica.serials(), [1]);
+    read(&mut replica, SECOND, 2..4, 1);
+    run(&mut replica, StreamRecord::Emptied { stream: ID });
+    replica.disconnect(SECOND, Some(3));
+    assert_eq!(replica.serials(), [1, 2, 3]);
+}
+
+fn join(
+    replica: &mut Replica,
+    name: &str,
+    user: &str,
+    [user_like, roles, whole]: [u64; 3],
+) -> Result<(), ReaderRefusal> {
+    let likeness = Likeness {
+        user: user_like,
+        roles,
+        whole,
+    };
+    let applicant = Applicant {
+        user,
+        likeness,
+        is_private: false,
+        groups_max: u32::MAX,
+    };
+    let reader = ReaderKey::Group { name, filter: "" };
+    run(
+        replica,
+        StreamRecord::Joined {
+            stream: ID,
+            reader,
+            next: 1,
+            start: "",
+            applicant,
+        },
+    );
+    let queues = &replica.queues;
+    queues.check_reader(queues.stream(ID).unwrap(), reader, Some(applicant))
+}
+
+#[test]
+fn a_group_takes_only_members_that_are_like_all_earlier_ones() {
+    let mut replica = budgeted();
+    assert_eq!(join(&mut replica, "g", "a", [1, 5, 1]), Ok(()));
+    assert_eq!(
+        join(&mut replica, "g", "b", [2, 6, 0]),
+        Err(ReaderRefusal::OtherRights)
+    );
+    assert_eq!(join(&mut replica, "g", "c", [3, 7, 1]), Ok(()));
+    reload(&mut replica);
+    assert_eq!(
+        join(&mut replica, "g", "d", [4, 5, 0]),
+        Err(ReaderRefusal::OtherRights)
+    );
+}
+
+#[test]
+fn a_user_that_has_taken_all_groups_or_all_memory_for_them_leaves_room_for_another() {
+    for name_bytes in [1, 60_000] {
+        let mut replica = budgeted();
+        let mut add = |number: &usize| {
+            join(
+                &mut replica,
+                &format!("{number:name_bytes$}"),
+                "a",
+                [1, 0, 0],
+            )
+        };
+        let added = (0..2_000).take_while(|number| add(number).is_ok()).count();
+        assert!(
+            added <= crate::streams::GROUPS_MAX && replica.queues.streams.readers_bytes < 1 << 20
+        );
+        assert_eq!(join(&mut replica, "own", "b", [2, 0, 0]), Ok(()));
+    }
+}
