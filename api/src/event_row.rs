@@ -72,7 +72,7 @@ pub(crate) enum Kind<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         publisher: Option<&'a str>,
         detail: &'a str,
-        /// The first 256 bytes. Those that are not UTF-8 become U+FFFD.
+        /// The first 256 bytes of the payload. The node replaces bytes that are not UTF-8 with U+FFFD.
         #[serde(skip_serializing_if = "Option::is_none")]
         payload: Option<std::borrow::Cow<'a, str>>,
     },
