@@ -219,7 +219,9 @@ impl Keeper {
             return self.confirm(base_ms + error_ms, offset_ms, now);
         }
         let since_ms = *self.jumped_since_ms.get_or_insert(now.boot_ms);
-        let has_held = now.boot_ms - since_ms >= JUMP_HOLD_MS;
+        // Between reports from before and after a jump, the median can be the one wrong clock.
+        let are_later = reports.iter().all(|it| it.leader_boot_ms >= since_ms);
+        let has_held = are_later && now.boot_ms - since_ms >= JUMP_HOLD_MS;
         if has_held {
             self.jumped_since_ms = None;
         }

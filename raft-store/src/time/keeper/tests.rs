@@ -146,6 +146,21 @@ fn a_jump_of_the_majority_moves_only_the_calendar_and_outlasts_a_restart() {
 }
 
 #[test]
+fn a_wrong_clock_does_not_decide_while_the_reports_of_a_jump_are_on_their_way() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, DAY_MS]);
+    cluster.expect(0, 0);
+    for node in &mut cluster.nodes {
+        (node.machine_ahead_ms, node.is_up) = (40 * DAY_MS, false);
+    }
+    for _ in 0..5 {
+        cluster.round();
+        assert_eq!(cluster.errors_ms(0), Some((0, 0)));
+    }
+    cluster.nodes.iter_mut().for_each(|node| node.is_up = true);
+    cluster.expect(0, 40 * DAY_MS);
+}
+
+#[test]
 fn a_board_that_starts_in_1970_goes_on_at_its_last_time() {
     let mut board = Cluster::with_clocks(&[0]);
     board.expect(0, 0);
