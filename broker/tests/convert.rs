@@ -253,6 +253,17 @@ fn the_plugins_of_mosquitto_2_1_give_the_same_files_as_the_directives() {
 }
 
 #[test]
+fn the_plugin_for_sparkplug_is_taken_over() {
+    for directive in ["plugin", "global_plugin"] {
+        let case = Case::of(&format!(
+            "listener 1999\n{directive} /usr/lib/mosquitto_sparkplug_aware.so"
+        ));
+        let startups = format!("{:?}", case.config().plugins.default_startups);
+        assert_has(&startups, "raftmq-sparkplug");
+    }
+}
+
+#[test]
 fn origins_and_the_certificates_of_the_system_are_taken_over() {
     let case = Case::of(
         "listener 1999\nprotocol websockets\nwebsockets_origin https://a.example\nwebsockets_origin https://b.example\n\

@@ -53,6 +53,17 @@ pub mod packet {
         framed(0x30 | (qos << 1), &body)
     }
 
+    /// PUBLISH of MQTT 5 with QoS 1, packet identifier 1 and these user properties.
+    #[must_use]
+    pub fn publish_with(topic: &str, pairs: &[(&str, &str)], payload: &[u8]) -> Vec<u8> {
+        let pair =
+            |(name, value): &(&str, &str)| [vec![0x26], string(name), string(value)].concat();
+        let properties = Vec::from_iter(pairs.iter().flat_map(pair));
+        let length = remaining_length(properties.len());
+        let body = [&string(topic), &[0, 1][..], &length, &properties, payload];
+        framed(0x32, &body.concat())
+    }
+
     /// PUBACK, PUBREC (0x50), PUBREL (0x62) or PUBCOMP (0x70), by the first byte.
     #[must_use]
     pub fn acknowledgement(first: u8, packet_id: u16) -> Vec<u8> {

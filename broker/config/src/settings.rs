@@ -184,6 +184,10 @@ settings! {
         /// Whether the node refuses messages and wills whose topic or properties have a control character or a
         /// non-character, as mosquitto does. Some clients close their connection on such a message.
         refuse_control_characters: bool = false;
+        /// Whether each message gets the user properties `raftmq-client-id`, `raftmq-username` and `raftmq-arrival`,
+        /// which tell MQTT 5 subscribers who published it and when. The publisher's own properties with these names
+        /// are removed.
+        add_publisher_properties: bool = false;
         /// Longest client identifier of an MQTT 3.1 client, in characters. The MQTT 3.1 standard allows 23, but many
         /// clients use longer ones.
         max_client_id_3_1: usize = 65_535, 23 => 65_535;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 42] = [
+const KEYS: [&str; 43] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -36,6 +36,7 @@ const KEYS: [&str; 42] = [
     "mqtt.response_information",
     "mqtt.check_payload_format",
     "mqtt.refuse_control_characters",
+    "mqtt.add_publisher_properties",
     "mqtt.max_client_id_3_1",
     "mqtt.proxy_protocol",
     "mqtt.allow_anonymous",

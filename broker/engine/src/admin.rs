@@ -130,9 +130,10 @@ fn not_retained(publication: &Publication<'_>, why: NotRetained) -> PublishError
     let message = format!("{:?} may not be retained: {why}", publication.topic);
     match why {
         NotRetained::TooLarge(_) => PublishError::TooLarge(message),
-        NotRetained::Unavailable | NotRetained::TooMany(_) | NotRetained::UserFull => {
-            PublishError::Refused(message)
-        }
+        NotRetained::Unavailable
+        | NotRetained::TooMany(_)
+        | NotRetained::UserFull
+        | NotRetained::Certificate => PublishError::Refused(message),
         NotRetained::TableFull => PublishError::TableFull(message),
         NotRetained::DiskFull => PublishError::NotKept(message),
     }

@@ -10,6 +10,7 @@
 //! - [`share`]: the choice of a share group's member, and its strategies.
 //! - [`stream_filter`]: topic filters that read a stream, and their start.
 //! - [`topic_alias`]: numbers that stand for topic names on one connection.
+//! - [`user_properties`]: the properties that the broker adds to a message.
 //! - [`budget`]: the memory of a node, and the bytes that each part holds.
 
 pub mod budget;
@@ -22,3 +23,4 @@ pub mod share;
 pub mod stream_filter;
 pub mod topic;
 pub mod topic_alias;
+pub mod user_properties;

@@ -20,6 +20,10 @@ pub const SEQUENCE_PROPERTY: &str = "stream-sequence";
 pub const TIME_PROPERTY: &str = "stream-time";
 /// The user property of a delivery that counts the messages which the stream dropped just before it.
 pub const GAP_PROPERTY: &str = "stream-gap";
+/// The user property by which a bridge names a message of its stream: `<cluster>-<stream>-<sequence number>`.
+pub const BRIDGED_ID_PROPERTY: &str = "raftmq-id";
+/// The user property in which a bridge passes on the time of the capture, in RFC 3339.
+pub const BRIDGED_TIME_PROPERTY: &str = "raftmq-time";
 
 /// A start from this number on is a time in Unix microseconds (September 2001), not a sequence number.
 const MICROSECONDS_MIN: u64 = 1_000_000_000_000_000;

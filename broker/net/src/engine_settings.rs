@@ -60,6 +60,8 @@ pub struct EngineSettings {
     pub check_payload_format: bool,
     /// See `mqtt.refuse_control_characters`.
     pub refuses_control_characters: bool,
+    /// See `mqtt.add_publisher_properties`.
+    pub adds_publisher_properties: bool,
     /// See `mqtt.closed`.
     pub is_closed: bool,
     /// See `mqtt.max_client_id_3_1`; characters.
@@ -119,6 +121,7 @@ impl EngineSettings {
             response_information: mqtt.response_information.clone(),
             check_payload_format: mqtt.check_payload_format,
             refuses_control_characters: mqtt.refuse_control_characters,
+            adds_publisher_properties: mqtt.add_publisher_properties,
             is_closed: mqtt.closed,
             client_id_chars_max_3_1: mqtt.max_client_id_3_1,
             max_topic_levels: mqtt.max_topic_levels,

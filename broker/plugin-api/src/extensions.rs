@@ -32,6 +32,8 @@ pub struct Extensions {
     pub rewrite: Option<RewriteRules>,
     /// The topic names that address one client; `None` if `rmqtt-p2p-messaging` is not loaded.
     pub p2p: Option<P2pMode>,
+    /// Whether Sparkplug's births are kept as retained certificates. `raftmq-sparkplug` sets it.
+    pub keeps_births: bool,
     /// Subscriptions that every client gets when it connects.
     pub auto_subscriptions: Vec<AutoSubscription>,
     /// Which member of a share group gets a message.

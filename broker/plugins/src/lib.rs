@@ -63,6 +63,7 @@ pub fn all(setup: &Setup) -> Vec<Box<dyn Plugin>> {
         Box::new(limits::p2p_messaging::P2pMessaging),
         Box::new(limits::retainer::Retainer),
         Box::new(limits::shared_subscription::SharedSubscription { compatibility }),
+        Box::new(limits::sparkplug::Sparkplug {}),
         Box::new(limits::topic_rewrite::TopicRewrite),
         Box::new(observers::sys_topic::SysTopic::new(
             setup.host.clone(),

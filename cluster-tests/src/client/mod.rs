@@ -38,6 +38,8 @@ pub struct Message {
     pub dup: bool,
     /// Subscription identifiers, MQTT 5 only.
     pub subscription_ids: Vec<usize>,
+    /// User properties, MQTT 5 only.
+    pub user_properties: Vec<(String, String)>,
 }
 
 /// Why and how a connection ended.

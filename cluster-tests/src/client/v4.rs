@@ -155,5 +155,6 @@ fn message(publish: Publish) -> Message {
         retain: publish.retain,
         dup: publish.dup,
         subscription_ids: Vec::new(),
+        user_properties: Vec::new(),
     }
 }

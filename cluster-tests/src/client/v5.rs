@@ -271,16 +271,14 @@ fn unsuback_code(reason: &v5::UnsubAckReason) -> u8 {
 }
 
 fn message(publish: Publish) -> Message {
-    let subscription_ids = publish
-        .properties
-        .map(|properties| properties.subscription_identifiers)
-        .unwrap_or_default();
+    let properties = publish.properties.unwrap_or_default();
     Message {
         topic: String::from_utf8_lossy(&publish.topic).into_owned(),
         payload: publish.payload,
         qos: publish.qos as u8,
         retain: publish.retain,
         dup: publish.dup,
-        subscription_ids,
+        subscription_ids: properties.subscription_identifiers,
+        user_properties: properties.user_properties,
     }
 }

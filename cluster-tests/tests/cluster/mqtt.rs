@@ -8,6 +8,7 @@ mod fence;
 mod limited_subscriptions;
 mod protocol_rules;
 mod publish;
+mod publisher_properties;
 mod retained;
 mod share_groups;
 mod shared_cluster;

@@ -7,6 +7,7 @@ mod http_address;
 mod p2p;
 mod placeholders;
 mod share_strategies;
+mod sparkplug;
 mod startup;
 mod sys_topic;
 mod web_hook;

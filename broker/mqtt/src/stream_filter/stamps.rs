@@ -1,9 +1,10 @@
 //! The user properties that tell a reader the sequence number and the time of a message.
 
-use super::{GAP_PROPERTY, SEQUENCE_PROPERTY, TIME_PROPERTY, write_rfc3339};
-
-const PAYLOAD_FORMAT: u8 = 0x01;
-const USER_PROPERTY: u8 = 0x26;
+use super::{
+    BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY, SEQUENCE_PROPERTY, TIME_PROPERTY,
+    write_rfc3339,
+};
+use crate::user_properties::{append_pair, append_without};
 
 /// Builds the properties of deliveries, and reuses its buffers.
 #[derive(Debug, Default)]
@@ -17,49 +18,36 @@ pub struct Stamps {
 impl Stamps {
     /// The encoded `properties` of a message, followed by those of the stream. A `gap` of 0 is left out. The
     /// publisher's properties with these names are removed, so that it cannot mislead a reader about its position.
-    pub fn add_to(&mut self, mut properties: &[u8], sequence: u64, at_ms: u64, gap: u64) -> &[u8] {
+    pub fn add_to(&mut self, properties: &[u8], sequence: u64, at_ms: u64, gap: u64) -> &[u8] {
         let out = &mut self.properties;
         out.clear();
-        while let Some((whole, name)) = first_property(properties) {
-            let own = [SEQUENCE_PROPERTY, TIME_PROPERTY, GAP_PROPERTY];
-            if !own.map(str::as_bytes).contains(&name) {
-                out.extend_from_slice(whole);
-            }
-            properties = &properties[whole.len()..];
-        }
-        out.extend_from_slice(properties);
+        let own = [SEQUENCE_PROPERTY, TIME_PROPERTY, GAP_PROPERTY];
+        append_without(out, properties, own);
+        append_pair(out, SEQUENCE_PROPERTY, decimal(sequence, &mut [0; 20]));
+        self.finish(TIME_PROPERTY, at_ms, gap)
+    }
+
+    /// Like [`Stamps::add_to`], with the properties that a bridge sends to another broker.
+    pub fn add_for_bridge(&mut self, properties: &[u8], id: &str, at_ms: u64, gap: u64) -> &[u8] {
+        let out = &mut self.properties;
+        out.clear();
+        let own = [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY];
+        append_without(out, properties, own);
+        append_pair(out, BRIDGED_ID_PROPERTY, id.as_bytes());
+        self.finish(BRIDGED_TIME_PROPERTY, at_ms, gap)
+    }
+
+    fn finish(&mut self, time_name: &str, at_ms: u64, gap: u64) -> &[u8] {
         if self.time.replace(at_ms) != Some(at_ms) {
             self.time_text.clear();
             write_rfc3339(at_ms, &mut self.time_text);
         }
-        append_pair(out, SEQUENCE_PROPERTY, decimal(sequence, &mut [0; 20]));
-        append_pair(out, TIME_PROPERTY, self.time_text.as_bytes());
+        let out = &mut self.properties;
+        append_pair(out, time_name, self.time_text.as_bytes());
         if gap > 0 {
             append_pair(out, GAP_PROPERTY, decimal(gap, &mut [0; 20]));
         }
         out
-    }
-}
-
-/// The first of the properties that travel with a message (§3.3.2.3), and its name if it is a user property.
-fn first_property(properties: &[u8]) -> Option<(&[u8], &[u8])> {
-    let end_of_text = |at: usize| {
-        let length = u16::from_be_bytes(*properties.get(at..)?.first_chunk()?);
-        Some(at + 2 + usize::from(length))
-    };
-    let (end, name) = match *properties.first()? {
-        PAYLOAD_FORMAT => (2, 0..0),
-        USER_PROPERTY => (end_of_text(end_of_text(1)?)?, 3..end_of_text(1)?),
-        _ => (end_of_text(1)?, 0..0),
-    };
-    Some((properties.get(..end)?, properties.get(name)?))
-}
-
-fn append_pair(out: &mut Vec<u8>, name: &str, value: &[u8]) {
-    out.push(USER_PROPERTY);
-    for text in [name.as_bytes(), value] {
-        out.extend_from_slice(&(text.len() as u16).to_be_bytes());
-        out.extend_from_slice(text);
     }
 }
 

@@ -14,6 +14,7 @@ mod matching;
 mod node;
 mod relation;
 mod shared;
+pub mod sparkplug;
 mod tree;
 mod validate;
 

@@ -8,6 +8,7 @@
 //! | `topic_rewrite` | `rmqtt-topic-rewrite` |
 //! | `message_storage` | `rmqtt-message-storage` |
 //! | `p2p_messaging` | `rmqtt-p2p-messaging` |
+//! | `sparkplug` | `raftmq-sparkplug` |
 //! | `flapping_detect` | `rmqtt-flapping-detect` |
 
 pub(super) mod auto_subscription;
@@ -16,4 +17,5 @@ pub(super) mod message_storage;
 pub(super) mod p2p_messaging;
 pub(super) mod retainer;
 pub(super) mod shared_subscription;
+pub(super) mod sparkplug;
 pub(super) mod topic_rewrite;

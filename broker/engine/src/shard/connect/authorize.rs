@@ -6,7 +6,7 @@ use super::{
     bans,
     table_login::{self, Admitted},
     wait_until_serving::until_closed,
-    will::{check_will, check_will_access, mount_will, prefix_will, rewrite_will},
+    will::{check_will, check_will_access, mount_will, prefix_will, rewrite_will, sign_will},
 };
 use crate::{
     engine::Engine,
@@ -158,6 +158,7 @@ pub(in crate::shard) async fn authorize(
     prefix_will(request, &identity, &listener.settings)?;
     rewrite_will(shard, request);
     check_will_access(shard, request, &identity)?;
+    sign_will(request, &identity, &listener.settings);
     Ok(Authorized {
         identity,
         accounts_version,

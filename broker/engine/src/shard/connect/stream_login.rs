@@ -17,7 +17,10 @@ use crate::{
     },
 };
 use raftmq_config::MQTT_LISTENER;
-use raftmq_mqtt::codec::{QoS, ReasonCode, Version};
+use raftmq_mqtt::{
+    codec::{QoS, ReasonCode, Version},
+    topic::sparkplug,
+};
 use raftmq_net::{
     connect_request::{ConnectRequest, Password},
     listener::Listener,
@@ -163,6 +166,20 @@ impl StreamRights {
     /// The topic without the user's mount point; `None` if the user may not get its messages.
     pub fn visible<'t>(&self, topic: &'t str) -> Option<&'t str> {
         let shown = topic.strip_prefix(&self.mount_point)?;
+        let birth = self
+            .extensions
+            .keeps_births
+            .then(|| sparkplug::birth_of(topic));
+        if birth
+            .flatten()
+            .is_some_and(|birth| !self.allows(&birth, TopicCheck::SubscribingAndReceiving))
+        {
+            return None;
+        }
+        self.allows(topic, self.check).then_some(shown)
+    }
+
+    fn allows(&self, topic: &str, check: TopicCheck) -> bool {
         let of_roles = self
             .identity
             .account()
@@ -170,12 +187,12 @@ impl StreamRights {
         let of_rules =
             || !is_control(topic) && self.receivable.as_ref().is_none_or(|it| it.allows(topic));
         let may_subscribe = || {
-            self.check == TopicCheck::Receiving
+            check == TopicCheck::Receiving
                 || self
                     .identity
                     .may_subscribe_to(&self.client_id, &self.extensions, topic)
         };
-        (of_roles.unwrap_or_else(of_rules) && may_subscribe()).then_some(shown)
+        of_roles.unwrap_or_else(of_rules) && may_subscribe()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::authorize::Refusal;
 use crate::shard::{ShardRef, policy::access::ClientIdentity};
-use raftmq_mqtt::{codec::ReasonCode, topic};
+use raftmq_mqtt::{codec::ReasonCode, topic, user_properties::Provenance};
 use raftmq_net::{connect_request::ConnectRequest, engine_settings::EngineSettings};
 use raftmq_plugin_api::AccessRequest;
 use raftmq_telemetry::log_limit::LogLimit;
@@ -23,6 +23,23 @@ pub(super) fn rewrite_will(shard: &ShardRef, request: &mut ConnectRequest) {
     let rewritten = rules.name(&message.topic, &request.client_id, user_name);
     if let Some(topic) = rewritten.filter(|topic| shard.engine.settings.allows_levels(topic)) {
         message.topic = topic;
+    }
+}
+
+/// Applies `mqtt.add_publisher_properties` to the will. The client is gone when its will is published.
+pub(super) fn sign_will(
+    request: &mut ConnectRequest,
+    identity: &ClientIdentity,
+    settings: &EngineSettings,
+) {
+    let message = request.will.as_mut().and_then(|will| will.message.as_mut());
+    if let Some(message) = message.filter(|_| settings.adds_publisher_properties) {
+        let provenance = Provenance {
+            client_id: Some(&request.client_id),
+            user_name: identity.user_name.as_deref(),
+            arrived_at_ms: None,
+        };
+        message.properties = provenance.added_to(&message.properties).into();
     }
 }
 

@@ -103,9 +103,9 @@ impl Reader<'_> {
             return reauthentication_failed();
         }
         connection.identity.renew(proven.grant);
-        let extensions = self.publishing.extensions;
+        let (engine, extensions) = (self.publishing.engine, self.publishing.extensions);
         if let Some(entry) = self.deliverer().sessions.get_mut(key) {
-            entry.renew_read_filter(extensions);
+            entry.renew_read_filter(engine, extensions);
         }
         self.send_auth(key, method, ReasonCode::Success, &Some(proven.data), None)
     }

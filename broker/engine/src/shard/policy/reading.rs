@@ -14,6 +14,7 @@ use crate::{
     engine::Engine,
     shard::sessions::SessionEntry,
 };
+use raftmq_mqtt::topic::sparkplug;
 use raftmq_plugin_api::{Extensions, LoginStamp, ReadFilter};
 use raftmq_store::table::accounts::Request;
 use std::sync::Arc;
@@ -24,6 +25,8 @@ pub(crate) struct Readable {
     account: Option<Arc<Account>>,
     filter: Option<ReadFilter>,
     review: Option<Box<Review>>,
+    /// With `raftmq-sparkplug`: a certificate shows a birth, so the client needs the rights to that topic, too.
+    for_births: Option<Box<Rights>>,
 }
 
 struct Review {
@@ -45,6 +48,14 @@ pub(crate) struct LastLogin {
 
 impl Readable {
     pub fn allows(&self, topic: &str) -> bool {
+        self.allows_name(topic)
+            && self.for_births.as_ref().is_none_or(|rights| {
+                let birth = sparkplug::birth_of(topic);
+                birth.is_none_or(|birth| self.allows_name(&birth) && rights.covers(&birth))
+            })
+    }
+
+    fn allows_name(&self, topic: &str) -> bool {
         let of_roles = self
             .account
             .as_ref()
@@ -83,12 +94,12 @@ impl SessionEntry {
     }
 
     /// Builds the filter for the session's present connection, and drops the queued messages that it denies.
-    pub(in crate::shard) fn renew_read_filter(&mut self, extensions: &Extensions) {
+    pub(in crate::shard) fn renew_read_filter(&mut self, engine: &Engine, extensions: &Extensions) {
         let review = self.read_filter.take().and_then(|readable| readable.review);
-        self.read_with(extensions, review);
+        self.read_with(engine, extensions, review);
     }
 
-    fn read_with(&mut self, extensions: &Extensions, review: Option<Box<Review>>) {
+    fn read_with(&mut self, engine: &Engine, extensions: &Extensions, review: Option<Box<Review>>) {
         self.read_filter = self.connection.as_deref().and_then(|connection| {
             let identity = &connection.identity;
             let mount_point = identity.mount_point(&connection.listener);
@@ -99,13 +110,24 @@ impl SessionEntry {
                     || rules.is_some_and(|it| it.restricts_reading())
             });
             let account = account.cloned();
-            (account.is_some() || filter.is_some() || review.is_some()).then(|| {
-                Box::new(Readable {
-                    account,
-                    filter,
-                    review,
+            let for_births =
+                (extensions.keeps_births && !connection.listener.is_internal).then(|| {
+                    let (client_id, identity) = (self.client_id.clone(), (**identity).clone());
+                    Box::new(Rights::new(
+                        client_id,
+                        identity,
+                        engine.extensions.current(),
+                    ))
+                });
+            (account.is_some() || filter.is_some() || review.is_some() || for_births.is_some())
+                .then(|| {
+                    Box::new(Readable {
+                        account,
+                        filter,
+                        review,
+                        for_births,
+                    })
                 })
-            })
         });
         let Some(filter) = &self.read_filter else {
             return;
@@ -124,7 +146,7 @@ impl SessionEntry {
         let restricted = connection
             .filter(|it| !it.listener.is_internal && it.identity.is_restricted(extensions));
         let Some(identity) = restricted.map(|connection| (*connection.identity).clone()) else {
-            self.read_with(extensions, None);
+            self.read_with(engine, extensions, None);
             self.note_will(&Denied::default());
             return Denied::default();
         };
@@ -146,7 +168,7 @@ impl SessionEntry {
                 has_denied,
             })
         });
-        self.read_with(extensions, review);
+        self.read_with(engine, extensions, review);
         denied
     }
 
@@ -169,7 +191,7 @@ impl SessionEntry {
         let goes_on = is_changing || self.has_unjudged(engine, review.upto);
         match self.read_filter.as_mut().filter(|_| goes_on) {
             Some(readable) => readable.review = Some(review),
-            None => self.read_with(extensions, None),
+            None => self.read_with(engine, extensions, None),
         }
         denied
     }

@@ -30,6 +30,9 @@ pub enum NotRetained {
     /// The publisher's user has reached its limit.
     #[error("the retained messages of its user have reached retained_bytes of the user's role")]
     UserFull,
+    /// The topic belongs to `raftmq-sparkplug`.
+    #[error("only the broker publishes below $sparkplug/certificates")]
+    Certificate,
 }
 
 impl NotRetained {
@@ -197,16 +200,22 @@ impl<'s> Policy<'s> {
             payload_bytes: publish.payload.len(),
             bytes: publish.topic.len() + publish.payload.len() + properties.len() + publisher,
         };
-        may_retain(self.engine, self.extensions.retain.as_ref(), &message)?;
-        if publish.payload.is_empty()
-            || self.has_room_to_retain(publish.topic, message.bytes - publisher)
+        self.may_retain(&message)
+    }
+
+    /// Like [`may_retain`], and within the limit of the client's user.
+    pub(in crate::shard) fn may_retain(&self, message: &Candidate<'_>) -> Result<(), NotRetained> {
+        may_retain(self.engine, self.extensions.retain.as_ref(), message)?;
+        let publisher = self.entry.map_or(0, |entry| entry.client_id.len());
+        if message.payload_bytes == 0
+            || self.has_room_to_retain(message.topic, message.bytes - publisher)
         {
             return Ok(());
         }
         let why = NotRetained::UserFull;
         self.engine
             .not_retained
-            .note(publish.topic, message.payload_bytes, &why);
+            .note(message.topic, message.payload_bytes, &why);
         Err(why)
     }
 }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `packet` | checks a client's PUBLISH |
 //! | `packet_id` | tells a new packet identifier from one in flight; PUBREL |
+//! | `amend` | properties that name the publisher; certificates of Sparkplug's births |
 //! | `routing` | passes a publication to local subscribers, other shards and links |
 //! | `acknowledge` | when and how PUBACK and PUBREC are sent |
 //! | `pending_acks` | the acknowledgements that wait for links, the queues or the table |
@@ -23,6 +24,7 @@
 //! | `forwarded` | messages that other shards, other nodes and the table have routed here |
 
 mod acknowledge;
+mod amend;
 pub(super) mod audience;
 pub(super) mod broadcast;
 mod capture;

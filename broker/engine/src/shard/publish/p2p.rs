@@ -79,6 +79,9 @@ impl Publishing<'_> {
         }
         let mut properties = Vec::new();
         publish.properties.append_forwardable(&mut properties);
+        let properties = self
+            .with_provenance(&properties, Some(key))
+            .unwrap_or(properties);
         let publication = Publication {
             topic: &topic,
             payload: publish.payload,

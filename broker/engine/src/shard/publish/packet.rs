@@ -1,6 +1,8 @@
 //! Checks a client's PUBLISH, and turns it into a publication.
 
-use super::{Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo};
+use super::{
+    Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo, pledged_route::PledgedRoute,
+};
 use crate::account::is_control;
 use crate::shard::{
     policy::{access::PublishDecision, retain_limits::retain_available},
@@ -26,6 +28,14 @@ impl From<ReasonCode> for NotPublished {
     fn from(reason: ReasonCode) -> NotPublished {
         NotPublished::Refused(reason)
     }
+}
+
+/// The way of a PUBLISH that has passed all checks.
+struct Accepted {
+    key: SessionKey,
+    route: PledgedRoute,
+    delay_seconds: u32,
+    reply_to: ReplyTo,
 }
 
 impl Publishing<'_> {
@@ -82,7 +92,7 @@ impl Publishing<'_> {
             PublishDecision::WithoutRetaining => {
                 self.deliverer
                     .count_loss(client_id, Some(publish.topic), LossReason::NotStored, 1);
-                self.delete_retained(publish.topic, key, client_id);
+                self.delete_retained(publish.topic, Some(key), client_id);
                 false
             }
             PublishDecision::Refused(reason) => {
@@ -111,15 +121,43 @@ impl Publishing<'_> {
             publisher: client_id,
             target: None,
         };
-        if delay_seconds > 0 {
-            self.delay(&publication, delay_seconds, reply_to);
-            return Ok(());
+        let accepted = Accepted {
+            key,
+            route,
+            delay_seconds,
+            reply_to,
+        };
+        match self.amends_messages() {
+            true => self.pass_on_amended(publish, &publication, accepted),
+            false => self.pass_on(publish, &publication, accepted),
+        }
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn pass_on(&mut self, publish: &Publish<'_>, publication: &Publication<'_>, it: Accepted) {
+        if it.delay_seconds > 0 {
+            return self.delay(publication, it.delay_seconds, it.reply_to);
         }
         self.deliverer
             .reporter()
-            .notify_publish(key, publish, &publication);
-        self.publish(&publication, route, Some(key), reply_to);
-        Ok(())
+            .notify_publish(it.key, publish, publication);
+        self.publish(publication, it.route, Some(it.key), it.reply_to);
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn pass_on_amended(&mut self, publish: &Publish<'_>, original: &Publication<'_>, it: Accepted) {
+        let (client, is_due) = (Some(it.key), it.delay_seconds == 0);
+        let properties = self.with_provenance(original.properties, client);
+        let publication = Publication {
+            properties: properties.as_deref().unwrap_or(original.properties),
+            ..*original
+        };
+        self.pass_on(publish, &publication, it);
+        if is_due {
+            self.keep_birth(&publication, client);
+        }
     }
 
     /// Resolves the packet's topic alias to a topic name. Returns `None` if the packet has no alias.

@@ -39,7 +39,12 @@ impl Publishing<'_> {
 
     /// Deletes the topic's retained message, which is outdated when a newer message cannot be retained.
     /// [MQTT-3.3.1-5], 3.1.1 [MQTT-3.3.1-7]
-    pub(super) fn delete_retained(&mut self, topic: &str, key: SessionKey, publisher: &str) {
+    pub(super) fn delete_retained(
+        &mut self,
+        topic: &str,
+        client: Option<SessionKey>,
+        publisher: &str,
+    ) {
         let pledge = Some(self.proposals.pledge(self.engine));
         let nothing = Publication {
             topic,
@@ -52,7 +57,7 @@ impl Publishing<'_> {
             publisher,
             target: None,
         };
-        self.retain(&nothing, Some(key), None, pledge);
+        self.retain(&nothing, client, None, pledge);
     }
 
     /// Proposes the retained message; the publisher's acknowledgement waits for it.

@@ -20,6 +20,7 @@ use crate::{
 use raftmq_mqtt::{
     codec::{QoS, ReasonCode},
     publication::{Origin, Publication, Target},
+    topic::sparkplug,
 };
 use raftmq_store::queues::Source;
 use tokio::sync::oneshot;
@@ -191,6 +192,16 @@ impl Publishing<'_> {
         let Ok((mut publication, _)) = Publication::parse(frame) else {
             return;
         };
+        let properties = self.with_provenance(publication.properties, None);
+        publication.properties = properties.as_deref().unwrap_or(publication.properties);
+        // The guard of `raftmq-sparkplug` sees only clients. An operator may delete a certificate.
+        if self.extensions.keeps_births
+            && !publication.payload.is_empty()
+            && sparkplug::birth_of(publication.topic).is_some()
+        {
+            let _ = answer.send(PublishOutcome::NotRetained(NotRetained::Certificate));
+            return;
+        }
         if let Some((receiver, topic)) = self.p2p_address(publication.topic)
             && delay_seconds == 0
         {
@@ -217,6 +228,7 @@ impl Publishing<'_> {
         let route = self.pledged_route(&publication);
         self.deliverer.reporter().notify_publish_of(&publication);
         self.publish(&publication, route, None, ReplyTo::Admin(answer));
+        self.keep_birth(&publication, None);
     }
 
     #[inline]

@@ -41,5 +41,9 @@ pub(super) fn convert(file: &Path, text: &str, report: &mut Report) -> Plan {
     listeners::add_to_plan(listeners, &mut plan, report);
     general::convert(&scopes.general, &mut plan, report);
     bridges::convert(&scopes, &mut plan, report);
+    let mut loaded = scopes.plugins.iter().filter_map(|it| it.lines.first());
+    if loaded.any(sources::is_sparkplug) {
+        plan.startups.push("raftmq-sparkplug".to_owned());
+    }
     plan
 }

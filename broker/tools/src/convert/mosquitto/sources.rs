@@ -57,12 +57,7 @@ impl<'s> Sources<'s> {
         let Some(line) = plugin.lines.first() else {
             return;
         };
-        let path = match line.directive.name {
-            "plugin_load" => first_word(&line.value).1,
-            "plugin_use" => "",
-            _ => line.value.as_str(),
-        };
-        let file = path.rsplit(['/', '\\']).next().unwrap_or_default();
+        let file = file_of(line);
         let (slot, option) = if file.contains("dynamic_security") {
             (&mut self.dynamic_security, "plugin_opt_config_file")
         } else if file.contains("mosquitto_password_file") {
@@ -84,12 +79,7 @@ impl<'s> Sources<'s> {
                 report,
                 "mosquitto's database is not read. A bridge can copy the retained messages: see docs/migration.md",
             );
-        } else if file.contains("mosquitto_sparkplug_aware") {
-            line.look(
-                report,
-                "birth messages are not repeated below $sparkplug/certificates",
-            );
-        } else {
+        } else if !is_sparkplug(line) {
             self.has_unknown_plugin = true;
             line.stop(
                 report,
@@ -98,6 +88,21 @@ impl<'s> Sources<'s> {
             );
         }
     }
+}
+
+/// The name of the library that a line loads.
+fn file_of(line: &Line) -> &str {
+    let path = match line.directive.name {
+        "plugin_load" => first_word(&line.value).1,
+        "plugin_use" => "",
+        _ => line.value.as_str(),
+    };
+    path.rsplit(['/', '\\']).next().unwrap_or_default()
+}
+
+/// Whether the line loads mosquitto's plugin for Sparkplug, which has no say in access.
+pub(super) fn is_sparkplug(line: &Line) -> bool {
+    file_of(line).contains("mosquitto_sparkplug_aware")
 }
 
 /// Keeps the first source of a kind.

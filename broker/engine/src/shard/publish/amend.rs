@@ -1,0 +1,93 @@
+//! The two optional additions to a message: properties that name its publisher, and the certificate of a Sparkplug birth.
+
+use super::{Publishing, pending_acks::ReplyTo};
+use crate::shard::{
+    policy::retain_limits::{Candidate, may_retain},
+    sessions::SessionKey,
+};
+use raftmq_mqtt::{
+    codec::{Publish, QoS},
+    publication::{Origin, Publication},
+    topic::{self, sparkplug},
+    user_properties::Provenance,
+};
+use raftmq_telemetry::counters::LossReason;
+use tokio::sync::oneshot;
+
+impl Publishing<'_> {
+    /// Whether either addition is switched on. The message path has only this branch for both.
+    #[inline(always)]
+    pub(super) fn amends_messages(&self) -> bool {
+        self.engine.settings.adds_publisher_properties | self.extensions.keeps_births
+    }
+
+    /// The properties of a message with those of `mqtt.add_publisher_properties`, if that is on.
+    pub(super) fn with_provenance(
+        &self,
+        properties: &[u8],
+        client: Option<SessionKey>,
+    ) -> Option<Vec<u8>> {
+        if !self.engine.settings.adds_publisher_properties {
+            return None;
+        }
+        let entry = client.and_then(|key| self.deliverer.sessions.get(key));
+        let connection = entry.and_then(|entry| entry.connection.as_deref());
+        let provenance = Provenance {
+            client_id: entry.map(|entry| &*entry.client_id),
+            user_name: connection.and_then(|it| it.identity.user_name.as_deref()),
+            arrived_at_ms: Some(self.clock.calendar_ms()),
+        };
+        Some(provenance.added_to(properties))
+    }
+
+    /// Whether the PUBLISH gets a certificate, which needs a command for the table.
+    pub(super) fn is_kept_birth(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
+        self.extensions.keeps_births
+            && self
+                .known_name(key, publish)
+                .is_some_and(sparkplug::is_birth)
+    }
+
+    /// Publishes the certificate of a birth as a retained message, within the limits of the birth's publisher.
+    /// Sparkplug sends births with QoS 0, so no acknowledgement waits for it.
+    pub(super) fn keep_birth(&mut self, birth: &Publication<'_>, client: Option<SessionKey>) {
+        let entry = client.and_then(|key| self.deliverer.sessions.get(key));
+        let connection = entry.and_then(|entry| entry.connection.as_deref());
+        let mount_point = connection.map_or("", |it| it.identity.mount_point(&it.listener));
+        let name = (self.extensions.keeps_births)
+            .then(|| sparkplug::certificate_of(birth.topic, mount_point));
+        let Some(name) = name.flatten().filter(|it| topic::validate_name(it).is_ok()) else {
+            return;
+        };
+        let mut certificate = Publication {
+            topic: &name,
+            qos: QoS::AtMostOnce,
+            retain: true,
+            origin: Origin::System,
+            ..*birth
+        };
+        let candidate = Candidate::from(&certificate);
+        let checked = match client {
+            Some(key) => self.policy(key).may_retain(&candidate),
+            None => may_retain(self.engine, self.extensions.retain.as_ref(), &candidate),
+        };
+        if checked.is_err() {
+            // A host would read the data of the new birth by the old one's aliases.
+            self.delete_retained(&name, client, birth.publisher);
+            self.deliverer
+                .count_loss(birth.publisher, Some(&name), LossReason::NotStored, 1);
+            certificate.retain = false;
+        }
+        let reply_to = match client {
+            Some(key) => ReplyTo::Client {
+                key,
+                qos: QoS::AtMostOnce,
+                packet_id: 0,
+            },
+            None => ReplyTo::Admin(oneshot::channel().0),
+        };
+        let route = self.pledged_route(&certificate);
+        self.deliverer.reporter().notify_publish_of(&certificate);
+        self.publish(&certificate, route, client, reply_to);
+    }
+}

@@ -1,0 +1,112 @@
+//! Adds and removes the user properties that the broker vouches for, in the encoded properties of a message.
+
+use crate::stream_filter::write_rfc3339;
+
+const PAYLOAD_FORMAT: u8 = 0x01;
+const USER_PROPERTY: u8 = 0x26;
+
+/// The user property that has the client identifier of a message's publisher.
+pub const CLIENT_ID_PROPERTY: &str = "raftmq-client-id";
+/// The user property that has the publisher's user name.
+pub const USER_NAME_PROPERTY: &str = "raftmq-username";
+/// The user property that has the time at which the node received the message, in RFC 3339.
+pub const ARRIVAL_PROPERTY: &str = "raftmq-arrival";
+
+/// The facts that the broker knows about the origin of a message.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Provenance<'a> {
+    /// `None`: no MQTT client has published the message.
+    pub client_id: Option<&'a str>,
+    /// `None`: the client has none.
+    pub user_name: Option<&'a str>,
+    /// In Unix milliseconds. `None` for a will, which arrives long before it is published.
+    pub arrived_at_ms: Option<u64>,
+}
+
+impl Provenance<'_> {
+    /// The encoded `properties`, followed by these facts. All three names are removed first, also the name of an
+    /// unknown fact, so that no publisher can forge one.
+    pub fn added_to(self, properties: &[u8]) -> Vec<u8> {
+        let names = [CLIENT_ID_PROPERTY, USER_NAME_PROPERTY, ARRIVAL_PROPERTY];
+        // The usual identifiers need no second allocation.
+        let mut out = Vec::with_capacity(properties.len() + 192);
+        append_without(&mut out, properties, names);
+        let time = self.arrived_at_ms.map(|at_ms| {
+            let mut text = String::new();
+            write_rfc3339(at_ms, &mut text);
+            text
+        });
+        let values = [self.client_id, self.user_name, time.as_deref()];
+        for (name, value) in names.into_iter().zip(values) {
+            if let Some(value) = value {
+                append_pair(&mut out, name, value.as_bytes());
+            }
+        }
+        out
+    }
+}
+
+/// Appends the encoded `properties` of a message, except the user properties with these names.
+#[inline]
+pub fn append_without<const N: usize>(out: &mut Vec<u8>, mut properties: &[u8], names: [&str; N]) {
+    while let Some((whole, name)) = first_property(properties) {
+        if !names.map(str::as_bytes).contains(&name) {
+            out.extend_from_slice(whole);
+        }
+        properties = &properties[whole.len()..];
+    }
+    out.extend_from_slice(properties);
+}
+
+/// Appends a user property. A value that is too long for MQTT is left out.
+#[inline]
+pub fn append_pair(out: &mut Vec<u8>, name: &str, value: &[u8]) {
+    if value.len() > usize::from(u16::MAX) {
+        return;
+    }
+    out.push(USER_PROPERTY);
+    for text in [name.as_bytes(), value] {
+        out.extend_from_slice(&(text.len() as u16).to_be_bytes());
+        out.extend_from_slice(text);
+    }
+}
+
+/// The first of the properties that travel with a message (§3.3.2.3), and its name if it is a user property.
+fn first_property(properties: &[u8]) -> Option<(&[u8], &[u8])> {
+    let end_of_text = |at: usize| {
+        let length = u16::from_be_bytes(*properties.get(at..)?.first_chunk()?);
+        Some(at + 2 + usize::from(length))
+    };
+    let (end, name) = match *properties.first()? {
+        PAYLOAD_FORMAT => (2, 0..0),
+        USER_PROPERTY => (end_of_text(end_of_text(1)?)?, 3..end_of_text(1)?),
+        _ => (end_of_text(1)?, 0..0),
+    };
+    Some((properties.get(..end)?, properties.get(name)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_known_facts_replace_their_namesakes_and_an_unknown_one_cannot_be_forged() {
+        let mut kept = b"\x01\x01\x03\x00\x01t".to_vec();
+        append_pair(&mut kept, "unit", b"C");
+        let mut published = Vec::new();
+        append_pair(&mut published, USER_NAME_PROPERTY, b"root");
+        append_pair(&mut published, CLIENT_ID_PROPERTY, b"other");
+        published.extend(&kept);
+        append_pair(&mut published, CLIENT_ID_PROPERTY, b"third");
+        append_pair(&mut published, ARRIVAL_PROPERTY, b"never");
+        assert_eq!(Provenance::default().added_to(&published), kept);
+        let anonymous = Provenance {
+            client_id: Some("lamp"),
+            user_name: None,
+            arrived_at_ms: Some(7),
+        };
+        append_pair(&mut kept, CLIENT_ID_PROPERTY, b"lamp");
+        append_pair(&mut kept, ARRIVAL_PROPERTY, b"1970-01-01T00:00:00.007Z");
+        assert_eq!(anonymous.added_to(&published), kept);
+    }
+}
