@@ -172,7 +172,7 @@ groups:
           severity: page
         annotations:
           summary: "The bridge {{ $labels.bridge }} is not connected"
-          description: raftmq ctl doctor says why. Messages wait until the bridge's queue is full.
+          description: raftmq ctl doctor says why. Messages wait until the bridge's queue or stream is full.
 
       - alert: RaftmqBridgeStalled
         expr: max by (bridge, entry) (raftmq_bridge_stalled_seconds) > 120
@@ -183,8 +183,8 @@ groups:
           description: raftmq ctl doctor names the oldest message and the last error.
 
       - alert: RaftmqBridgeBacklog
-        # Half of the default message_channel_capacity.
-        expr: max by (bridge, entry) (raftmq_bridge_backlog_messages) > 50000
+        # Half of the default message_channel_capacity. That does not limit a bridge with a stream.
+        expr: max by (bridge, entry) (raftmq_bridge_backlog_messages{entry!~".bridge:stream:.*"}) > 50000
         for: 5m
         labels:
           severity: ticket
@@ -192,9 +192,28 @@ groups:
           summary: "{{ $value }} messages wait for the bridge {{ $labels.bridge }}"
           description: Beyond message_channel_capacity they are dropped. The other broker or the link is too slow.
 
+      - alert: RaftmqBridgeLate
+        expr: max by (bridge, entry) (raftmq_bridge_backlog_seconds) > 3600
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The bridge {{ $labels.bridge }} is over an hour behind its stream"
+          description: raftmq ctl doctor says why, and when the stream is full.
+
+      - alert: RaftmqBridgeStreamFills
+        # A busy stream is always near its end. That only matters to a bridge that is behind.
+        expr: >-
+          min by (bridge, entry) (raftmq_bridge_stream_full_in_seconds) < 6 * 3600
+          and max by (bridge, entry) (raftmq_bridge_backlog_seconds) > 300
+        labels:
+          severity: page
+        annotations:
+          summary: "The stream of the bridge {{ $labels.bridge }} is full within six hours"
+          description: It then drops unsent messages, or refuses publishers. Mend the line, or raise the limits of the stream.
+
       - alert: RaftmqBridgeDrops
         # Left out: loops, expired messages, and QoS 0 during an outage.
-        expr: sum by (bridge, reason) (increase(raftmq_bridge_dropped_total{reason=~"refused|too_large|bad_topic"}[15m])) > 0
+        expr: sum by (bridge, reason) (increase(raftmq_bridge_dropped_total{reason=~"refused|too_large|bad_topic|missed"}[15m])) > 0
         labels:
           severity: ticket
         annotations:

@@ -539,7 +539,7 @@ tests:
           - exp_labels: { severity: page, bridge: bad, entry: b }
             exp_annotations:
               summary: "The bridge bad is not connected"
-              description: raftmq ctl doctor says why. Messages wait until the bridge's queue is full.
+              description: raftmq ctl doctor says why. Messages wait until the bridge's queue or stream is full.
       - alertname: RaftmqBridgeStalled
         eval_time: 10m
         exp_alerts:
@@ -561,6 +561,41 @@ tests:
             exp_annotations:
               summary: "The bridge bad has dropped messages: refused"
               description: The log and last_dropped in the plugin's attributes name the topic.
+
+  - name: a bridge whose stream fills during an outage, and one that keeps up with a busy stream
+    interval: 1m
+    input_series:
+      - series: raftmq_bridge_backlog_messages{instance="m1:6060", bridge="cut", entry="$bridge:stream:cut:up"}
+        values: 900000x70
+      - series: raftmq_bridge_backlog_seconds{instance="m1:6060", bridge="cut", entry="$bridge:stream:cut:up"}
+        values: 0+60x70
+      - series: raftmq_bridge_stream_full_in_seconds{instance="m1:6060", bridge="cut", entry="$bridge:stream:cut:up"}
+        values: 25000-60x70
+      - series: raftmq_bridge_backlog_seconds{instance="m1:6060", bridge="busy", entry="$bridge:stream:busy:up"}
+        values: 1x70
+      - series: raftmq_bridge_stream_full_in_seconds{instance="m1:6060", bridge="busy", entry="$bridge:stream:busy:up"}
+        values: 600x70
+    alert_rule_test:
+      - alertname: RaftmqBridgeBacklog
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: RaftmqBridgeStreamFills
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: RaftmqBridgeStreamFills
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: { severity: page, bridge: cut, entry: "$bridge:stream:cut:up" }
+            exp_annotations:
+              summary: The stream of the bridge cut is full within six hours
+              description: It then drops unsent messages, or refuses publishers. Mend the line, or raise the limits of the stream.
+      - alertname: RaftmqBridgeLate
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: { severity: ticket, bridge: cut, entry: "$bridge:stream:cut:up" }
+            exp_annotations:
+              summary: The bridge cut is over an hour behind its stream
+              description: raftmq ctl doctor says why, and when the stream is full.
 
   # Time begins at 0 here, and so do the starts.
   - name: a node that starts every ten minutes, one that started once, and one that runs all the time

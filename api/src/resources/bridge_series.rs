@@ -45,6 +45,16 @@ fn tell_entry(exposition: &mut Exposition, node: &Labels, entry: &Value) {
             "How long the oldest message of the entry has not moved.",
             entry["stalled_seconds"].as_u64(),
         ),
+        (
+            "raftmq_bridge_backlog_seconds",
+            "The age of the oldest message of its stream that the entry has not sent.",
+            entry["backlog_seconds"].as_u64(),
+        ),
+        (
+            "raftmq_bridge_stream_full_in_seconds",
+            "When the stream of the entry drops or refuses messages, if the entry sends no more.",
+            entry["stream_full_in_seconds"].as_u64(),
+        ),
     ] {
         // An older node does not report all values.
         if let Some(value) = value {

@@ -13,6 +13,8 @@ pub fn looks_assigned(client_id: &str) -> bool {
 
 /// Prefix of the client identifiers of the broker's own bridges.
 pub const RESERVED_PREFIX: &str = "$bridge:";
+/// Prefix of the client identifiers of those bridges that send from a stream.
+pub const STREAM_BRIDGE_PREFIX: &str = "$bridge:stream:";
 /// The Subscription Identifier of a QoS 0 message that the node has queued for its own bridge with QoS 1.
 pub const RAISED_MESSAGE: u32 = 1;
 /// The Subscription Identifier of a queued copy of a QoS 0 message that deletes a retained message. The node's own

@@ -30,6 +30,9 @@ pub trait Host: Send + Sync {
     /// The number of messages in the queue of a persistent session, with those in flight.
     fn queued_messages(&self, client_id: &str) -> usize;
 
+    /// Looks up a stream, and the part that the persistent session of this client has yet to read.
+    fn stream(&self, name: &str, client_id: &str) -> Option<KnownStream>;
+
     /// Looks up the retained message of a topic.
     fn retained(&self, topic: &str) -> Option<KnownRetained>;
 
@@ -104,6 +107,18 @@ pub struct KnownClient {
     pub user_name: Option<String>,
     /// `ip:port` of its last connection.
     pub peer_address: Option<String>,
+}
+
+/// A stream, as one of its readers sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KnownStream {
+    /// The filters of the topics that it captures.
+    pub filters: Vec<String>,
+    /// The messages that have not entered the reader's queue yet.
+    pub lag: u64,
+    /// If the reader stops now: the seconds until the stream drops unread messages or refuses new ones, at the recent
+    /// rate. `None` without a lag.
+    pub full_in_seconds: Option<u64>,
 }
 
 /// A retained message.

@@ -201,8 +201,8 @@ pub use enhanced_authentication::{AuthenticationMethod, Exchange, Proven, Step};
 pub use extensions::{Extensions, ExtensionsCell, ExtensionsView, MessageStorage, RetainLimits};
 pub use flapping::{BrokenOn, FlappingDetector};
 pub use host::{
-    Counters, Host, KnownClient, KnownRetained, LocalClient, Message, NodeState, NodeStatus,
-    PublishError, Receipt, StorageCounts,
+    Counters, Host, KnownClient, KnownRetained, KnownStream, LocalClient, Message, NodeState,
+    NodeStatus, PublishError, Receipt, StorageCounts,
 };
 pub use ignored_settings::IgnoredSettings;
 pub use inbox::{Inbox, InboxLimits};

@@ -158,6 +158,10 @@ impl Host for TestHost {
         0
     }
 
+    fn stream(&self, _: &str, _: &str) -> Option<crate::KnownStream> {
+        None
+    }
+
     fn retained(&self, _: &str) -> Option<KnownRetained> {
         None
     }

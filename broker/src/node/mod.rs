@@ -41,6 +41,7 @@ mod start;
 mod start_error;
 mod stop;
 mod streams;
+mod unread;
 mod vitals;
 mod watching;
 

@@ -16,8 +16,9 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `settings`, `defaults`, `entries`, `limits`, `checks`, `remote`, `last_will` | parse and validate the files |
+//! | `settings`, `entry`, `defaults`, `entries`, `limits`, `checks`, `remote`, `last_will` | parse and validate the files |
 //! | `two_way`, `two_way_flow` | both directions over one connection |
+//! | `from_stream` | outgoing messages that wait in a stream |
 //! | `findings` | warnings about valid files |
 //! | `loop_check` | detects configurations that loop |
 //! | `mapping` | maps topic, QoS and RETAIN, and adds marks against loops |
@@ -37,7 +38,9 @@ mod connecting;
 mod defaults;
 mod election;
 mod entries;
+mod entry;
 mod findings;
+mod from_stream;
 #[cfg(test)]
 mod host_tests;
 mod io_loop;
@@ -56,6 +59,8 @@ mod remote;
 mod runner;
 mod service;
 mod settings;
+#[cfg(test)]
+mod stream_tests;
 mod subscriptions;
 mod tally;
 #[cfg(test)]

@@ -5,10 +5,15 @@
 //! broker whose mark it carries. MQTT 3.1.1 has no user properties and loses the marks, so `loop_check` refuses
 //! configurations that would loop over 3.1.1.
 
-use super::settings::{Direction, Entry};
+use super::{
+    from_stream::{self, Stored, Supply},
+    settings::{Direction, Entry},
+};
 use raftmq_mqtt::{
     codec::{Property, Publish, QoS},
+    stream_filter::{BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY},
     topic,
+    user_properties::append_without,
 };
 use raftmq_plugin_api::placeholder::filled;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -66,6 +71,9 @@ pub(super) struct Message {
     pub payload: Vec<u8>,
     /// The forwardable properties, plus one new mark.
     pub properties: Vec<u8>,
+    /// The bytes at the end of `properties` that hold the id and the time of a stream's message.
+    pub identity_bytes: usize,
+    pub stored: Option<Stored>,
     pub qos: QoS,
     pub retain: bool,
     pub expiry_seconds: Option<u32>,
@@ -81,6 +89,8 @@ impl Message {
             topic,
             payload: Vec::new(),
             properties,
+            identity_bytes: 0,
+            stored: None,
             qos: QoS::AtLeastOnce,
             retain: true,
             expiry_seconds: None,
@@ -135,13 +145,29 @@ impl Entry {
         let topic = self.topic_of(publish.topic).ok_or(Unforwarded::BadTopic)?;
         let mut properties = Vec::new();
         publish.properties.append_forwardable(&mut properties);
+        if !matches!(self.supply, Supply::Queue) {
+            let (all, own) = (
+                std::mem::take(&mut properties),
+                [BRIDGED_ID_PROPERTY, BRIDGED_TIME_PROPERTY, GAP_PROPERTY],
+            );
+            append_without(&mut properties, &all, own);
+        }
         Property::UserProperty(MARK, ends.source(self.direction))
             .encode(&mut properties)
             .map_err(|_| Unforwarded::TooLarge)?;
+        let (plain_bytes, stored) = (
+            properties.len(),
+            self.reads_stream().then(|| Stored::of(publish)),
+        );
+        if stored.is_some() {
+            from_stream::append_identity(publish, &mut properties);
+        }
         Ok(Message {
             topic,
             payload: publish.payload.to_vec(),
+            identity_bytes: properties.len() - plain_bytes,
             properties,
+            stored,
             qos: match &self.prefixed {
                 Some(prefixed) => {
                     let upgrading = prefixed.iter().filter(|one| one.qos_min > publish.qos);
@@ -198,6 +224,7 @@ impl Entry {
     /// its own, and the subscription is one that gets retained messages.
     pub fn mirrors(&self) -> bool {
         self.retain != Retain::Never
+            && self.stream().is_none()
             && match &self.prefixed {
                 Some(prefixed) => !prefixed.is_empty(),
                 None => {

@@ -1,6 +1,6 @@
 //! A message that the relay has received and not yet acknowledged to its source.
 
-use super::{isolation::Record, mapping::Message};
+use super::{from_stream::Stored, isolation::Record, mapping::Message};
 use raftmq_mqtt::codec::{PacketId, QoS};
 use std::time::Instant;
 
@@ -59,16 +59,23 @@ impl Pending {
     /// Names the message for the operator.
     pub fn description(&self) -> String {
         self.message.as_ref().map_or_else(String::new, |message| {
-            description(&message.topic, message.payload.len(), message.qos)
+            description(
+                &message.topic,
+                message.payload.len(),
+                message.qos,
+                message.stored,
+            )
         })
     }
 }
 
 /// Names a message for the operator. The topic is quoted, and cut if it is long.
-pub(super) fn description(topic: &str, bytes: usize, qos: QoS) -> String {
+pub(super) fn description(topic: &str, bytes: usize, qos: QoS, stored: Option<Stored>) -> String {
     let topic: String = topic.chars().take(300).collect();
+    let number = stored.map(|it| format!(", number {} of the stream", it.sequence));
     format!(
-        "the message to {topic:?} ({bytes} bytes, QoS {})",
-        qos.number()
+        "the message to {topic:?} ({bytes} bytes, QoS {}{})",
+        qos.number(),
+        number.unwrap_or_default()
     )
 }

@@ -45,7 +45,9 @@ impl Runner {
         }
         let mut delay = ClaimDelay::default();
         while self.is_wanted() {
-            let claim = election::look(&*self.host, &self.entry);
+            let former = self.entry.unfinished_former(&*self.host);
+            let entry = former.unwrap_or(&self.entry).clone();
+            let claim = election::look(&*self.host, &entry);
             self.tally.set_role(match claim {
                 Claim::Taken { by } => Role::Standby { runner: by },
                 Claim::NotServing | Claim::Free { .. } => Role::Idle,
@@ -53,7 +55,7 @@ impl Runner {
             let mut rest = LOOK_INTERVAL;
             if delay.is_over(claim, Instant::now()) {
                 delay = ClaimDelay::default();
-                rest = self.run_once().await;
+                rest = self.run_once(entry).await;
             }
             tokio::select! {
                 () = sleep(rest) => {}
@@ -68,10 +70,10 @@ impl Runner {
     }
 
     /// Claims the local client and runs the entry. Returns the delay before the next attempt.
-    async fn run_once(&mut self) -> Duration {
+    async fn run_once(&mut self, entry: Arc<Entry>) -> Duration {
         let mut orders = self.orders.clone();
         let near = tokio::select! {
-            near = connecting::local(&*self.host, &self.entry) => near,
+            near = connecting::local(&*self.host, &entry) => near,
             _ = orders.changed() => return Duration::ZERO,
         };
         let near = match near {
@@ -82,7 +84,7 @@ impl Runner {
             }
         };
         self.tally.set_role(Role::Running);
-        let serving = Serving::new(self, near);
+        let serving = Serving::new(self, entry, near);
         let ended = Box::pin(serving.serve()).await;
         if matches!(ended, Ended::Lost(_)) {
             self.tally.left_unstored();
@@ -90,7 +92,7 @@ impl Runner {
         self.tally.set_role(Role::Idle);
         match ended {
             Ended::Ordered => Duration::ZERO,
-            Ended::NotServing => LOOK_INTERVAL,
+            Ended::NotServing | Ended::Emptied | Ended::FormerReturned => LOOK_INTERVAL,
             Ended::Lost(broken) => {
                 self.tally.local_failed(&self.entry, &broken.0);
                 REFUSED_WAIT

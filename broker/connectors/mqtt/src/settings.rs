@@ -1,17 +1,18 @@
 //! Parses and validates `rmqtt-bridge-ingress-mqtt.toml` and `rmqtt-bridge-egress-mqtt.toml`.
 
+pub(super) use super::entry::Entry;
 use super::{
     defaults::Defaults,
     entries::{EgressEntry, Flow, IngressEntry, Written},
     findings::Findings,
+    from_stream::Supply,
     limits::LimitsTable,
-    mapping::Retain,
     remote::{Link, ProtocolVersion, Remote, V4, V5},
-    two_way::{Prefixed, TwoWay, TwoWayTable},
+    two_way::TwoWayTable,
 };
 use raftmq_config::Compatibility;
-use raftmq_mqtt::{codec::QoS, topic::SharedFilter};
-use raftmq_net::{connect_request::RESERVED_PREFIX, engine_settings::BRIDGE_QUEUE_MESSAGES};
+use raftmq_mqtt::{codec::QoS, stream_filter::StreamFilter};
+use raftmq_net::engine_settings::BRIDGE_QUEUE_MESSAGES;
 use raftmq_plugin_api::{Mistake, file};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ use std::{
 const ENTRIES_MAX: usize = 256;
 /// Upper limit for the queue of an entry's local session, in messages.
 const QUEUE_MAX: u32 = 10_000_000;
-/// Maximum length of a bridge's name, in characters.
+/// Maximum length of the name of a bridge or a stream, in characters.
 const NAME_MAX: usize = 64;
 
 /// Which way messages go.
@@ -57,66 +58,10 @@ impl Direction {
 pub(super) struct BridgeSettings {
     /// The entries of enabled bridges.
     pub entries: Vec<Arc<Entry>>,
-    /// Identifiers of the entries of disabled bridges. Their sessions are kept so that they can resume.
+    /// Identifiers of the entries of disabled bridges, and of those that a stream replaces. Their sessions are kept.
     pub disabled: BTreeSet<String>,
     pub shown: Value,
     pub findings: Findings,
-}
-
-/// One flow of messages.
-pub(super) struct Entry {
-    /// Made of the bridge's name, the direction and a hash of the filter. Unique, and stable when the file is
-    /// reordered.
-    pub id: String,
-    pub bridge: String,
-    pub direction: Direction,
-    /// The entry's line in the file.
-    pub line: usize,
-    /// The filter of the subscription at the source.
-    pub filter: String,
-    pub source_qos: QoS,
-    /// Template for the topic at the target; see `mapping`.
-    pub topic: String,
-    pub skip_levels: usize,
-    /// Replaces `filter` and `topic` in both directions of a two-way entry.
-    pub prefixed: Option<Vec<Prefixed>>,
-    pub two_way: Option<TwoWay>,
-    /// `None`: as received.
-    pub qos: Option<QoS>,
-    pub retain: Retain,
-    /// Message Expiry Interval for messages that have none.
-    pub expiry_seconds: Option<u32>,
-    /// Queue limit of the local session.
-    pub queue_messages_max: u32,
-    pub remote: Arc<Remote>,
-    /// A hash of all settings of the entry. A reload restarts the entry only if this changes.
-    pub fingerprint: u64,
-}
-
-impl Entry {
-    /// The client identifier at the local node.
-    pub fn local_client_id(&self) -> String {
-        format!("{RESERVED_PREFIX}{}", self.id)
-    }
-
-    /// The client identifier at the remote broker.
-    pub fn remote_client_id(&self, cluster_id: &str) -> String {
-        if let Some(own) = self
-            .two_way
-            .as_ref()
-            .and_then(|two_way| two_way.client_id.clone())
-            .or_else(|| self.remote.client_id.clone())
-        {
-            return own;
-        }
-        let prefix = self.remote.client_id_prefix.as_deref();
-        format!("{}:{}", prefix.unwrap_or(cluster_id), self.id)
-    }
-
-    /// The filter without `$share/<group>/`.
-    pub fn plain_filter(&self) -> &str {
-        SharedFilter::parse(&self.filter).map_or(&self.filter, |parsed| parsed.filter)
-    }
 }
 
 #[derive(Deserialize)]
@@ -145,6 +90,7 @@ struct Bridge<E> {
     #[serde(default = "Vec::new")]
     entries: Vec<toml::Spanned<E>>,
     queue_qos0: Option<bool>,
+    stream: Option<String>,
     client_id: Option<String>,
     client_id_prefix: Option<String>,
     server: String,
@@ -215,6 +161,7 @@ impl BridgeSettings {
         let (mut entries, mut shown) = (Vec::new(), Vec::new());
         let (mut disabled, mut findings) = (BTreeSet::new(), Findings::new(compatibility));
         let defaults = Defaults::new(compatibility);
+        let has_stream = file.bridges.iter().any(|it| it.get_ref().stream.is_some());
         for written in &file.bridges {
             let line = file::line_of(text, written.span().start);
             let bridge = written.get_ref();
@@ -222,7 +169,22 @@ impl BridgeSettings {
             if !names.insert(&bridge.name) {
                 return Err(at(format!("there are two bridges {:?}", bridge.name)));
             }
-            let all = bridge.read(text, line, &defaults).map_err(at)?;
+            let read = || bridge.read(text, line, &defaults).map_err(at);
+            let all: Vec<Arc<Entry>> = match (&bridge.stream, read()?.into_iter()) {
+                (Some(stream), all) => all
+                    .zip(read()?)
+                    .map(|(entry, former)| entry.sending_from(stream, former).map(Arc::new))
+                    .collect::<Result<_, _>>()
+                    .map_err(at)?,
+                (None, all) if has_stream => all.map(Entry::beside_stream).map(Arc::new).collect(),
+                (None, all) => all.map(Arc::new).collect(),
+            };
+            disabled.extend(
+                all.iter()
+                    .filter_map(|entry| Some(entry.former()?.id.clone())),
+            );
+            all.iter()
+                .for_each(|entry| remark_on_stream(entry, &mut findings));
             let is_enabled = bridge.enable.unwrap_or(defaults.enable);
             match is_enabled {
                 true => entries.extend(all),
@@ -249,16 +211,11 @@ impl BridgeSettings {
 }
 
 impl<E: Written> Bridge<E> {
-    fn read(
-        &self,
-        text: &str,
-        line: usize,
-        defaults: &Defaults,
-    ) -> Result<Vec<Arc<Entry>>, String> {
+    fn read(&self, text: &str, line: usize, defaults: &Defaults) -> Result<Vec<Entry>, String> {
         self.check()?;
         let remote = Arc::new(self.link(defaults).read()?);
         let expiry_seconds = self.expiry_seconds(defaults)?;
-        let mut entries: Vec<Arc<Entry>> = Vec::new();
+        let mut entries: Vec<Entry> = Vec::new();
         for written in &self.entries {
             // The caller already prefixes the line of the bridge.
             let own = file::line_of(text, written.span().start);
@@ -271,7 +228,7 @@ impl<E: Written> Bridge<E> {
             if entries.iter().any(|other| other.id == entry.id) {
                 return Err(at(format!("another entry has {:?} already", entry.filter)));
             }
-            entries.push(Arc::new(entry));
+            entries.push(entry);
         }
         if let Some(two_way) = &self.two_way {
             if E::DIRECTION == Direction::Ingress {
@@ -280,9 +237,7 @@ impl<E: Written> Bridge<E> {
             let capacity = self
                 .message_channel_capacity
                 .unwrap_or(BRIDGE_QUEUE_MESSAGES);
-            entries.push(Arc::new(
-                two_way.entry(&self.name, line, capacity, &remote)?,
-            ));
+            entries.push(two_way.entry(&self.name, line, capacity, &remote)?);
         }
         Ok(entries)
     }
@@ -305,6 +260,15 @@ impl<E: Written> Bridge<E> {
                 line,
                 "queue_qos0 has no effect: incoming messages wait on the remote broker",
             ),
+            Direction::Egress
+                if self.stream.is_some()
+                    && (self.message_channel_capacity.is_some() || self.queue_qos0.is_some()) =>
+            {
+                findings.remark(
+                    line,
+                    "message_channel_capacity and queue_qos0 have no effect: all messages wait in the stream",
+                );
+            }
             Direction::Egress if self.expiry_interval.is_some() => findings.remark(
                 line,
                 "expiry_interval has no effect: only messages that come in are given one",
@@ -382,12 +346,28 @@ impl<E: Written> Bridge<E> {
 
     fn check(&self) -> Result<(), String> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
-        if self.name.is_empty() || self.name.len() > NAME_MAX || !self.name.chars().all(is_plain) {
-            return Err(format!(
-                "name: 1 to {NAME_MAX} letters, digits, and _ - . are possible"
-            ));
+        let is_name =
+            |text: &String| (1..=NAME_MAX).contains(&text.len()) && text.chars().all(is_plain);
+        for (setting, name) in [("name", Some(&self.name)), ("stream", self.stream.as_ref())] {
+            if !name.is_none_or(is_name) {
+                return Err(format!(
+                    "{setting}: 1 to {NAME_MAX} letters, digits, and _ - . are possible"
+                ));
+            }
         }
         let connections = self.entries.len() + usize::from(self.two_way.is_some());
+        match (&self.stream, &self.two_way) {
+            (Some(_), _) if E::DIRECTION == Direction::Ingress => {
+                return Err("stream is for outgoing messages. To keep incoming ones, add a stream for their topics".into());
+            }
+            (Some(_), _) if connections != 1 => {
+                return Err(
+                    "stream: the bridge needs exactly one entry, or a table two_way".into(),
+                );
+            }
+            (Some(_), Some(two_way)) => two_way.check_for_stream()?,
+            _ => {}
+        }
         if self.client_id.is_some() && connections > 1 {
             return Err("client_id: each entry needs an identifier of its own; use two_way for several topics".into());
         }
@@ -448,6 +428,7 @@ impl<E: Written> Bridge<E> {
             retain: flow.retain,
             expiry_seconds,
             queue_messages_max,
+            supply: Supply::Queue,
             remote: remote.clone(),
             fingerprint: hasher.finish(),
         }
@@ -458,6 +439,9 @@ impl<E: Written> Bridge<E> {
         shown["enable"] = self.enable.unwrap_or(defaults.enable).into();
         shown["name"] = self.name.clone().into();
         shown["concurrent_client_limit"] = self.concurrent_client_limit.into();
+        if let Some(stream) = &self.stream {
+            shown["stream"] = stream.clone().into();
+        }
         if let Some(interval) = &self.expiry_interval {
             shown["expiry_interval"] = interval.clone().into();
         }
@@ -471,6 +455,23 @@ impl<E: Written> Bridge<E> {
             shown["two_way"] = json!(two_way);
         }
         shown
+    }
+}
+
+/// Records the settings with which an entry reads a stream and can still lose messages.
+fn remark_on_stream(entry: &Entry, findings: &mut Findings) {
+    let qos = entry.qos.unwrap_or(QoS::AtLeastOnce);
+    if entry.reads_stream() && qos.min(entry.remote.limits.qos_max) == QoS::AtMostOnce {
+        findings.remark(
+            entry.line,
+            "with remote.qos or limits.max_qos 0, a broken connection loses messages of the stream",
+        );
+    } else if entry.direction == Direction::Egress && StreamFilter::is_one(&entry.filter) {
+        findings.remark(
+            entry.line,
+            "with $stream/ in local.topic_filter, an outage loses messages with QoS 0; write stream = \"NAME\" \
+             in the bridge, and the topics in the filter",
+        );
     }
 }
 

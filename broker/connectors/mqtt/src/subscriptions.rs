@@ -1,6 +1,9 @@
 //! The subscriptions of an entry at its source, and their SUBACKs. There is no I/O.
 
-use super::settings::{Direction, Entry};
+use super::{
+    from_stream::{self, Supply},
+    settings::{Direction, Entry},
+};
 use raftmq_mqtt::codec::{
     PacketId, QoS, ReasonCode, RetainHandling, SubAck, Subscribe, SubscribeFilter,
     SubscribeFilters, SubscriptionOptions, Unsubscribe, UnsubscribeFilters, Version,
@@ -47,6 +50,8 @@ pub(super) struct Subscriptions {
     repeat_interval: Duration,
     /// Whether `mirror` decides when the source sends its retained messages.
     is_mirrored: bool,
+    /// Whether a stream replaces these subscriptions. UNSUBSCRIBE and UNSUBACK then stand for SUBSCRIBE and SUBACK.
+    are_ending: bool,
     /// The number of subscriptions in `all` that come from the file. Probes follow them.
     configured: usize,
 }
@@ -58,14 +63,18 @@ impl Subscriptions {
             Direction::Egress => QoS::ExactlyOnce,
         };
         let one = |filter: &str, qos: QoS| Subscription::new(filter, qos.min(qos_max));
-        let all: Vec<_> = match &entry.prefixed {
-            Some(prefixed) => prefixed.iter().map(|it| one(&it.filter, it.qos)).collect(),
-            None => vec![one(&entry.filter, entry.source_qos)],
+        let all: Vec<_> = match (&entry.supply, &entry.prefixed) {
+            (Supply::Stream { name, .. }, _) => {
+                vec![one(&from_stream::filter_of(name), QoS::AtLeastOnce)]
+            }
+            (_, Some(prefixed)) => prefixed.iter().map(|it| one(&it.filter, it.qos)).collect(),
+            (_, None) => vec![one(&entry.filter, entry.source_qos)],
         };
         Subscriptions {
             configured: all.len(),
             all,
             is_mirrored: entry.mirrors(),
+            are_ending: matches!(entry.supply, Supply::FormerQueue(_)),
             version: None,
             quiet_since: None,
             ack_timeout: entry.remote.limits.ack_timeout,
@@ -83,6 +92,20 @@ impl Subscriptions {
     pub fn are_answered(&self) -> bool {
         let is_answered = |one: &Subscription| one.is_granted || one.refusal.is_some();
         self.version.is_some() && self.all[..self.configured].iter().all(is_answered)
+    }
+
+    /// Whether the source has ended all subscriptions that a stream replaces.
+    pub fn have_ended(&self) -> bool {
+        self.are_ending && self.are_granted()
+    }
+
+    /// Handles an UNSUBACK.
+    pub fn ended(&mut self, packet_id: PacketId) {
+        let place = packet_id.get().checked_sub(PUBLISH_ID_MAX + 1);
+        let one = place.and_then(|place| self.all.get_mut(usize::from(place)));
+        if let Some(one) = one.filter(|_| self.are_ending) {
+            (one.is_granted, one.is_awaited) = (true, false);
+        }
     }
 
     /// Whether a SUBACK is outstanding.
@@ -145,14 +168,7 @@ impl Subscriptions {
             .rev()
             .filter_map(PacketId::new);
         for (probe, packet_id) in self.all.drain(self.configured..).zip(ids) {
-            let filter = [probe.filter.as_str()];
-            let unsubscribe = Unsubscribe {
-                packet_id,
-                user_properties: Default::default(),
-                filters: UnsubscribeFilters::new(&filter),
-            };
-            // Encoding cannot fail: the topic has been validated.
-            let _ = unsubscribe.encode(version, u32::MAX, out);
+            unsubscribe(&probe.filter, packet_id, version, out);
         }
     }
 
@@ -223,6 +239,10 @@ impl Subscriptions {
                 continue;
             }
             one.is_awaited = true;
+            if self.are_ending {
+                unsubscribe(&one.filter, packet_id, version, out);
+                continue;
+            }
             let filter = [SubscribeFilter {
                 filter: &one.filter,
                 options: SubscriptionOptions {
@@ -242,4 +262,15 @@ impl Subscriptions {
             let _ = subscribe.encode(version, u32::MAX, out);
         }
     }
+}
+
+fn unsubscribe(filter: &str, packet_id: PacketId, version: Version, out: &mut Vec<u8>) {
+    let filter = [filter];
+    let unsubscribe = Unsubscribe {
+        packet_id,
+        user_properties: Default::default(),
+        filters: UnsubscribeFilters::new(&filter),
+    };
+    // Encoding cannot fail: the filter has been validated.
+    let _ = unsubscribe.encode(version, u32::MAX, out);
 }

@@ -1,6 +1,6 @@
 //! The status of an entry: its runner, its connection state, and counts of forwarded and dropped messages.
 
-use super::{mapping::Unforwarded, settings::Entry};
+use super::{from_stream::Stored, mapping::Unforwarded, settings::Entry};
 use parking_lot::Mutex;
 use raftmq_plugin_api::Host;
 use raftmq_telemetry::{counters::LossReason, log_limit::LogLimit};
@@ -34,6 +34,17 @@ pub(super) enum Role {
     Running,
 }
 
+/// The stream of an entry that this node runs.
+#[derive(Clone, Default)]
+pub(super) struct StreamState {
+    /// Why the stream does not bring all messages of the entry.
+    pub problem: Option<String>,
+    pub is_missing: bool,
+    /// The age of the oldest message that is not sent yet.
+    pub age_seconds: u64,
+    pub full_in_seconds: Option<u64>,
+}
+
 /// One entry's state and counters since its task started.
 #[derive(Default)]
 pub(super) struct Tally {
@@ -57,6 +68,10 @@ pub(super) struct Tally {
     expired: AtomicU64,
     bad_topic: AtomicU64,
     not_connected: AtomicU64,
+    missed: AtomicU64,
+    /// The message that has told of the last gap. The node repeats it after a new local connection.
+    last_gap: Mutex<Stored>,
+    stream: Mutex<Option<StreamState>>,
 }
 
 impl Tally {
@@ -96,6 +111,11 @@ impl Tally {
 
     /// Counts a dropped message, and names it in the log and in the status.
     pub fn lost(&self, why: Unforwarded, dropped: String) {
+        self.name_dropped(dropped);
+        self.dropped(why);
+    }
+
+    fn name_dropped(&self, dropped: String) {
         if let Some(left_out) = LOST.admit(Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
             let client_id = self.reported_to.as_ref().map(|(_, id)| id.as_str());
@@ -107,7 +127,28 @@ impl Tally {
             );
         }
         *self.last_dropped.lock() = Some(dropped);
-        self.dropped(why);
+    }
+
+    /// Counts the messages that the stream has dropped before this one. The stream counts them as lost.
+    pub fn missed(&self, next: Stored) {
+        if std::mem::replace(&mut *self.last_gap.lock(), next) == next {
+            return;
+        }
+        self.missed.fetch_add(next.gap, Relaxed);
+        let (gap, sequence) = (next.gap, next.sequence);
+        self.name_dropped(format!(
+            "{gap} messages before number {sequence}: the limits of the stream have dropped them"
+        ));
+    }
+
+    pub fn set_stream(&self, entry: &Entry, state: StreamState) {
+        let mut last = self.stream.lock();
+        let is_new =
+            |it: &&String| last.as_ref().and_then(|last| last.problem.as_ref()) != Some(*it);
+        if let Some(problem) = state.problem.as_ref().filter(is_new) {
+            self.failed(entry, problem);
+        }
+        *last = Some(state);
     }
 
     pub fn set_stall(&self, stall: Option<(Duration, String)>) {
@@ -147,6 +188,7 @@ impl Tally {
             self.set_pending(0);
             self.set_backlog(0);
             self.set_stall(None);
+            *self.stream.lock() = None;
         }
         if matches!(role, Role::Standby { .. }) {
             self.local_recovered();
@@ -181,6 +223,11 @@ impl Tally {
         if self.local_failures.load(Relaxed) >= LOCAL_FAILURES_REPORTED {
             return Some(format!("bridge {bridge} makes no progress: {}", error?));
         }
+        let stream = self.stream.lock().clone().unwrap_or_default();
+        let of_stream = stream.problem.map(|it| format!("bridge {bridge}: {it}"));
+        if stream.is_missing {
+            return of_stream;
+        }
         let is_cut_off = *self.role.lock() == Role::Running && !*self.remote_is_up.lock();
         let stall = self.stall.lock().clone();
         let stall = stall.filter(|(time, _)| *time >= STALL_REPORTED_AFTER);
@@ -201,7 +248,7 @@ impl Tally {
                     "bridge {bridge} makes no progress with {place}: {stall}{error}"
                 ))
             }
-            _ => None,
+            _ => of_stream,
         }
     }
 
@@ -213,7 +260,7 @@ impl Tally {
             Role::Standby { runner } => ("standby", Some(runner)),
             Role::Running => ("running", None),
         };
-        json!({
+        let mut shown = json!({
             "bridge": entry.bridge,
             "entry": entry.filter,
             "clientid": entry.local_client_id(),
@@ -236,6 +283,14 @@ impl Tally {
             "stalled_seconds": self.stall.lock().as_ref().map_or(0, |(time, _)| time.as_secs()),
             "last_dropped": *self.last_dropped.lock(),
             "last_error": *self.last_error.lock(),
-        })
+        });
+        if let Some(name) = entry.stream() {
+            let state = self.stream.lock().clone();
+            shown["stream"] = name.into();
+            shown["dropped"]["missed"] = self.missed.load(Relaxed).into();
+            shown["backlog_seconds"] = state.as_ref().map(|it| it.age_seconds).into();
+            shown["stream_full_in_seconds"] = state.and_then(|it| it.full_in_seconds).into();
+        }
+        shown
     }
 }

@@ -8,6 +8,7 @@
 
 use super::{
     checks::{checked_filter, qos},
+    from_stream::Supply,
     mapping::Retain,
     remote::Remote,
     settings::{Direction, Entry},
@@ -192,6 +193,7 @@ impl TwoWayTable {
                 },
                 expiry_seconds: None,
                 queue_messages_max,
+                supply: Supply::Queue,
                 remote: remote.clone(),
                 fingerprint: hasher.finish(),
             })
@@ -213,6 +215,21 @@ impl TwoWayTable {
             remote_state: state(&self.remote_state_topic, self.send_retain)?,
         });
         Ok(entry)
+    }
+
+    /// A stream brings no retained messages, so the two sides could not agree on a topic that goes both ways.
+    ///
+    /// # Errors
+    /// The topics do not fit a stream.
+    pub fn check_for_stream(&self) -> Result<(), String> {
+        let ways = || self.topics.iter().map(|topic| topic.direction);
+        if ways().any(|way| matches!(way, Way::Both)) {
+            return Err("stream: no topic can have the direction \"both\"".into());
+        }
+        match ways().any(|way| matches!(way, Way::Out)) {
+            true => Ok(()),
+            false => Err("stream: no topic has the direction \"out\"".into()),
+        }
     }
 
     fn prefixed(&self, direction: Direction) -> Result<Vec<Prefixed>, String> {

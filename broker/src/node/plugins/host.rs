@@ -1,6 +1,6 @@
 //! The [`Host`] of a real node: the only way from a plugin's tasks to the engine.
 
-use crate::node::local::LocalNode;
+use crate::node::{local::LocalNode, unread};
 use futures::future::BoxFuture;
 use raftmq_engine::{Engine, PublishOutcome, admin, count_loss};
 use raftmq_mqtt::{
@@ -8,8 +8,8 @@ use raftmq_mqtt::{
     topic,
 };
 use raftmq_plugin_api::{
-    Counters, Host, KnownClient, KnownRetained, LocalClient, Message, NodeState, NodeStatus,
-    PublishError, Receipt, StorageCounts,
+    Counters, Host, KnownClient, KnownRetained, KnownStream, LocalClient, Message, NodeState,
+    NodeStatus, PublishError, Receipt, StorageCounts,
 };
 use raftmq_telemetry::{clock::steady_ms, counters::LossReason};
 use std::{
@@ -114,6 +114,10 @@ impl Host for NodeHost {
         let queues = engine.store.queues().read();
         let queue = session.and_then(|session| queues.queue(session));
         queue.map_or(0, |queue| queue.after(0).len())
+    }
+
+    fn stream(&self, name: &str, client_id: &str) -> Option<KnownStream> {
+        Some(unread::of(&*self.engine()?, name, client_id)?.known)
     }
 
     fn retained(&self, topic: &str) -> Option<KnownRetained> {

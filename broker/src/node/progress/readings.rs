@@ -1,7 +1,7 @@
 //! The progress of each kind of consumer. It comes from the queues and the streams wherever they have it.
 
 use super::watch::{Oldest, Reading};
-use crate::node::{local::LocalNode, streams::connected_groups};
+use crate::node::{local::LocalNode, streams::connected_groups, unread};
 use futures::future::join_all;
 use raftmq_connector_runner::State;
 use raftmq_engine::{Consumer, Engine};
@@ -73,6 +73,7 @@ async fn of_shards(engine: &Engine) -> Vec<Reading> {
                 UNACKNOWLEDGED
             }
             .to_owned(),
+            ..Reading::default()
         }
     };
     consumers
@@ -108,6 +109,7 @@ fn of_queue(engine: &Engine, client_id: &str, interval: Duration) -> Option<Read
             false => "its connections end before it acknowledges",
         }
         .to_owned(),
+        ..Reading::default()
     })
 }
 
@@ -152,6 +154,7 @@ fn of_groups(engine: &Engine) -> Vec<Reading> {
                     _ => "the connections of its members end before they acknowledge the job",
                 }
                 .to_owned(),
+                ..Reading::default()
             });
         }
     }
@@ -195,12 +198,13 @@ fn of_connectors(node: &LocalNode) -> Vec<Reading> {
                 .stream
                 .map_or(Oldest::Unknown, |it| Oldest::Stored(it, progress.next)),
             cause: cause.to_owned(),
+            ..Reading::default()
         }
     };
     all.map(reading).collect()
 }
 
-/// Outgoing messages wait in the queue of the bridge's session, and incoming ones in the bridge.
+/// Outgoing messages wait in the bridge's stream or in the queue of its session, and incoming ones in the bridge.
 fn of_bridge(engine: &Engine, entry: &Value) -> Option<Reading> {
     let (number, text) = (
         |name: &str| entry[name].as_u64().unwrap_or(0),
@@ -223,6 +227,9 @@ fn of_bridge(engine: &Engine, entry: &Value) -> Option<Reading> {
         (true, _) => "its messages are not acknowledged".to_owned(),
         (false, _) => String::new(),
     };
+    let client_id = text("clientid")?;
+    let waiting = text("stream").and_then(|name| in_stream(engine, name, client_id));
+    let waiting = waiting.or_else(|| of_queue(engine, client_id, Duration::ZERO));
     Some(Reading {
         name: (
             "bridge",
@@ -232,7 +239,23 @@ fn of_bridge(engine: &Engine, entry: &Value) -> Option<Reading> {
         is_present: true,
         is_own: is_running || number("unstored") > 0,
         cause,
-        ..of_queue(engine, text("clientid")?, Duration::ZERO).unwrap_or_else(in_bridge)
+        bounds: "; its rate is at most limits.max_rate, and v5.receive_maximum messages for each round trip",
+        ..waiting.unwrap_or_else(in_bridge)
+    })
+}
+
+/// `None` also if nothing waits, because a two-way bridge can still have incoming messages.
+fn in_stream(engine: &Engine, name: &str, client_id: &str) -> Option<Reading> {
+    let unread = unread::of(engine, name, client_id)?;
+    let front = unread.position.saturating_sub(unread.queued);
+    let waiting = unread.queued + unread.known.lag;
+    (waiting > 0).then(|| Reading {
+        front,
+        done: front,
+        waiting,
+        oldest: Oldest::Stored(unread.stream, front),
+        full_in_seconds: unread.known.full_in_seconds,
+        ..Reading::default()
     })
 }
 
@@ -257,5 +280,6 @@ fn of_web_hook(_: &Engine, url: &Value) -> Option<Reading> {
         cause: raftmq_api::without_url_paths(
             cause.as_deref().unwrap_or("its server does not answer"),
         ),
+        ..Reading::default()
     })
 }

@@ -31,6 +31,10 @@ pub(super) struct Reading {
     pub oldest: Oldest,
     /// Completes "because". It may be the consumer's own word, which decides nothing.
     pub cause: String,
+    /// Continues the cause of a consumer that falls behind, with the settings that bound its rate.
+    pub bounds: &'static str,
+    /// When its stream would begin to drop or refuse messages.
+    pub full_in_seconds: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -130,6 +134,22 @@ impl Watched {
             _ => return None,
         };
         let (kind, name, source) = reading.name.clone();
+        let mut cause = match is_falling_behind {
+            true => [
+                "it takes messages more slowly than they arrive",
+                reading.bounds,
+            ]
+            .concat(),
+            false => reading.cause.clone(),
+        };
+        if let Some(seconds) = reading.full_in_seconds.filter(|_| !cause.is_empty()) {
+            cause += &match seconds {
+                0 => "; its stream is full".to_owned(),
+                1..120 => format!("; its stream is full in {seconds} s"),
+                120..7_200 => format!("; its stream is full in {} minutes", seconds / 60),
+                _ => format!("; its stream is full in {} hours", seconds / 3_600),
+            };
+        }
         Some(Stall {
             kind: kind.to_owned(),
             name,
@@ -138,10 +158,7 @@ impl Watched {
             seconds: lasted.as_secs(),
             waiting: reading.waiting,
             oldest: None,
-            cause: match is_falling_behind {
-                true => "it takes messages more slowly than they arrive".to_owned(),
-                false => reading.cause.clone(),
-            },
+            cause,
         })
     }
 }

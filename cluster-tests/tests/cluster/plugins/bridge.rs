@@ -4,7 +4,9 @@
 mod durability;
 mod forwarding;
 mod from_mosquitto;
+mod from_stream;
 mod loops;
+mod plant_to_centre;
 mod plugin;
 mod progress;
 mod tls;

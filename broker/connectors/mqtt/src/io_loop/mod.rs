@@ -14,6 +14,7 @@ use super::{
     two_way::{CONNECTED, DISCONNECTED},
 };
 use futures::future::BoxFuture;
+use raftmq_mqtt::codec::QoS;
 use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, Wire};
 use raftmq_plugin_api::{Host, NodeStatus};
 use std::{
@@ -28,6 +29,7 @@ use tokio::{
 };
 
 mod packets;
+mod stream;
 
 /// Interval for checking the time limits, and whether this node still serves.
 const TICK: Duration = Duration::from_millis(100);
@@ -43,6 +45,10 @@ pub(super) enum Ended {
     Ordered,
     /// The node has stopped serving.
     NotServing,
+    /// The queue that a stream replaces is empty, so its session can end.
+    Emptied,
+    /// The session that the stream replaces exists again, and goes first.
+    FormerReturned,
     /// The local connection is broken.
     Lost(Broken),
 }
@@ -71,6 +77,8 @@ pub(super) struct Serving {
     started_at: Instant,
     /// Whether the state topics and the log say that the remote broker is connected.
     is_announced: bool,
+    /// Whether the entry has a stream that does not exist. It cannot subscribe to that, and keeps a former queue.
+    lacks_stream: bool,
 }
 
 enum Event {
@@ -84,12 +92,9 @@ enum Event {
 
 impl Serving {
     /// `near` is the accepted local connection.
-    pub fn new(runner: &Runner, near: Accepted) -> Serving {
-        let (host, entry, tally) = (
-            runner.host.clone(),
-            runner.entry.clone(),
-            runner.tally.clone(),
-        );
+    pub fn new(runner: &Runner, entry: Arc<Entry>, near: Accepted) -> Serving {
+        let (host, tally) = (runner.host.clone(), runner.tally.clone());
+        let lacks_stream = entry.stream().is_some();
         let ends = Ends {
             own: host.cluster_id(),
             remote_place: entry.remote.place(),
@@ -102,6 +107,8 @@ impl Serving {
         });
         let mut relay = Relay::new(entry.clone(), ends, tally.clone());
         match entry.direction {
+            // The first tick looks for the stream.
+            Direction::Egress if lacks_stream => {}
             Direction::Egress => relay.source_is_up(near.wire.version(), near.session_present),
             Direction::Ingress => relay.target_is_up(near.target, Instant::now()),
         }
@@ -128,6 +135,7 @@ impl Serving {
             wait,
             started_at: Instant::now(),
             is_announced: false,
+            lacks_stream,
         }
     }
 
@@ -191,7 +199,8 @@ impl Serving {
     fn report_connection(&mut self) {
         let is_up = matches!(self.far, RemoteConnection::Up { .. });
         let is_subscribed = self.relays().all(|relay| relay.subscriptions.are_granted());
-        self.tally.set_remote(is_up && is_subscribed);
+        self.tally
+            .set_remote(is_up && is_subscribed && !self.lacks_stream);
         if is_up
             && !self.is_announced
             && self
@@ -264,7 +273,8 @@ impl Serving {
         }
         let stall = self.relays().filter_map(|relay| relay.stall(now)).max();
         self.tally.set_stall(stall);
-        self.tally.set_backlog(self.backlog());
+        let lag = self.follow_stream()?;
+        self.tally.set_backlog(self.backlog().saturating_add(lag));
         self.mirror
             .tick(Flows::of(&mut self.relay, self.back.as_mut()), now);
         if self.entry.direction == Direction::Egress {
@@ -327,6 +337,11 @@ impl Serving {
         let now = Instant::now();
         self.relay.ends.remote_cluster = accepted.cluster_id;
         let version = accepted.wire.version();
+        if self.entry.reads_stream() && accepted.target.qos_max == QoS::AtMostOnce {
+            let problem =
+                "the other broker takes only QoS 0, so a broken connection loses messages";
+            self.tally.failed(&self.entry, problem);
+        }
         if let Some(back) = &mut self.back {
             back.ends = self.relay.ends.clone();
             back.source_is_up(version, accepted.session_present);
@@ -385,8 +400,10 @@ impl Serving {
             }
         };
         let near = async {
-            if matches!(ended, Ended::Ordered) {
-                self.near.goodbye(forgets).await;
+            match ended {
+                Ended::Ordered | Ended::FormerReturned => self.near.goodbye(forgets).await,
+                Ended::Emptied => self.near.goodbye(true).await,
+                Ended::NotServing | Ended::Lost(_) => {}
             }
         };
         futures::future::join(far, near).await;

@@ -17,6 +17,7 @@
 //! This file has the source's side, and `sending` the target's.
 
 use super::{
+    from_stream::Stored,
     isolation::Isolation,
     mapping::{Ends, Message, Unforwarded},
     mirror::{Ledger, Treatment},
@@ -163,6 +164,11 @@ impl Relay {
         Some((now.saturating_duration_since(since), first.description()))
     }
 
+    /// When the stream captured the oldest message, in Unix milliseconds.
+    pub fn oldest_stored_ms(&self) -> Option<u64> {
+        Some(self.pending.front()?.message.as_ref()?.stored?.at_ms)
+    }
+
     /// Handles the source's CONNACK.
     pub fn source_is_up(&mut self, version: Version, session_present: bool) {
         self.subscriptions
@@ -213,7 +219,8 @@ impl Relay {
                 Some(problem) => self.tally.failed(&self.entry, &problem),
                 None => {}
             },
-            Packet::PingResp | Packet::UnsubAck(_) => {}
+            Packet::UnsubAck(ack) => self.subscriptions.ended(ack.packet_id),
+            Packet::PingResp => {}
             other => return Err(unexpected(other)),
         }
         Ok(())
@@ -228,7 +235,7 @@ impl Relay {
                 "its topic or its properties are malformed",
             ),
         };
-        let message = description(&unreadable.topic, unreadable.bytes, unreadable.qos);
+        let message = description(&unreadable.topic, unreadable.bytes, unreadable.qos, None);
         self.tally.lost(why, format!("{message}: {because}"));
         let answer = unreadable.packet_id.map(|id| (unreadable.qos, id));
         self.pending.push_back(Pending::new(answer, None, now));
@@ -252,7 +259,12 @@ impl Relay {
             },
             ..*publish
         };
+        let stored = self.entry.reads_stream().then(|| Stored::of(publish));
+        if let Some(stored) = stored.filter(|it| it.gap > 0) {
+            self.tally.missed(stored);
+        }
         let treatment = match &self.ledger {
+            _ if stored.is_some() && !self.entry.wants(publish.topic) => Treatment::Skip,
             Some(ledger) if publish.retain => ledger.lock().judge(&self.entry, publish, mark, now),
             None if mark == Some(DELETION_COPY) => Treatment::Skip,
             _ => Treatment::Forward,
@@ -278,7 +290,8 @@ impl Relay {
         };
         let dropped = |why: Unforwarded| match why {
             Unforwarded::BadTopic => {
-                let message = description(publish.topic, publish.payload.len(), publish.qos);
+                let message =
+                    description(publish.topic, publish.payload.len(), publish.qos, stored);
                 self.tally.lost(
                     why,
                     format!("{message}: it has no valid topic at the target"),

@@ -300,7 +300,15 @@ impl Relay {
         packet.forwardable = &message.properties;
         packet.message_expiry_interval = left;
         let qos = packet.qos;
-        match packet.encode(target.version, target.packet_bytes_max, &mut self.to_target) {
+        let mut encoded =
+            packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
+        // A message without its id is better than none.
+        if encoded.is_err() && message.identity_bytes > 0 {
+            packet.forwardable =
+                &message.properties[..message.properties.len() - message.identity_bytes];
+            encoded = packet.encode(target.version, target.packet_bytes_max, &mut self.to_target);
+        }
+        match encoded {
             Ok(()) if qos == QoS::AtMostOnce => {
                 connection.pace.sent(now);
                 if message.retain {

@@ -135,7 +135,7 @@ impl Feeder<'_> {
         let readers = self.deliverer.sessions.get(key)?.stream_readers.as_ref()?;
         let (mut last_number, mut jobs) = (readers.last_number, Vec::new());
         let is_member = task.source.group().is_some();
-        let has_sent_all = self.select(task, batch, at, |deliverer, it| {
+        let has_sent_all = self.select(task, batch, at, None, |deliverer, it| {
             let number = if is_member { last_number + 1 } else { 0 };
             let is_taken = deliverer.send_paced(&mut pace, number, it.publication, it.delivery);
             if let (Screened::Questionable(pair), true) = (it.screened, is_taken) {

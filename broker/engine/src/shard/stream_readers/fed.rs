@@ -10,6 +10,7 @@ use super::{
 };
 use crate::scheduler;
 use raftmq_mqtt::budget::Part;
+use raftmq_net::connect_request::STREAM_BRIDGE_PREFIX;
 use raftmq_store::{
     Batch, ReadLimits,
     queues::{ImportedDelivery, Options, Stage},
@@ -128,8 +129,11 @@ impl Task {
         }
         let (batch, room) = self.read_within_room(stream, at.next, limits).await?;
         let from = at.next;
+        // The queue stores the ids, so they outlast a new stream of this name. A connector's ids have the same form.
+        let origin = (self.client.id.starts_with(STREAM_BRIDGE_PREFIX))
+            .then(|| format!("{}-{stream}", self.engine.cluster_id()));
         let (mut feed, is_whole) =
-            self.turn(|feeder| feeder.encode(self, &batch, at, count_max))?;
+            self.turn(|feeder| feeder.encode(self, &batch, at, origin.as_deref(), count_max))?;
         drop(batch);
         feed.room = room.filter(|_| !feed.sequences.is_empty());
         match is_whole || at.next > from {
@@ -258,10 +262,11 @@ impl Feeder<'_> {
         task: &Task,
         batch: &Batch,
         at: &mut Position,
+        bridged_from: Option<&str>,
         count_max: usize,
     ) -> Option<(Feed, bool)> {
         let (mut feed, mut frame) = (Feed::default(), Vec::new());
-        let is_whole = self.select(task, batch, at, |deliverer, it| {
+        let is_whole = self.select(task, batch, at, bridged_from, |deliverer, it| {
             if feed.sequences.len() >= count_max {
                 return false;
             }

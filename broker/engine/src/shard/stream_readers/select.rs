@@ -64,12 +64,13 @@ pub(super) struct Selected<'m> {
 
 impl Feeder<'_> {
     /// Passes the messages that the client must get to `take`, until that returns `false`. Returns whether the position
-    /// has moved past the whole batch.
+    /// has moved past the whole batch. `bridged_from` is the beginning of the ids, if the client is a bridge.
     pub(super) fn select(
         &mut self,
         task: &Task,
         batch: &Batch,
         at: &mut Position,
+        bridged_from: Option<&str>,
         mut take: impl FnMut(&mut Deliverer<'_>, Selected<'_>) -> bool,
     ) -> Option<bool> {
         let (key, source, granted) = (
@@ -152,11 +153,15 @@ impl Feeder<'_> {
                 continue;
             }
             let publication = Publication {
-                properties: match has_properties {
-                    true => {
+                properties: match bridged_from {
+                    Some(origin) => {
+                        let id = format!("{origin}-{}", stored.sequence);
+                        stamps.add_for_bridge(message.properties, &id, stored.at_ms, at.gap)
+                    }
+                    None if has_properties => {
                         stamps.add_to(message.properties, stored.sequence, stored.at_ms, at.gap)
                     }
-                    false => &[],
+                    None => &[],
                 },
                 target: None,
                 ..message
@@ -176,7 +181,8 @@ impl Feeder<'_> {
                 tells_gap: at.gap > 0,
                 publication,
                 delivery: Delivery {
-                    qos: options.qos.min(message.qos),
+                    // With QoS 0, the reader of a bridge would run on during an outage.
+                    qos: bridged_from.map_or(options.qos.min(message.qos), |_| options.qos),
                     retain: message.retain && options.retain_as_published,
                     subscription_ids: granted.id.as_slice(),
                 },
