@@ -10,7 +10,9 @@ use crate::streams::{add_stream, add_stream_with, publish_numbers};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gigabyte_waits_within_the_memory_budget() {
-    const COUNT: u64 = 32_768;
+    // With more in flight, rumqttc can reuse the identifier of an unfinished QoS 2 message.
+    const BATCH: u64 = 12;
+    const COUNT: u64 = 2_731 * BATCH;
     for keys in [
         &[STREAM, ENTRY][..],
         &[STREAM, "mqtt_ver = 'v4'", ENTRY],
@@ -22,9 +24,9 @@ async fn a_gigabyte_waits_within_the_memory_budget() {
         let definition = json!({"name": "up", "topics": ["plant/#"], "max_bytes": 2_u64 << 30});
         add_stream_with(&site.bridged.cluster, definition).await;
         let publisher = site.publisher().await;
-        for first in (0..COUNT).step_by(32) {
+        for first in (0..COUNT).step_by(BATCH as usize) {
             let mut waiting = Vec::new();
-            for number in first..first + 32 {
+            for number in first..first + BATCH {
                 let payload = [&number.to_be_bytes()[..], &[0; 32 << 10]].concat();
                 let sent = publisher
                     .submit("plant/a", (number % 3) as u8, false, payload)
