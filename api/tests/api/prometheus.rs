@@ -45,6 +45,7 @@ fn node(id: u64) -> Arc<TestNode> {
     let entry = serde_json::json!({
         "bridge": "b", "clientid": "e", "role": "running", "remote_connected": false, "backlog": 500,
         "stalled_seconds": 12, "forwarded": 3, "dropped": { "refused": 1 },
+        "backlog_seconds": 60, "stream_full_in_seconds": 900,
     });
     node.more_plugins = vec![PluginRow {
         name: "rmqtt-bridge-egress-mqtt".into(),
@@ -247,6 +248,8 @@ async fn each_entry_of_a_bridge_has_its_state_backlog_and_drops() {
         ("connected", 3, 0.0),
         ("backlog_messages", 3, 500.0),
         ("stalled_seconds", 3, 12.0),
+        ("backlog_seconds", 3, 60.0),
+        ("stream_full_in_seconds", 3, 900.0),
         ("forwarded_total", 3, 3.0),
         ("dropped_total", 4, 1.0),
     ] {
