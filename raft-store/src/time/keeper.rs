@@ -12,6 +12,8 @@ use crate::clock::millis;
 pub(super) const STEP_MS_MAX: i64 = 3000;
 /// A jump counts when the clocks have shown it for this long. A pause between two readings looks like one for a moment.
 const JUMP_HOLD_MS: i64 = 250;
+/// The same for a jump on which no majority agrees. Machines that get the time together do so within seconds.
+const DISPUTED_JUMP_HOLD_MS: i64 = 10_000;
 /// At a start with clocks that disagree, the leader waits this long for the voters that could decide.
 const TIE_WAIT_MS: i64 = 3000;
 /// An older report does not count. With long leases the limit is two leases.
@@ -219,9 +221,15 @@ impl Keeper {
             return self.confirm(base_ms + error_ms, offset_ms, now);
         }
         let since_ms = *self.jumped_since_ms.get_or_insert(now.boot_ms);
-        // Between reports from before and after a jump, the median can be the one wrong clock.
-        let are_later = reports.iter().all(|it| it.leader_boot_ms >= since_ms);
-        let has_held = are_later && now.boot_ms - since_ms >= JUMP_HOLD_MS;
+        // While the clocks jump one after another, their median can be a clock that was wrong before.
+        let is_near = |it: &&ClockReport| {
+            ahead_ms(it).abs_diff(calendar + error_ms) <= STEP_MS_MAX.unsigned_abs()
+        };
+        let hold_ms = match reports.iter().filter(is_near).count() > voters.len() / 2 {
+            true => JUMP_HOLD_MS,
+            false => DISPUTED_JUMP_HOLD_MS,
+        };
+        let has_held = now.boot_ms - since_ms >= hold_ms;
         if has_held {
             self.jumped_since_ms = None;
         }
@@ -269,15 +277,18 @@ impl Keeper {
     }
 }
 
+/// The wall clock of a report, less the leader's boot time.
+fn ahead_ms(report: &ClockReport) -> i64 {
+    report.machine_ms.saturating_sub(report.leader_boot_ms)
+}
+
 /// The wall clocks that a majority vouches for, less the leader's boot time, ascending. A majority is at or after the
 /// first one, and a majority is at or before the last one. With the reports of three voters, that is the median.
 struct Majority(Vec<i64>);
 
 impl Majority {
     fn of(reports: &[ClockReport], voters: usize) -> Option<Self> {
-        let ahead = reports.iter();
-        let ahead = ahead.map(|it| it.machine_ms.saturating_sub(it.leader_boot_ms));
-        let mut ahead: Vec<_> = ahead.collect();
+        let mut ahead: Vec<_> = reports.iter().map(ahead_ms).collect();
         ahead.sort_unstable();
         let first = ahead.len().checked_sub(voters / 2 + 1)?;
         Some(Self(ahead[first..=voters / 2].to_vec()))

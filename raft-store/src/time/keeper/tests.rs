@@ -146,18 +146,19 @@ fn a_jump_of_the_majority_moves_only_the_calendar_and_outlasts_a_restart() {
 }
 
 #[test]
-fn a_wrong_clock_does_not_decide_while_the_reports_of_a_jump_are_on_their_way() {
+fn a_wrong_clock_does_not_decide_while_the_clocks_jump_one_after_another() {
     let mut cluster = Cluster::with_clocks(&[0, 0, DAY_MS]);
     cluster.expect(0, 0);
-    for node in &mut cluster.nodes {
-        (node.machine_ahead_ms, node.is_up) = (40 * DAY_MS, false);
-    }
-    for _ in 0..5 {
+    cluster.nodes[0].machine_ahead_ms = 40 * DAY_MS;
+    for _ in 0..25 {
         cluster.round();
         assert_eq!(cluster.errors_ms(0), Some((0, 0)));
     }
-    cluster.nodes.iter_mut().for_each(|node| node.is_up = true);
+    cluster.nodes[1].machine_ahead_ms = 40 * DAY_MS;
     cluster.expect(0, 40 * DAY_MS);
+    // Clocks that never agree still move the calendar to their median.
+    cluster.nodes[0].machine_ahead_ms = 2 * DAY_MS;
+    cluster.expect(0, 2 * DAY_MS);
 }
 
 #[test]
