@@ -15,10 +15,12 @@ use raftmq_telemetry::counters::LossReason;
 use tokio::sync::oneshot;
 
 impl Publishing<'_> {
-    /// Whether either addition is switched on. The message path has only this branch for both.
-    #[inline(always)]
-    pub(super) fn amends_messages(&self) -> bool {
-        self.engine.settings.adds_publisher_properties | self.extensions.keeps_births
+    /// The encoded properties that travel with a client's message.
+    #[inline(never)]
+    pub(super) fn properties_of(&self, key: SessionKey, publish: &Publish<'_>) -> Vec<u8> {
+        let mut own = Vec::new();
+        publish.properties.append_forwardable(&mut own);
+        self.with_provenance(&own, Some(key)).unwrap_or(own)
     }
 
     /// The properties of a message with those of `mqtt.add_publisher_properties`, if that is on.
@@ -41,22 +43,36 @@ impl Publishing<'_> {
     }
 
     /// Whether the PUBLISH gets a certificate, which needs a command for the table.
+    #[inline(always)]
     pub(super) fn is_kept_birth(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
-        self.extensions.keeps_births
-            && self
-                .known_name(key, publish)
-                .is_some_and(sparkplug::is_birth)
+        self.extensions.keeps_births && self.is_birth(key, publish)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn is_birth(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
+        self.known_name(key, publish)
+            .is_some_and(sparkplug::is_birth)
+    }
+
+    /// Gives the message a certificate, if it is a birth and `raftmq-sparkplug` is loaded.
+    #[inline(always)]
+    pub(super) fn keep_birth(&mut self, message: &Publication<'_>, client: Option<SessionKey>) {
+        if self.extensions.keeps_births {
+            self.certify(message, client);
+        }
     }
 
     /// Publishes the certificate of a birth as a retained message, within the limits of the birth's publisher.
     /// Sparkplug sends births with QoS 0, so no acknowledgement waits for it.
-    pub(super) fn keep_birth(&mut self, birth: &Publication<'_>, client: Option<SessionKey>) {
+    #[cold]
+    #[inline(never)]
+    fn certify(&mut self, birth: &Publication<'_>, client: Option<SessionKey>) {
         let entry = client.and_then(|key| self.deliverer.sessions.get(key));
         let connection = entry.and_then(|entry| entry.connection.as_deref());
         let mount_point = connection.map_or("", |it| it.identity.mount_point(&it.listener));
-        let name = (self.extensions.keeps_births)
-            .then(|| sparkplug::certificate_of(birth.topic, mount_point));
-        let Some(name) = name.flatten().filter(|it| topic::validate_name(it).is_ok()) else {
+        let name = sparkplug::certificate_of(birth.topic, mount_point);
+        let Some(name) = name.filter(|it| topic::validate_name(it).is_ok()) else {
             return;
         };
         let mut certificate = Publication {

@@ -42,6 +42,7 @@ impl Publishing<'_> {
     }
 
     /// Whether the PUBLISH needs a command for the table.
+    #[inline]
     pub(in crate::shard) fn changes_table(&self, key: SessionKey, publish: &Publish<'_>) -> bool {
         publish.retain || self.asks_for_delay(key, publish) || self.is_kept_birth(key, publish)
     }

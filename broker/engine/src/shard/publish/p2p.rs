@@ -77,11 +77,7 @@ impl Publishing<'_> {
         if let PublishDecision::Refused(reason) = self.policy(key).admit_publish(publish) {
             return Ok(self.refuse_publish(key, publish, reason)?);
         }
-        let mut properties = Vec::new();
-        publish.properties.append_forwardable(&mut properties);
-        let properties = self
-            .with_provenance(&properties, Some(key))
-            .unwrap_or(properties);
+        let properties = self.properties_of(key, publish);
         let publication = Publication {
             topic: &topic,
             payload: publish.payload,

@@ -1,8 +1,6 @@
 //! Checks a client's PUBLISH, and turns it into a publication.
 
-use super::{
-    Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo, pledged_route::PledgedRoute,
-};
+use super::{Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo};
 use crate::account::is_control;
 use crate::shard::{
     policy::{access::PublishDecision, retain_limits::retain_available},
@@ -28,14 +26,6 @@ impl From<ReasonCode> for NotPublished {
     fn from(reason: ReasonCode) -> NotPublished {
         NotPublished::Refused(reason)
     }
-}
-
-/// The way of a PUBLISH that has passed all checks.
-struct Accepted {
-    key: SessionKey,
-    route: PledgedRoute,
-    delay_seconds: u32,
-    reply_to: ReplyTo,
 }
 
 impl Publishing<'_> {
@@ -103,14 +93,14 @@ impl Publishing<'_> {
                 return Ok(());
             }
         };
-        let mut collected = Vec::new();
+        let collected;
         let publication = Publication {
             topic: publish.topic,
             payload: publish.payload,
             properties: match publish.properties.forwardable() {
-                Some(bytes) => bytes,
-                None => {
-                    publish.properties.append_forwardable(&mut collected);
+                Some(bytes) if !self.engine.settings.adds_publisher_properties => bytes,
+                _ => {
+                    collected = self.properties_of(key, publish);
                     &collected
                 }
             },
@@ -121,43 +111,16 @@ impl Publishing<'_> {
             publisher: client_id,
             target: None,
         };
-        let accepted = Accepted {
-            key,
-            route,
-            delay_seconds,
-            reply_to,
-        };
-        match self.amends_messages() {
-            true => self.pass_on_amended(publish, &publication, accepted),
-            false => self.pass_on(publish, &publication, accepted),
-        }
-        Ok(())
-    }
-
-    #[inline(always)]
-    fn pass_on(&mut self, publish: &Publish<'_>, publication: &Publication<'_>, it: Accepted) {
-        if it.delay_seconds > 0 {
-            return self.delay(publication, it.delay_seconds, it.reply_to);
+        if delay_seconds > 0 {
+            self.delay(&publication, delay_seconds, reply_to);
+            return Ok(());
         }
         self.deliverer
             .reporter()
-            .notify_publish(it.key, publish, publication);
-        self.publish(publication, it.route, Some(it.key), it.reply_to);
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn pass_on_amended(&mut self, publish: &Publish<'_>, original: &Publication<'_>, it: Accepted) {
-        let (client, is_due) = (Some(it.key), it.delay_seconds == 0);
-        let properties = self.with_provenance(original.properties, client);
-        let publication = Publication {
-            properties: properties.as_deref().unwrap_or(original.properties),
-            ..*original
-        };
-        self.pass_on(publish, &publication, it);
-        if is_due {
-            self.keep_birth(&publication, client);
-        }
+            .notify_publish(key, publish, &publication);
+        self.publish(&publication, route, Some(key), reply_to);
+        self.keep_birth(&publication, Some(key));
+        Ok(())
     }
 
     /// Resolves the packet's topic alias to a topic name. Returns `None` if the packet has no alias.
