@@ -157,8 +157,12 @@ impl HookServer {
     /// From now on, answers 422 instead of 200 to a body that contains one of these texts.
     ///
     /// # Panics
-    /// When the server has panicked.
+    /// When the server has panicked, or when a text could be part of a random identifier in a body.
     pub fn reject(&self, texts: &[&str]) {
+        let is_of_uuid = |it: char| it.is_ascii_hexdigit() || it == '-';
+        for text in texts {
+            assert!(!text.chars().all(is_of_uuid), "{text} can occur in a UUID");
+        }
         let texts = texts.iter().map(|text| (*text).to_owned());
         *self.shared.rejected.lock().expect("no panic") = texts.collect();
     }

@@ -123,10 +123,10 @@ async fn a_connector_is_added_paused_rewound_changed_and_removed() {
 async fn dead_letters_are_read_in_pages_sent_again_and_discarded() {
     let cluster = Cluster::start(1).await;
     let (server, url) = http_target(&cluster).await;
-    server.reject(&["bad"]);
+    server.reject(&["foul"]);
     add_stream(&cluster, "s", "a/#").await;
     let publisher = cluster.connect(1, "writer").open().await;
-    for payload in ["bad \u{1b}[2J", "1", "bad 2", "bad 3"] {
+    for payload in ["foul \u{1b}[2J", "1", "foul 2", "foul 3"] {
         publisher
             .publish("a/x", 1, payload)
             .await
@@ -141,11 +141,11 @@ async fn dead_letters_are_read_in_pages_sent_again_and_discarded() {
     numbers_taken(&server, 1).await;
     let first = run(&cluster, "dead-letters hook --limit 2").await;
     assert!(
-        first.stdout.contains("422") && first.stdout.contains("bad \\u{1b}[2J"),
+        first.stdout.contains("422") && first.stdout.contains("foul \\u{1b}[2J"),
         "{first:?}"
     );
     assert!(
-        !first.stdout.contains("bad 3") && first.stderr.contains("--from 3"),
+        !first.stdout.contains("foul 3") && first.stderr.contains("--from 3"),
         "{first:?}"
     );
     let last: Value =
@@ -153,10 +153,10 @@ async fn dead_letters_are_read_in_pages_sent_again_and_discarded() {
             .expect("JSON");
     assert_eq!(
         json!([last["sequence"], last["payload"], last["clientid"]]),
-        json!([4, "bad 3", "writer"])
+        json!([4, "foul 3", "writer"])
     );
 
-    server.reject(&["bad 3"]);
+    server.reject(&["foul 3"]);
     assert_shows(&cluster, "resend hook", &["3 dead letters"]).await;
     let is_resent = |row: &Value| row["dead_letters"] == 1 && row["dead_letters_total"] == 4;
     connector_when(&cluster, 1, "hook", "one refused again", is_resent).await;
@@ -164,7 +164,7 @@ async fn dead_letters_are_read_in_pages_sent_again_and_discarded() {
         server
             .taken()
             .iter()
-            .any(|message| message["payload"] == "bad 2")
+            .any(|message| message["payload"] == "foul 2")
     );
     assert_eq!(
         shown(&cluster, "discard hook").await,

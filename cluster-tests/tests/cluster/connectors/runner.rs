@@ -140,10 +140,10 @@ async fn a_target_that_hangs_counts_as_down_and_gets_the_same_batch_again() {
 #[tokio::test]
 async fn a_bad_message_becomes_one_dead_letter_and_can_be_sent_again() {
     let (mut cluster, server, publisher) = start(json!({})).await;
-    server.reject(&["bad-"]);
+    server.reject(&["foul-"]);
     order(&cluster, "pause", json!({})).await;
     let is_bad = |number: &u64| [1, 150, 151, 300].contains(number);
-    let payload = |number| format!("{}{number}", if is_bad(&number) { "bad-" } else { "" });
+    let payload = |number| format!("{}{number}", if is_bad(&number) { "foul-" } else { "" });
     publish_all(&publisher, (1..=300).map(payload)).await;
     order(&cluster, "resume", json!({})).await;
     let good: Vec<_> = (1..=300)
@@ -166,28 +166,28 @@ async fn a_bad_message_becomes_one_dead_letter_and_can_be_sent_again() {
         letters[0]
     );
 
-    server.reject(&["bad-151"]);
+    server.reject(&["foul-151"]);
     order(&cluster, "dead-letters/resend", json!({})).await;
     assert_eq!(
         payloads(&server, 299).await[296..],
-        ["bad-1", "bad-150", "bad-300"]
+        ["foul-1", "foul-150", "foul-300"]
     );
     let resent = server
         .taken()
         .into_iter()
-        .find(|it| it["payload"] == "bad-150");
+        .find(|it| it["payload"] == "foul-150");
     assert_eq!(resent.expect("taken")["sequence"], 150);
     assert_eq!(
         dead_letters(&cluster, 1, "out", 1).await[0]["payload"],
-        "bad-151"
+        "foul-151"
     );
 }
 
 #[tokio::test]
 async fn a_run_of_bad_messages_from_one_device_does_not_block() {
     let (cluster, server, publisher) = start(json!({})).await;
-    server.reject(&["bad-"]);
-    publish_all(&publisher, (1..=220).map(|number| format!("bad-{number}"))).await;
+    server.reject(&["foul-"]);
+    publish_all(&publisher, (1..=220).map(|number| format!("foul-{number}"))).await;
     publish_numbers(&publisher, "t/1", 1..=1).await;
     assert_eq!(payloads(&server, 1).await, ["1"]);
     shows(&cluster, "dead_letters", json!(220)).await;
@@ -198,10 +198,10 @@ async fn a_run_of_bad_messages_from_one_device_does_not_block() {
 async fn a_target_that_refuses_nearly_all_clients_holds_the_connector() {
     let (cluster, server, first) = start(json!({})).await;
     let second = cluster.connect(1, "other").open().await;
-    server.reject(&["bad-"]);
+    server.reject(&["foul-"]);
     publish_numbers(&first, "t/1", 1..=1).await;
     for publisher in [&first, &second] {
-        publish_all(publisher, (1..=60).map(|number| format!("bad-{number}"))).await;
+        publish_all(publisher, (1..=60).map(|number| format!("foul-{number}"))).await;
     }
     let row = shows(&cluster, "state", json!("held")).await;
     assert!(
@@ -217,12 +217,12 @@ async fn a_target_that_refuses_nearly_all_clients_holds_the_connector() {
 #[tokio::test]
 async fn full_dead_letters_hold_the_connector_and_drop_nothing() {
     let (cluster, server, publisher) = start(json!({"max_bytes": 65_536})).await;
-    server.reject(&["bad-"]);
+    server.reject(&["foul-"]);
     publish_all(&publisher, ["a witness".to_owned()]).await;
     // Each letter also has its reason, so these fit the stream but not the dead letters.
     publish_all(
         &publisher,
-        (1..=300).map(|number| format!("bad-{number:0100}")),
+        (1..=300).map(|number| format!("foul-{number:0100}")),
     )
     .await;
     let row = shows(&cluster, "state", json!("held")).await;
@@ -238,7 +238,7 @@ async fn full_dead_letters_hold_the_connector_and_drop_nothing() {
     taken.sort();
     assert_eq!(
         taken,
-        Vec::from_iter((1..=300).map(|number| format!("bad-{number:0100}")))
+        Vec::from_iter((1..=300).map(|number| format!("foul-{number:0100}")))
     );
 }
 
