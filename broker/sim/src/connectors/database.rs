@@ -324,6 +324,8 @@ impl Connection {
             messages,
             position: position.unwrap_or_default(),
         };
+        let numbers = Vec::from_iter(messages.iter().map(|it| it.sequence));
+        tracing::debug!("the database gets the messages {numbers:?}");
         let transaction = Transaction {
             expected: self.position,
             position,

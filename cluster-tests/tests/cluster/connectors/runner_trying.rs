@@ -1,5 +1,6 @@
 //! The runner finds out by trying whether a message, the size of a batch, or the target is at fault.
 
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use raftmq_cluster_tests::{Authority, Cluster, Gateway, HookReply, HookServer, START, eventually};
@@ -33,13 +34,13 @@ async fn has_all_in_order(server: &HookServer, last: u64) {
 async fn bad_messages_become_letters(nodes: u64, reply: HookReply) {
     let cluster = Cluster::start(nodes).await;
     let server = connected(&cluster, json!({})).await;
-    server.reply_by(move |request| match request.body.contains("bad") {
+    server.reply_by(move |request| match request.body.contains("foul") {
         true => reply,
         false => HookReply::Status(200),
     });
     backlog(
         &cluster,
-        ["bad", "1", "2", "bad", "bad", "3", "bad"].map(String::from),
+        ["foul", "1", "2", "foul", "foul", "3", "foul"].map(String::from),
     )
     .await;
     let letters = dead_letters(&cluster, 1, "out", 4).await;
@@ -85,9 +86,26 @@ async fn a_server_that_takes_only_the_empty_batch_makes_no_dead_letters() {
 async fn a_server_that_refuses_the_empty_batch_gets_past_a_bad_message() {
     let cluster = Cluster::start(1).await;
     let server = connected(&cluster, json!({})).await;
-    server.reject(&["[]", "bad"]);
-    backlog(&cluster, ["1", "bad", "2", "bad", "3"].map(String::from)).await;
+    server.reject(&["[]", "foul"]);
+    backlog(&cluster, ["1", "foul", "2", "foul", "3"].map(String::from)).await;
     dead_letters(&cluster, 1, "out", 2).await;
+    has_all_in_order(&server, 3).await;
+}
+
+#[tokio::test]
+async fn a_passing_failure_of_a_witness_lets_no_message_overtake_it() {
+    let cluster = Cluster::start(1).await;
+    let server = connected(&cluster, json!({})).await;
+    let has_failed = AtomicBool::new(false);
+    server.reply_by(move |request| {
+        let has = |payload: &str| request.body.contains(&format!(r#""payload":"{payload}""#));
+        HookReply::Status(match (has("foul"), has("1")) {
+            (true, _) => 422,
+            (_, true) if !has_failed.swap(true, SeqCst) => 500,
+            _ => 200,
+        })
+    });
+    backlog(&cluster, ["foul", "1", "2", "3"].map(String::from)).await;
     has_all_in_order(&server, 3).await;
 }
 

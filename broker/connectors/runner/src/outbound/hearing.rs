@@ -22,6 +22,8 @@ const ONE: ReadLimits = ReadLimits {
 };
 /// The entries before the position among which the hearing looks for a message of the connector.
 const BACK_ENTRIES_MAX: u64 = 1_000;
+/// The attempts for one witness of a target without transactions.
+const WITNESS_ATTEMPTS: u32 = 3;
 /// The rehearsals in each direction before a longer search.
 const REHEARSALS: u64 = 3;
 /// The later messages of a first search, if the target has blamed the suspect and if it has not. Each further search
@@ -225,7 +227,7 @@ impl Delivery<'_> {
     ) -> Result<(Testimony, u64), Setback> {
         let (mut last, mut refusals) = ((Testimony::Absent, 0), 0);
         for number in numbers {
-            match self.offer(number).await? {
+            match self.offer_patiently(number).await? {
                 None | Some(Err(Failure::Unfit { .. })) => tokio::task::yield_now().await,
                 Some(Ok(())) => return Ok((Testimony::Taken, number)),
                 Some(Err(failure)) => {
@@ -238,6 +240,22 @@ impl Delivery<'_> {
             }
         }
         Ok(last)
+    }
+
+    /// Repeats a failure that may be one of the network. Otherwise the next witness would overtake a good message.
+    async fn offer_patiently(
+        &mut self,
+        number: u64,
+    ) -> Result<Option<Result<(), Failure>>, Setback> {
+        for _ in 1..WITNESS_ATTEMPTS {
+            match self.offer(number).await? {
+                Some(Err(failure)) if !failure.is_of_message() && !self.sink.is_transactional() => {
+                    self.recover_from(&failure).await?;
+                }
+                answer => return Ok(answer),
+            }
+        }
+        self.offer(number).await
     }
 
     /// `None`: the stream has no message for the connector at this number.
