@@ -2,6 +2,7 @@
 
 use crate::{
     machine::now_ms,
+    node::Process,
     run::{Run, Stuck},
 };
 use std::time::Duration;
@@ -39,7 +40,15 @@ pub fn expect(run: &mut Run, survivor: usize, loss: Loss) -> Result<(), Stuck> {
         }
     });
     let what = format!("the failover from a leader that is {loss:?}");
-    run.until(&what, loss.limit_ms(), |_| committed.get().is_some())?;
+    run.until(&what, loss.limit_ms(), |run| {
+        let process = run.cluster.process(survivor);
+        let has_given_up = |it: &Process| it.ask(|engine| engine.store.has_given_up());
+        committed.get().is_some() || process.and_then(has_given_up) == Some(true)
+    })?;
+    // Exception: a survivor that needs a snapshot is declared down, too. The simulation's logs keep as little as 16 bytes.
+    run.until(&what, 2 * Loss::Silent.limit_ms(), |_| {
+        committed.get().is_some()
+    })?;
     tracing::info!("{what} took {} ms", now_ms() - lost_at_ms);
     Ok(())
 }

@@ -254,6 +254,11 @@ impl Store {
         self.inner.local.incarnation()
     }
 
+    /// Whether this node has needed a snapshot while it served, and waits to be declared down.
+    pub fn has_given_up(&self) -> bool {
+        self.inner.local.has_given_up()
+    }
+
     /// Resolves with the reason when this node's storage fails. The node then stops serving and must be restarted.
     pub async fn failed(&self) -> String {
         self.inner.failure.failed().await.to_string()
