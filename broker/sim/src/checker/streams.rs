@@ -25,9 +25,25 @@ const ENTRY_BYTES_MAX: u64 = 7000;
 const TIME_ERROR_MS_MAX: u64 = SKEW_MS_MAX + 2000;
 /// A trim can follow the reports of full disks by this much: their age, and the faults that hold up its commit.
 const TRIM_DELAY_MS_MAX: u64 = 12_000;
+/// A PUBACK can end with its connection if its delivery came this shortly before the last one.
+const UNCONFIRMED_MS_MAX: u64 = 1000;
 
 /// A delivery with its time.
 type Arrival = (Place, u64);
+
+/// Exception: a session gives its unacknowledged deliveries back, and the stream can drop them. The gap of the next
+/// connection then counts messages that the reader has. Returns the gap without them.
+fn net_gap(before: &[Delivery], connection: u32, place: Place) -> u64 {
+    let Some(last) = before.last().filter(|it| it.connection < connection) else {
+        return place.gap;
+    };
+    let is_unconfirmed =
+        |it: &&Delivery| it.qos == QoS::AtLeastOnce && last.at_ms - it.at_ms <= UNCONFIRMED_MS_MAX;
+    let unconfirmed = before.iter().rev().take_while(is_unconfirmed).count() as u64;
+    let next = last.place.map_or(0, |it| it.sequence + 1);
+    let excess = (next + place.gap).saturating_sub(place.sequence);
+    place.gap - excess.min(unconfirmed).min(place.gap)
+}
 
 pub(super) fn check(checker: &mut Checker<'_>) {
     let (history, roles) = (checker.history, checker.roles);
@@ -364,12 +380,16 @@ impl StreamChecker<'_, '_> {
     /// All connections together read one series.
     fn persistent(&mut self, reader: ClientIndex) {
         let (mut seen, mut arrivals) = (BTreeMap::new(), Vec::new());
-        for delivery in &self.checker.record(reader).deliveries {
+        let deliveries = &self.checker.record(reader).deliveries;
+        for (index, delivery) in deliveries.iter().enumerate() {
             let Some(place) = delivery.place else {
                 continue;
             };
             match seen.insert(place.sequence, delivery.connection) {
-                None => arrivals.push((place, delivery.at_ms)),
+                None => {
+                    let gap = net_gap(&deliveries[..index], delivery.connection, place);
+                    arrivals.push((Place { gap, ..place }, delivery.at_ms));
+                }
                 // Exception: a later connection can get a QoS 1 message again.
                 Some(earlier)
                     if earlier < delivery.connection && delivery.qos == QoS::AtLeastOnce => {}

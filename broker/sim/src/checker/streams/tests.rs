@@ -159,6 +159,25 @@ fn an_expired_message_may_follow_the_first_gap_of_a_reader() {
 }
 
 #[test]
+fn a_gap_may_count_only_the_unconfirmed_deliveries_of_an_earlier_connection() {
+    let found = |qos, connection, gap| {
+        found(|history| {
+            trim(history, 3, MAX_BYTES);
+            skip(history, HISTORIAN, gap);
+            let deliveries = &mut history.of(HISTORIAN).deliveries;
+            deliveries[0].qos = qos;
+            for later in &mut deliveries[1..] {
+                later.connection = connection;
+            }
+        })
+    };
+    assert_eq!(found(QoS::AtLeastOnce, 1, 2), "");
+    assert!(found(QoS::AtLeastOnce, 1, 3).contains("is told a gap"));
+    assert!(found(QoS::AtLeastOnce, 0, 2).contains("is told a gap"));
+    assert!(found(QoS::ExactlyOnce, 1, 2).contains("is told a gap"));
+}
+
+#[test]
 fn a_lost_message_is_reported() {
     assert_reports("the stream lacks Message(0, 5)", publish_again);
 }
