@@ -9,6 +9,9 @@ use tokio_postgres::Error;
 /// The server quotes refused values in full.
 const PART_CHARS_MAX: usize = 300;
 
+const PASSWORD_MISSING: &str = "the server asks for a password: give it with --password-stdin or --secret-file \
+    password=FILE (the secret \"password\" of the definition)";
+
 /// For an error that no message can have caused. `action` completes "cannot".
 pub(crate) fn cannot(action: &str, error: &Error) -> Failure {
     let text = format!("cannot {action}: {}", describe(error));
@@ -87,6 +90,7 @@ fn is_temporary(error: &Error) -> bool {
 pub(crate) fn describe(error: &Error) -> String {
     let Some(error) = error.as_db_error() else {
         return match error.source() {
+            Some(cause) if cause.to_string() == "password missing" => PASSWORD_MISSING.to_owned(),
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
         };

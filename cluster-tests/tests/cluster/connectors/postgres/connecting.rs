@@ -42,7 +42,7 @@ async fn a_refusal_names_its_cause_and_leaves_nothing_behind() {
             &format!("postgres://raftmq@{address}/plant"),
             "t",
             None,
-            "password missing",
+            "give it with --password-stdin",
         ),
         (&format!("{url}2"), "t", None, "plant2"),
         (&url, "nowhere.t", None, "3F000"),
