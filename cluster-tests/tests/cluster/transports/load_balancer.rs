@@ -175,6 +175,32 @@ fn headers() -> [Vec<u8>; 2] {
     [text.into_bytes(), binary]
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_names_the_setting_if_a_header_comes_unexpected() {
+    let certificate = Authority::new("ca").sign("server", "server", &["localhost"], 1);
+    let [text, binary] = headers();
+    for (is_encrypted, header) in [(false, &text), (false, &binary), (true, &binary)] {
+        let mut cluster = Setup::nodes(1).build();
+        listen_encrypted(cluster.node_mut(1), "wss", WSS_PORT, &certificate);
+        cluster.start_all();
+        cluster.all_ready().await;
+        let node = cluster.node(1);
+        let address = match is_encrypted {
+            true => at(node, WSS_PORT),
+            false => node.mqtt(),
+        };
+        let mut socket = TcpStream::connect(address).await.expect("open");
+        socket.write_all(header).await.expect("sent");
+        eventually("the cause in the log", SOON, async || {
+            let log = node.log_text();
+            log.contains("set mqtt.proxy_protocol")
+                .then_some(())
+                .ok_or(log)
+        })
+        .await;
+    }
+}
+
 /// The header comes before the handshakes of TLS and WebSocket.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_header_before_secure_websocket_is_accepted_from_trusted_sources_only() {

@@ -259,6 +259,7 @@ impl Ingress<'_> {
                 .is_some_and(|first| PacketType::of(*first) != Some(PacketType::Connect))
             {
                 let why = "the first packet is not CONNECT [MQTT-3.1.0-1]";
+                let why = super::prelude::unexpected_header(bytes).unwrap_or(why);
                 self.tell_refused(peer, why, None);
                 return None;
             }

@@ -125,11 +125,28 @@ async fn receive_proxy_header(
     }
 }
 
+/// Names the cause, if a connection that must not begin with a PROXY header does.
+pub(super) fn unexpected_header(bytes: &[u8]) -> Option<&'static str> {
+    let why = "a PROXY protocol header arrived, but the listener expects none from this address: set \
+               mqtt.proxy_protocol and mqtt.proxy_trusted";
+    proxy_protocol::may_begin(bytes, ProxyProtocol::Any).then_some(why)
+}
+
+/// Reads the first bytes of TLS or WebSocket, whose own errors would hide a PROXY header.
+async fn refuse_header(opened: &mut Opened) -> Result<(), Closed> {
+    if opened.bytes.is_empty() {
+        let received = receive(&opened.transport, &mut opened.bytes).await;
+        received.ok_or(Closed::Gone)?;
+    }
+    unexpected_header(&opened.bytes).map_or(Ok(()), |why| Err(Closed::Refused(why.to_owned())))
+}
+
 async fn over_tls(
-    opened: Opened,
+    mut opened: Opened,
     listener: &Listener,
     admission: Admission<'_>,
 ) -> Result<Opened, Closed> {
+    refuse_header(&mut opened).await?;
     let (Transport::Tcp(socket), Some(source)) = (opened.transport, &listener.tls) else {
         let why = "the listener has no certificate".to_owned();
         return Err(Closed::Refused(why));
@@ -151,7 +168,8 @@ async fn over_tls(
     })
 }
 
-async fn over_websocket(opened: Opened, listener: &Listener) -> Result<Opened, Closed> {
+async fn over_websocket(mut opened: Opened, listener: &Listener) -> Result<Opened, Closed> {
+    refuse_header(&mut opened).await?;
     let Opened {
         transport,
         mut bytes,
