@@ -58,6 +58,8 @@ impl Trust {
 /// The client cannot be built.
 pub(crate) fn client(connections: &Connections) -> Result<Client, String> {
     let mut client = Client::builder()
+        // Firewalls such as that of AWS block requests without one. A configured header replaces it.
+        .user_agent(concat!("raftmq/", env!("CARGO_PKG_VERSION")))
         .default_headers(connections.headers.clone())
         .timeout(connections.timeout)
         .pool_max_idle_per_host(connections.idle_max)

@@ -39,6 +39,17 @@ const EXAMPLE_SECRET: &str = "REPLACE-ME";
 /// The secret of RMQTT's example file.
 const SECRET_OF_RMQTT: &str = "rmqttsecret";
 
+/// Parts of the issuers of Entra ID, in all its clouds.
+const ENTRA_HOSTS: [&str; 5] = [
+    "//login.microsoftonline.",
+    "//login.partner.microsoftonline.",
+    "//sts.windows.net",
+    "//sts.chinacloudapi.cn",
+    ".ciamlogin.com",
+];
+/// The claims that an application cannot get unless an administrator has chosen it.
+const ENTRA_RESTRICTIONS: [&str; 4] = ["roles", "groups", "azp", "appid"];
+
 pub(crate) struct AuthJwt {
     compatibility: Compatibility,
     /// The published keys that are in use. Dangling while there are none.
@@ -212,14 +223,32 @@ impl File {
             _ => None,
         };
         let remarks = remarks.chain(on_url.map(|why| Mistake::new("jwks_url", why).render(text)));
-        remarks.chain(self.unchecked_audience()).collect()
+        remarks.chain(self.unchecked_claim()).collect()
     }
 
-    /// Only a warning, because existing tokens may name any audience.
-    fn unchecked_audience(&self) -> Option<String> {
-        let why = "validate_claims.aud is not set, so a token that was signed with this key for another service logs \
-                   in, too; set it to the audience of the broker's tokens, or to false if they name none";
-        (!self.validate_claims.contains_key("aud")).then(|| why.to_owned())
+    /// A missing check that lets strangers in. Only a warning, because existing tokens may not pass it.
+    fn unchecked_claim(&self) -> Option<String> {
+        let checks = |name: &str| self.validate_claims.contains_key(name);
+        // A placeholder accepts whatever the client says.
+        let restricts = |name: &str| {
+            let expected = self.validate_claims.get(name);
+            expected.is_some_and(|it| !json!(it).to_string().contains(['%', '$']))
+        };
+        let issuers = self
+            .validate_claims
+            .get("iss")
+            .map(|it| json!(it).to_string());
+        let is_entra = issuers.is_some_and(|all| ENTRA_HOSTS.iter().any(|it| all.contains(it)));
+        let why = if !checks("aud") {
+            "validate_claims.aud is not set, so a token that was signed with this key for another service logs in, \
+             too; set it to the audience of the broker's tokens, or to false if they name none"
+        } else if is_entra && !ENTRA_RESTRICTIONS.into_iter().any(restricts) {
+            "Entra ID gives every application of the tenant a token for this audience, so each of them can log in; \
+             set validate_claims.roles to an app role of the broker, or validate_claims.azp to the allowed applications"
+        } else {
+            return None;
+        };
+        Some(why.to_owned())
     }
 
     fn shown(&self) -> Value {
@@ -256,7 +285,7 @@ struct PreparedJwt {
     config: Value,
     remarks: Vec<String>,
     differences: Vec<String>,
-    unchecked_audience: Option<String>,
+    unchecked_claim: Option<String>,
 }
 
 impl PreparedJwt {
@@ -300,7 +329,7 @@ impl Plugin for AuthJwt {
             digest,
             active: self.active.clone(),
             config: settings.shown(),
-            unchecked_audience: settings.unchecked_audience(),
+            unchecked_claim: settings.unchecked_claim(),
             differences,
         }))
     }
@@ -326,7 +355,7 @@ impl Prepared for PreparedJwt {
 
     fn trouble(&self) -> Option<String> {
         let outage = self.published_keys().and_then(|keys| keys.trouble());
-        outage.or_else(|| self.unchecked_audience.clone())
+        outage.or_else(|| self.unchecked_claim.clone())
     }
 
     fn access_digest(&self) -> Option<AccessDigest> {

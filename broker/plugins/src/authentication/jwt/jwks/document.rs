@@ -1,6 +1,7 @@
 //! Reads a JSON Web Key Set (RFC 7517), and finds the key of a token in it.
 
 use crate::authentication::jwt::token::Key;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, DecodingKey, Header};
 use serde::Deserialize;
 use serde_json::Value;
@@ -74,6 +75,14 @@ impl KeySet {
     }
 }
 
+/// A number as RFC 7518 §6.3.1.1 has it. Providers also publish a leading zero byte, padding, or the standard alphabet.
+fn shortest(number: &Option<String>) -> Option<String> {
+    let text = number.as_ref()?.replace('+', "-").replace('/', "_");
+    let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()?;
+    let first = bytes.iter().position(|byte| *byte != 0)?;
+    Some(URL_SAFE_NO_PAD.encode(&bytes[first..]))
+}
+
 impl Jwk {
     /// The key's type determines its algorithms, and `alg` narrows them to one. Entra ID gives no `alg`.
     fn key(&self) -> Option<Key> {
@@ -84,7 +93,7 @@ impl Jwk {
         let (x, y) = (self.x.as_deref(), self.y.as_deref());
         let (key, mut algorithms) = match (self.kty.as_str(), self.crv.as_deref()) {
             ("RSA", _) => (
-                DecodingKey::from_rsa_components(self.n.as_deref()?, self.e.as_deref()?),
+                DecodingKey::from_rsa_components(&shortest(&self.n)?, &shortest(&self.e)?),
                 vec![RS256, RS384, RS512, PS256, PS384, PS512],
             ),
             ("EC", Some("P-256")) => (DecodingKey::from_ec_components(x?, y?), vec![ES256]),

@@ -123,7 +123,16 @@ impl Server {
             let mut unanswered = Vec::new();
             while let Ok((stream, _)) = listener.accept().await {
                 let mut lines = BufReader::new(stream).lines();
-                while matches!(lines.next_line().await, Ok(Some(line)) if !line.is_empty()) {}
+                let mut has_agent = false;
+                while let Ok(Some(line)) = lines.next_line().await
+                    && !line.is_empty()
+                {
+                    has_agent |= line.starts_with("user-agent: raftmq/");
+                }
+                // As a firewall does.
+                if !has_agent {
+                    continue;
+                }
                 requests.fetch_add(1, SeqCst);
                 let answer = answer.lock().clone();
                 if answer.is_empty() {
@@ -253,6 +262,88 @@ async fn the_tokens_of_three_providers_log_in_only_with_their_issuer_and_audienc
             );
         }
         assert_eq!(server.requests.load(SeqCst), 1, "{issuer}");
+    }
+}
+
+#[tokio::test]
+async fn a_modulus_may_have_a_leading_zero_and_padding() {
+    let key = RsaKeyPair::generate(KeySize::Rsa2048).expect("a key");
+    let with_zero = key.public_key().as_ref()[8..265].to_vec();
+    let padded = base64::engine::general_purpose::STANDARD.encode(&with_zero);
+    let rsa = Signer::Rsa(key);
+    for modulus in [base64(&with_zero), padded] {
+        let server = Server::start().await;
+        server.publish(&[rsa.jwk(json!({"n": modulus}))]);
+        let loaded = Loaded::new(&plugin(), &server.settings(""));
+        let token = rsa.token("RS256", None, json!({}));
+        assert_eq!(loaded.login(&token).await, ADMITTED);
+    }
+}
+
+/// The settings in `docs/jwks.md` with this text, for a local key set.
+fn recipe(text: &str, server: &Server) -> (String, Value) {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/jwks.md");
+    let page = std::fs::read_to_string(page).expect("the page");
+    let mut blocks = page.split("```toml\n").skip(1);
+    let block = blocks.find_map(|it| Some(it.split_once("```")?.0).filter(|it| it.contains(text)));
+    let settings: toml::Table = block.expect(text).parse().expect("TOML");
+    let (url, expected) = (&settings["jwks_url"], &settings["validate_claims"]);
+    let local = block
+        .unwrap_or_default()
+        .replace(url.as_str().expect("a URL"), &server.url);
+    (
+        local,
+        json!({"iss": expected["iss"], "aud": expected["aud"]}),
+    )
+}
+
+#[tokio::test]
+async fn the_recipes_admit_the_named_client_and_no_other_application() {
+    let (server, signer) = (Server::start().await, Signer::p256());
+    server.publish(&[signer.jwk(json!({}))]);
+    let (keycloak, entra) = ("/realms/", "microsoftonline");
+    let with_roles = |roles: Value| json!({"azp": "ann", "sub": "5f1e", "roles": roles});
+    for (provider, more, expected) in [
+        (
+            keycloak,
+            json!({"sub": "5f1e", "preferred_username": "ann"}),
+            ADMITTED,
+        ),
+        (
+            keycloak,
+            json!({"sub": "ann", "preferred_username": "bob"}),
+            REFUSED,
+        ),
+        (
+            entra,
+            with_roles(json!(["other", "mqtt.connect"])),
+            ADMITTED,
+        ),
+        (entra, with_roles(json!(["other"])), REFUSED),
+        (entra, with_roles(Value::Null), REFUSED),
+        (
+            entra,
+            json!({"azp": "bob", "roles": ["mqtt.connect"]}),
+            REFUSED,
+        ),
+    ] {
+        let (settings, claims) = recipe(provider, &server);
+        let loaded = Loaded::new(&plugin(), &settings);
+        let token = signer.token("ES256", None, merged(claims, more.clone()));
+        assert_eq!(loaded.login(&token).await, expected, "{more}");
+        assert_eq!(loaded.0.trouble(), None);
+    }
+}
+
+#[tokio::test]
+async fn an_issuer_of_entra_id_needs_a_role_or_a_list_of_applications() {
+    let settings = Server::start().await.settings("");
+    let entra = settings.replace(ISSUER, "https://sts.windows.net/1111/");
+    for (more, is_open) in [("", true), (", azp = '%u'", true), (", azp = ['a']", false)] {
+        let text = entra.replace("'mqtt'", &format!("'mqtt'{more}"));
+        let remarks = plugin().prepare(&text).expect("settings").remarks();
+        let warns = remarks.concat().contains("every application");
+        assert_eq!(warns, is_open, "{more}");
     }
 }
 
