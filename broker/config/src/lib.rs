@@ -23,6 +23,7 @@ mod limits;
 mod listener;
 mod load;
 mod log_filter;
+pub mod measures;
 mod memory;
 mod origin;
 mod peers_file;
@@ -58,10 +59,10 @@ pub use settings::{
     SETTINGS, Setting,
 };
 pub use suggest::hint;
-pub use syntax::pasting_mistake;
+pub use syntax::{explain as explain_syntax, pasting_mistake};
 pub use types::{
     ByteCount, CertificateName, CertificateUse, ClientCertificates, Compatibility, Durability,
     LogFilter, LogFormat, MQTT_LISTENER, PartitionPolicy, Peer, ProxyProtocol, QueueDrop, Secret,
     SocketKind, TlsVersion, TransportKind, UrlPaths, WebOrigins,
 };
-pub use value::{parse_duration, parse_size, quoted};
+pub use value::quoted;

@@ -6,7 +6,7 @@ const DUPLICATE: &str = "duplicate key";
 const TYPOGRAPHIC_QUOTES: [char; 6] = ['“', '”', '„', '‘', '’', '«'];
 
 /// Explains an error of the parser at this byte of the text.
-pub(super) fn explain(text: &str, offset: usize, message: &str) -> String {
+pub fn explain(text: &str, offset: usize, message: &str) -> String {
     let before = text.get(..offset).unwrap_or(text);
     let start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let line = text[start..].lines().next().unwrap_or_default();

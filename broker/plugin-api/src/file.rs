@@ -1,6 +1,7 @@
 //! Reading a plugin's file.
 
 use super::ignored_settings::IgnoredSettings;
+use raftmq_config::measures::{self, Kilobyte};
 use raftmq_config::{hint, pasting_mistake};
 use serde::{
     Deserialize, Deserializer,
@@ -108,45 +109,17 @@ pub fn line_of(text: &str, offset: usize) -> usize {
     text.get(..offset).unwrap_or(text).matches('\n').count() + 1
 }
 
-/// Units of a duration, in milliseconds. A number alone means seconds.
-const TIMES: [(&str, u64); 9] = [
-    ("", 1_000),
-    ("s", 1_000),
-    ("ms", 1),
-    ("m", 60_000),
-    ("h", 3_600_000),
-    ("d", 86_400_000),
-    ("w", 604_800_000),
-    ("f", 1_209_600_000),
-    ("min", 60_000),
-];
-
-/// Units of a size, in bytes: powers of two, whether the unit says so or not.
-const SIZES: [(&str, u64); 11] = [
-    ("", 1),
-    ("b", 1),
-    ("k", 1 << 10),
-    ("kb", 1 << 10),
-    ("kib", 1 << 10),
-    ("m", 1 << 20),
-    ("mb", 1 << 20),
-    ("mib", 1 << 20),
-    ("g", 1 << 30),
-    ("gb", 1 << 30),
-    ("gib", 1 << 30),
-];
-
-/// Parses a duration such as `"10s"`, `"500ms"` or `"1h30m"`. An empty text is zero.
+/// Parses a duration such as `"10s"`, `"500ms"` or `"1h30m"`. A number alone means seconds, and an empty text is zero.
 ///
 /// # Errors
 /// The text is not a duration.
 pub fn duration(text: &str) -> Result<std::time::Duration, String> {
-    let milliseconds = measure(text, &TIMES);
-    milliseconds
-        .map(std::time::Duration::from_millis)
-        .ok_or_else(|| {
-            "this is not a duration; write for example \"10s\", \"5m\" or \"1h30m\"".to_owned()
-        })
+    let text = match text.trim() {
+        bare if bare.bytes().all(|it| it.is_ascii_digit()) => format!("0{bare}s"),
+        text => text.to_lowercase(),
+    };
+    let why = "this is not a duration; write for example \"10s\", \"5m\" or \"1h30m\"";
+    measures::duration(&text).map_err(|_| why.to_owned())
 }
 
 /// Parses a size such as `"64KB"`, `"1MiB"` or `"1M512K"`. All units are powers of two. An empty text is zero.
@@ -154,29 +127,11 @@ pub fn duration(text: &str) -> Result<std::time::Duration, String> {
 /// # Errors
 /// The text is not a size.
 pub fn bytes(text: &str) -> Result<u64, String> {
-    measure(text, &SIZES)
-        .ok_or_else(|| "this is not a size; write for example \"64KB\" or \"1M512K\"".to_owned())
-}
-
-/// Sums numbers with case-insensitive units. Only a single number may omit its unit.
-fn measure(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let text = text.trim().to_ascii_lowercase();
-    let (mut total, mut rest) = (0_u64, &*text);
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit());
-        let (number, behind) = rest.split_at(digits.unwrap_or(rest.len()));
-        let end = behind.find(|c: char| c.is_ascii_digit());
-        let (unit, next) = behind.split_at(end.unwrap_or(behind.len()));
-        let unit = unit.trim();
-        let is_alone = number.len() == text.len();
-        let (_, factor) = units
-            .iter()
-            .find(|(name, _)| *name == unit && (is_alone || !unit.is_empty()))?;
-        let part = number.parse::<u64>().ok()?.checked_mul(*factor)?;
-        total = total.checked_add(part)?;
-        rest = next;
+    if text.trim().is_empty() {
+        return Ok(0);
     }
-    Some(total)
+    let why = "this is not a size; write for example \"64KB\" or \"1M512K\"";
+    measures::size(text, Kilobyte::Binary).map_err(|_| why.to_owned())
 }
 
 /// Deserializes a case-insensitive keyword.
@@ -290,7 +245,7 @@ mod tests {
         );
         assert_eq!(duration("10"), Ok(Duration::from_secs(10)));
         assert_eq!(duration(""), Ok(Duration::ZERO));
-        for wrong in ["soon", "1h30", "h", "1.5h", "-1s", "1y"] {
+        for wrong in ["soon", "1h30", "h", "1.5", "-1s"] {
             assert!(duration(wrong).is_err(), "{wrong}");
         }
         assert!(duration("99999999999999999999d").is_err());

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::number::{check_range, number_and_unit};
+use super::number::check_range;
 use super::{Input, Raw, Value};
+use crate::measures::{self, Kilobyte};
 use crate::origin::Problem;
 use crate::settings::Range;
 use crate::types::ByteCount;
@@ -16,37 +17,6 @@ const DURATION_UNITS: [(&str, u64); 5] = [
     ("s", 1_000),
     ("ms", 1),
 ];
-
-/// In bytes; powers of 1024 and powers of 1000, as the standard prefixes say. The letters' case makes no
-/// difference: `KB` is `kB`, 1000 bytes.
-const SIZE_UNITS: [(&str, u64); 8] = [
-    ("", 1),
-    ("B", 1),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("kB", 1_000),
-    ("MB", 1_000_000),
-    ("GB", 1_000_000_000),
-];
-
-fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let (number, unit) = number_and_unit(text)?;
-    let (_, scale) = units
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
-    number.checked_mul(*scale)
-}
-
-/// Reads a duration that is written as in a setting, for flags that are no settings.
-pub fn parse_duration(text: &str) -> Option<Duration> {
-    scaled(text, &DURATION_UNITS).map(Duration::from_millis)
-}
-
-/// Reads a number of bytes that is written as in a setting, for flags that are no settings.
-pub fn parse_size(text: &str) -> Option<u64> {
-    scaled(text, &SIZE_UNITS)
-}
 
 fn show_duration(milliseconds: u64) -> String {
     let (unit, scale) = DURATION_UNITS
@@ -61,7 +31,8 @@ impl Value for Duration {
         let wanted = "a duration with its unit, such as \"1500ms\", \"10s\" or \"2h\" (units ms, s, m, h, d)";
         let milliseconds = input
             .text()
-            .and_then(|text| scaled(text, &DURATION_UNITS))
+            .and_then(|text| measures::duration(&text.to_lowercase()).ok())
+            .map(|duration| duration.as_millis() as u64)
             .ok_or_else(|| vec![mistyped(input, wanted)])?;
         check_range(input, milliseconds, range, show_duration)?;
         *self = Self::from_millis(milliseconds);
@@ -87,7 +58,9 @@ impl Value for ByteCount {
         let wanted = "a size, such as \"64KiB\" or \"1MiB\" (units B, KiB, MiB, GiB, kB, MB, GB)";
         let number = match &input.raw {
             Raw::Integer(number) => u64::try_from(*number).ok(),
-            _ => input.text().and_then(|text| scaled(text, &SIZE_UNITS)),
+            _ => input
+                .text()
+                .and_then(|text| measures::size(text, Kilobyte::Decimal).ok()),
         };
         let number = number.ok_or_else(|| vec![mistyped(input, wanted)])?;
         check_range(input, number, range, |bound| self.bound(bound))?;

@@ -9,8 +9,6 @@ mod peers;
 mod text;
 mod web;
 
-pub use measure::{parse_duration, parse_size};
-
 use super::origin::{Origin, Problem};
 use super::settings::Range;
 

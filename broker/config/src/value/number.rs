@@ -101,16 +101,6 @@ impl Value for bool {
     }
 }
 
-/// Splits `"10s"` into its number and its unit.
-pub(super) fn number_and_unit(text: &str) -> Option<(u64, &str)> {
-    let text = text.trim();
-    let digits = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    Some((number.parse().ok()?, unit.trim_start()))
-}
-
 /// Checks the range, and reports a violation at the origin of `input`.
 pub(super) fn check_range(
     input: &Input,

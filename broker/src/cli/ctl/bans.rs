@@ -68,14 +68,10 @@ pub(super) struct BanArgs {
 const SECONDS_MAX: u64 = 100 * 366 * 86_400;
 
 pub(super) fn time(text: &str) -> Result<Duration, String> {
-    let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
-    let found = units.iter().find_map(|(unit, seconds)| {
-        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
-        number.checked_mul(*seconds)
-    });
-    match found {
-        Some(seconds) if (1..=SECONDS_MAX).contains(&seconds) => Ok(Duration::from_secs(seconds)),
-        _ => Err("times are written as 30s, 10m, 2h or 7d, up to 100 years".to_owned()),
+    let time = raftmq_config::measures::duration(text)?;
+    match (1..=SECONDS_MAX).contains(&time.as_secs()) {
+        true => Ok(Duration::from_secs(time.as_secs())),
+        false => Err("the time must be between 1 second and 100 years".to_owned()),
     }
 }
 
