@@ -12,7 +12,7 @@ import { field, select, valuesOf } from "./search.js";
 import { table } from "./table.js";
 
 /** @typedef {import("./accounts.js").Say} Say */
-/** @typedef {{ require_login: boolean, anonymous_group: string | null, defaults: Record<string, string>, counts: Record<string, number> }} Policy */
+/** @typedef {{ require_login: boolean, require_login_by_setting?: boolean, anonymous_group: string | null, defaults: Record<string, string>, counts: Record<string, number> }} Policy */
 /** @typedef {{ clientid: string, username: string | null, ip_address: string, listener: string, node_id: number }} Client */
 
 /** Clients that the forecast names. */
@@ -60,8 +60,9 @@ export function open(view) {
     try {
       const policy = /** @type {Policy} */ ((await ask("/accounts")).body);
       const outlook = [h("h2", {}, "If logins were required now"), list.element];
-      show(place, result, requirement(policy, load), !policy.require_login && outlook, defaults(policy, load));
-      if (!policy.require_login) list.search({});
+      const isOpen = !policy.require_login && !policy.require_login_by_setting;
+      show(place, result, requirement(policy, load), isOpen && outlook, defaults(policy, load));
+      if (isOpen) list.search({});
     } catch (error) {
       show(place, result, failure(error));
     }
@@ -75,15 +76,15 @@ export function open(view) {
  * @param {Policy} policy
  * @param {Say} say
  */
-function requirement({ require_login: isRequired, counts }, say) {
-  const [state, effect] = isRequired
+function requirement({ require_login: isRequired, require_login_by_setting: isSet, counts }, say) {
+  const [state, effect] = isRequired || isSet
     ? [badge("ok", "Logins are required"), "A client needs a user of the cluster, a login plugin or a certificate."]
     : [badge("warn", "Logins are not required"), "The cluster's users need their passwords. Each node's own settings decide about all other clients."];
   const act = isRequired
     ? adminButton("Stop requiring…", () => askToOpen(say), { class: "danger", "data-action": "unrequire" })
     : adminButton("Require logins…", () => askToRequire(say), { class: "primary", "data-action": "require" });
   const size = `${plural(counts.users, "user")}, ${plural(counts.groups, "group")}, ${plural(counts.roles, "role")}`;
-  return h("div", { class: "panel setting" }, h("div", {}, state, h("p", {}, effect), h("p", { class: "muted" }, size)), act);
+  return h("div", { class: "panel setting" }, h("div", {}, state, h("p", {}, effect), h("p", { class: "muted" }, size)), isSet ? h("code", {}, "mqtt.require_login") : act);
 }
 
 /** @param {Say} say */

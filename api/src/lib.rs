@@ -39,3 +39,4 @@ pub use replicated::{
 pub use resources::backup::{
     BackupExtent, BackupFile, ImportCounts, ImportError, ImportReport, SessionExpiry,
 };
+pub use resources::{check_account, check_stream};

@@ -1,5 +1,5 @@
 //! The `raftmq` program: reads the command line and starts the right part. Exit statuses: 0 done, 1 failed while
-//! running, 2 wrong usage or configuration.
+//! running, 2 wrong usage or configuration, 3 a difference for `ctl apply --check`.
 
 use raftmq::{
     cli::{self, Job, Lifetime, Refusal, Serve},
@@ -25,7 +25,13 @@ fn main() -> ExitCode {
         Ok(Job::Manual(manual)) => report(manual.write()),
         Ok(Job::Develop(plan)) => report(dev::run(&plan)),
         Ok(Job::Health(question)) => report(health::run(&question)),
-        Ok(Job::Control(plan)) => report(ctl::run(*plan)),
+        Ok(Job::Control(plan)) => match ctl::run(*plan, cli::check_connector) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(failure) => {
+                eprintln!("raftmq: {failure}");
+                ExitCode::from(failure.status())
+            }
+        },
         Ok(Job::Verify(plan)) => report(verify::run(*plan)),
         Ok(Job::Export(export)) => report(export.run()),
         Ok(Job::Recover(recover)) => report(recover.run()),

@@ -120,7 +120,8 @@ pub const VERSIONS: [Version; 15] = [
                   a change of a stream names the definition that it replaces; groups have a limit on deliveries; the \
                   queues pass on the messages that end connections; traces; readers of streams have memory of their own, \
                   and groups know their members' rights; roles limit sessions, subscriptions, delayed messages and groups; \
-                  nodes test connectors for each other; single dead letters; inbound connectors keep a bookmark",
+                  nodes test connectors for each other; single dead letters; inbound connectors keep a bookmark; \
+                  a user keeps its old password for a while",
     },
 ];
 
@@ -134,6 +135,8 @@ pub const WITH_HOLDERS: u32 = 14;
 pub const WITH_DELIVERY_LIMITS: u32 = 15;
 /// The version from which the readers of streams have memory of their own, and roles have more limits.
 pub const WITH_TENANT_LIMITS: u32 = 15;
+/// The version from which a user can have an old password beside the new one.
+pub const WITH_OLD_PASSWORDS: u32 = 15;
 /// The version from which streams follow the calendar, and their changes cannot overwrite each other.
 pub const WITH_CALENDAR: u32 = 15;
 
@@ -196,11 +199,8 @@ pub fn needed_for(op: &v1::Op) -> u32 {
 /// The version that a node must speak to apply these changes.
 #[must_use]
 pub fn needed_for_accounts<'a>(changes: impl IntoIterator<Item = &'a v1::AccountChange>) -> u32 {
-    let mut limits = changes.into_iter().filter_map(|change| match &change.kind {
-        Some(v1::account_change::Kind::PutRole(role)) => role.limits.as_ref(),
-        _ => None,
-    });
-    let has_tenant_limits = limits.any(|it| {
+    use v1::account_change::Kind;
+    let has_tenant_limits = |it: &v1::RoleLimits| {
         let counts = [
             it.subscriptions,
             it.offline_sessions,
@@ -208,11 +208,15 @@ pub fn needed_for_accounts<'a>(changes: impl IntoIterator<Item = &'a v1::Account
             it.stream_groups,
         ];
         it.adds_no_groups || counts != [0; 4]
+    };
+    let needed = changes.into_iter().map(|change| match &change.kind {
+        Some(Kind::PutRole(role)) if role.limits.as_ref().is_some_and(has_tenant_limits) => {
+            WITH_TENANT_LIMITS
+        }
+        Some(Kind::PutUser(user)) if user.old_password.is_some() => WITH_OLD_PASSWORDS,
+        _ => 0,
     });
-    match has_tenant_limits {
-        true => WITH_TENANT_LIMITS,
-        false => WITH_ACCOUNTS,
-    }
+    needed.fold(WITH_ACCOUNTS, u32::max)
 }
 
 /// Whether an item of a backup needs [`WITH_ACCOUNTS`].

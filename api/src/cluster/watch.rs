@@ -38,7 +38,7 @@ async fn examine(api: Api) {
                 nodes: Vec::new(),
             }),
             queues: None,
-            logins: Logins::of(&api.replicated().accounts()),
+            logins: Logins::of(&api),
             streams: Streams::of(&api),
         });
         let mut known = api.findings();

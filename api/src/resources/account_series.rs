@@ -14,7 +14,7 @@ pub(super) fn tell_accounts(exposition: &mut Exposition, api: &Api) {
         (
             "raftmq_accounts_login_required",
             "Whether the cluster requires a login of every client (1) or not (0).",
-            usize::from(accounts.policy().requires_login),
+            usize::from(accounts.policy().requires_login || api.config().requires_login),
         ),
     ] {
         let labels = vec![("node", api.own_id().to_string())];

@@ -57,7 +57,9 @@ use crate::api::Member;
 use crate::node::NodeError;
 use crate::router::Endpoints;
 
+pub use accounts::check_account;
 pub(crate) use index::Catalogue;
+pub use streams::check_stream;
 
 /// All endpoints, in the order in which they are listed.
 pub(crate) fn endpoints(endpoints: Endpoints, catalogue: &Arc<Catalogue>) -> Endpoints {

@@ -321,6 +321,10 @@ impl ReplicatedView for View {
     fn token_knowledge(&self) -> TokenKnowledge {
         *self.token_knowledge.lock().unwrap()
     }
+    fn connections_with_old_password(&self, user: &str) -> usize {
+        self.connections_of(user)
+    }
+
     fn connections_of(&self, user: &str) -> usize {
         let sessions = self.sessions.lock().unwrap();
         sessions

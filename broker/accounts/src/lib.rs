@@ -12,5 +12,5 @@ pub mod dynsec;
 mod password;
 
 pub use directory::{Author, ChangeError, Directory, update};
-pub use password::hash_chosen;
+pub use password::{hash_chosen, verify_chosen};
 pub use raftmq_state::table::accounts::{AccountRefusal, Accounts};

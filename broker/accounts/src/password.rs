@@ -1,6 +1,6 @@
 //! Hashes the passwords that people choose.
 
-use raftmq_plugins::passwords::hash_password;
+use raftmq_plugins::passwords::{hash_password, is_hash_of};
 use tokio::sync::Semaphore;
 
 /// The longest password that a CONNECT can carry.
@@ -20,12 +20,27 @@ pub async fn hash_chosen(password: &str) -> Result<String, String> {
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(format!("a password has at most {PASSWORD_BYTES_MAX} bytes"));
     }
-    let permit = HASHING.acquire().await.map_err(|error| error.to_string())?;
     let password = password.to_owned();
-    let hashing = tokio::task::spawn_blocking(move || {
+    in_turn(move || hash_password(password.as_bytes())).await?
+}
+
+/// Whether `hash` is one of this password. It shares the limit of [`hash_chosen`].
+///
+/// # Errors
+/// The node stops.
+pub async fn verify_chosen(password: &str, hash: &str) -> Result<bool, String> {
+    let (password, hash) = (password.to_owned(), hash.to_owned());
+    in_turn(move || is_hash_of(&hash, password.as_bytes())).await
+}
+
+async fn in_turn<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let permit = HASHING.acquire().await.map_err(|error| error.to_string())?;
+    let working = tokio::task::spawn_blocking(move || {
         // The work keeps the permit, because it goes on if the caller gives up.
         let _permit = permit;
-        hash_password(password.as_bytes())
+        work()
     });
-    hashing.await.map_err(|error| error.to_string())?
+    working.await.map_err(|error| error.to_string())
 }

@@ -214,6 +214,9 @@ settings! {
         send_disconnect_at_stop: bool = true;
         /// Whether clients without a user name may connect.
         allow_anonymous: bool = true;
+        /// Whether every client needs a login, on all listeners and from the node's first second. It has the effect of
+        /// `raftmq ctl accounts require`, but no command can undo it. Set it on all nodes.
+        require_login: bool = false;
         /// Whether only the user who has a session may connect with its client identifier, until the session ends.
         /// Otherwise another user may do so if the access rules let it receive all that the session holds and has
         /// subscribed. Leave it off for clients whose user names change, such as tokens.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::settings::{Config, Setting};
 
 /// Excludes secrets and machine-specific settings (addresses, directories, buffer sizes).
-const KEYS: [&str; 43] = [
+const KEYS: [&str; 44] = [
     "node.compatibility",
     "mqtt.max_packet_size",
     "mqtt.max_payload_size",
@@ -40,6 +40,7 @@ const KEYS: [&str; 43] = [
     "mqtt.max_client_id_3_1",
     "mqtt.proxy_protocol",
     "mqtt.allow_anonymous",
+    "mqtt.require_login",
     "mqtt.bind_sessions_to_users",
     "http.max_row_limit",
     "cluster.manage_members",

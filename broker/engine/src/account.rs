@@ -249,6 +249,11 @@ impl Account {
         self.login_version
     }
 
+    /// For a client of the user's old password.
+    pub(crate) fn set_login_version(&mut self, version: u64) {
+        self.login_version = Some(version);
+    }
+
     /// Whether the request is allowed. `None` leaves it to the plugins' rules.
     pub fn verdict(&self, request: Request<'_>) -> Option<bool> {
         self.ruling(request).verdict()

@@ -73,6 +73,8 @@ pub struct EngineSettings {
     pub out_buffer_bytes: usize,
     /// See `mqtt.allow_anonymous`.
     pub allow_anonymous: bool,
+    /// See `mqtt.require_login`.
+    pub requires_login: bool,
     /// See `mqtt.bind_sessions_to_users`.
     pub bind_sessions_to_users: bool,
     /// See `node.compatibility`.
@@ -128,6 +130,7 @@ impl EngineSettings {
             max_subscriptions: mqtt.max_subscriptions,
             out_buffer_bytes: mqtt.out_buffer.get(),
             allow_anonymous: mqtt.allow_anonymous,
+            requires_login: mqtt.require_login,
             bind_sessions_to_users: mqtt.bind_sessions_to_users,
             disconnect_at_stop: mqtt.send_disconnect_at_stop,
             partition_grace: config.cluster.partition_grace,

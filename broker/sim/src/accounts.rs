@@ -4,7 +4,7 @@ use crate::{cluster::Cluster, machine::now_ms};
 use raftmq_plugin_api::secret;
 use raftmq_proto::{
     v1::{self, account_change::Kind},
-    versions::WITH_ACCOUNTS,
+    versions::needed_for_accounts,
 };
 use raftmq_store::table::{Outcome, Refusal, accounts::AccountRefusal};
 use rand::{RngExt, rngs::StdRng};
@@ -30,6 +30,8 @@ pub enum Status {
 pub struct User {
     pub status: Status,
     pub password: String,
+    /// It is valid until a later change ends it.
+    pub old_password: Option<String>,
     /// The role denies the messages of all publishers, and leaves their wills.
     pub is_restricted: bool,
 }
@@ -56,13 +58,21 @@ impl Edition {
 
     pub fn admits(&self, login: Option<&Login>) -> bool {
         self.welcomes(login.map(|(user, _)| *user))
-            && login.is_none_or(|(user, password)| self.users[*user].password == *password)
+            && login.is_none_or(|(user, password)| {
+                let user = &self.users[*user];
+                user.password == *password || user.old_password.as_ref() == Some(password)
+            })
     }
 
     fn put_user(&self, user: usize) -> Kind {
         Kind::PutUser(v1::User {
             name: USERS[user].into(),
             password_hash: secret::hash(&self.users[user].password),
+            old_password: (self.users[user].old_password.as_ref()).map(|old| v1::OldPassword {
+                hash: secret::hash(old),
+                until_ms: u64::MAX,
+                ..v1::OldPassword::default()
+            }),
             disabled: self.users[user].status == Status::Disabled,
             roles: vec![v1::AccountLink {
                 name: USERS[user].into(),
@@ -104,7 +114,7 @@ impl Edition {
         let may_switch =
             !self.requires_login || self.users.iter().all(|user| user.status != Status::Removed);
         let user = &mut self.users[place];
-        match (dice.random_range(0..7), user.status) {
+        match (dice.random_range(0..10), user.status) {
             (0, _) if may_switch => {
                 self.requires_login = !self.requires_login;
                 return self.put_policy();
@@ -114,7 +124,18 @@ impl Edition {
                 return Kind::RemoveUser(USERS[place].into());
             }
             (2, Status::Active) => user.status = Status::Disabled,
-            (3, _) => (user.status, user.password) = (Status::Active, secret::generate()),
+            (3, _) => {
+                (user.status, user.password) = (Status::Active, secret::generate());
+                user.old_password = None;
+            }
+            (4, Status::Active) if user.old_password.is_some() => user.old_password = None,
+            // The new password is replaced, and the old one stays.
+            (5, Status::Active) if user.old_password.is_some() => {
+                user.password = secret::generate()
+            }
+            (4..=6, Status::Active) => {
+                user.old_password = Some(std::mem::replace(&mut user.password, secret::generate()));
+            }
             (_, Status::Disabled | Status::Removed) => user.status = Status::Active,
             (_, Status::Active) => {
                 user.is_restricted = !user.is_restricted;
@@ -167,6 +188,7 @@ impl Administrator {
             users: USERS.map(|_| User {
                 status: Status::Active,
                 password: secret::generate(),
+                old_password: None,
                 is_restricted: false,
             }),
             requires_login: false,
@@ -240,10 +262,11 @@ impl Administrator {
             changes: self.pending.clone(),
             audit: Some(v1::AuditEntry::default()),
         };
+        let protocol = needed_for_accounts(&change.changes);
         let kind = Some(v1::op::Kind::ChangeAccounts(change));
         self.act_at_ms = now_ms() + PATIENCE_MS;
         self.answer = process.begin(|engine| async move {
-            if engine.store.use_protocol(WITH_ACCOUNTS).await.is_err() {
+            if engine.store.use_protocol(protocol).await.is_err() {
                 return false;
             }
             match engine.propose(v1::Op { kind }).await {

@@ -45,6 +45,8 @@ fn tip(command: &str, word: &str) -> Option<String> {
             "a node stays in the foreground; systemd or a container runs it as a service"
         }
         "subscriptions" if command == "ctl" => "write 'raftmq ctl subs'",
+        "backup" | "dump" if command == "ctl" || is_first => "write 'raftmq ctl export FILE'",
+        "restore" if command == "ctl" || is_first => "write 'raftmq ctl import FILE'",
         "topics" if command == "ctl" => "write 'raftmq ctl routes'",
         "banned" if command == "ctl" => "write 'raftmq ctl bans'",
         "broker" if command == "ctl" => "write 'raftmq ctl nodes'",

@@ -8,6 +8,7 @@ mod completions;
 mod ctl;
 mod flags;
 mod habits;
+mod installed;
 mod manual;
 mod refusal;
 mod scram;
@@ -27,6 +28,7 @@ use crate::{cluster_ca, dev, init, stopped};
 pub use flags::ConfigArgs;
 pub use manual::Manual;
 use raftmq_config::{self as config, Loaded, Sources};
+use raftmq_connector_api::Definition;
 use raftmq_plugins::passwords;
 use raftmq_tools::health;
 pub use refusal::Refusal;
@@ -254,6 +256,14 @@ pub fn show(text: &str) -> ExitCode {
     }
 }
 
+/// Checks a connector for `raftmq ctl apply`, with the targets of this program.
+///
+/// # Errors
+/// The mistake.
+pub fn check_connector(definition: Definition) -> Result<Definition, String> {
+    raftmq_connector_runner::checked(&crate::node::targets(), definition)
+}
+
 /// The variables of the environment, names and values.
 pub type Environment = Vec<(OsString, OsString)>;
 
@@ -343,13 +353,15 @@ fn develop(args: DevArgs, environment: Environment) -> Result<Job, Refusal> {
 
 /// Needs only the node's HTTP settings, so a health check does not have to repeat the node id.
 fn health(args: ConfigArgs, environment: Environment) -> Result<Job, Refusal> {
-    let config = config::read(&args.sources(environment)?)?;
+    let config = config::read(&installed::completed(args.sources(environment)?).0)?;
     Ok(Job::Health(health::Question::new(&config.http)))
 }
 
 fn check(args: CheckArgs, environment: Environment) -> Result<Job, Refusal> {
     let mut sources = args.config.sources(environment)?;
     sources.file = sources.file.or(args.path);
+    let (sources, note) = installed::completed(sources);
+    note.iter().for_each(|note| eprintln!("{note}"));
     Ok(Job::Check(Box::new(config::load(&sources)?)))
 }
 

@@ -13,7 +13,7 @@ use rustls::pki_types::ServerName;
 
 use super::{Environment, Job};
 use raftmq_api::client::{self, Client};
-use raftmq_config::{CTL_VARIABLES, PASSWORD_VARIABLE, parse_duration};
+use raftmq_config::{CTL_VARIABLES, PASSWORD_VARIABLE, measures};
 use raftmq_net::mqtt_client::Address;
 use raftmq_tools::ctl::Format;
 use raftmq_tools::verify::{Check, Endpoint, Login, Plan};
@@ -217,7 +217,8 @@ fn password(file: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    let time = parse_duration(text).filter(|time| (1..=60_000).contains(&time.as_millis()));
+    let time = measures::duration(&text.to_lowercase()).ok();
+    let time = time.filter(|time| (1..=60_000).contains(&time.as_millis()));
     time.ok_or_else(|| "times are written as 500ms or 10s, from 1ms to 60s".to_owned())
 }
 

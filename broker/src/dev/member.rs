@@ -84,6 +84,7 @@ impl fmt::Display for End {
 pub(super) fn start(executable: &Path, plan: &Plan, member: &Member) -> io::Result<Running> {
     let mut child = Command::new(executable)
         .args(&plan.command_line(member)[1..])
+        .env(raftmq_telemetry::platform::VARIABLE, "dev")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -57,7 +57,12 @@ impl Unusable {
         let is_missing = !self.path.starts_with(&self.data_dir);
         match error.kind() {
             // The machine has neither the user's name nor this path.
-            io::ErrorKind::PermissionDenied if Platform::of_this_process() != Platform::Machine => {
+            io::ErrorKind::PermissionDenied
+                if matches!(
+                    Platform::of_this_process(),
+                    Platform::Container | Platform::Kubernetes
+                ) =>
+            {
                 let uid = rustix::process::geteuid().as_raw();
                 format!(
                     "the user with uid {uid} has no permission for {path}. As root on the machine that has the volume: \

@@ -68,7 +68,9 @@ impl Http {
         };
         if face.is_open {
             let remedy = match Platform::of_this_process() {
-                Platform::Machine => "set http.bearer_token, or listen on 127.0.0.1",
+                Platform::Machine | Platform::Development => {
+                    "set http.bearer_token, or listen on 127.0.0.1"
+                }
                 Platform::Container => "set http.bearer_token",
                 Platform::Kubernetes => "set the chart's value http.generateToken=true",
             };
@@ -145,8 +147,9 @@ fn api_config(config: &Config, http: &HttpSettings) -> ApiConfig {
         .chain(config.mqtt.server_reference.clone())
         .chain([machine])
         .collect();
-    let config = &config.http;
+    let (requires_login, config) = (config.mqtt.require_login, &config.http);
     ApiConfig {
+        requires_login,
         host_names,
         rmqtt_answers,
         http_bearer_token: http.token.clone(),

@@ -138,6 +138,9 @@ fn plugins(
 /// The listeners that refuse anonymous clients, and rely on plugins to check the others.
 fn closed_listeners(config: &Config) -> Vec<String> {
     let mqtt = &config.mqtt;
+    if mqtt.require_login {
+        return Vec::new();
+    }
     let closed = config.listeners.iter().filter(|(_, own)| {
         !own.allow_anonymous.unwrap_or(mqtt.allow_anonymous)
             && own.check_logins

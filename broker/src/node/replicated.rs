@@ -279,6 +279,11 @@ impl ReplicatedView for TableView {
         self.tokens.knowledge(&self.engine)
     }
 
+    fn connections_with_old_password(&self, user: &str) -> usize {
+        let table = self.engine.store.table().read();
+        table.connections_with_old_password(user)
+    }
+
     fn connections_of(&self, user: &str) -> usize {
         self.engine.store.table().read().connections_of(user)
     }

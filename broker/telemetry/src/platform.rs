@@ -2,7 +2,7 @@
 
 use std::env;
 
-/// The variable that names the platform: `container` or `kubernetes`. The image and the chart set it.
+/// The variable that names the platform: `container`, `kubernetes` or `dev`. The image, the chart and `raftmq dev` set it.
 pub const VARIABLE: &str = "RAFTMQ_PLATFORM";
 /// The kubelet sets this variable in every container.
 const KUBELET_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
@@ -16,6 +16,8 @@ pub enum Platform {
     Container,
     /// Kubernetes.
     Kubernetes,
+    /// `raftmq dev`.
+    Development,
 }
 
 impl Platform {
@@ -25,6 +27,8 @@ impl Platform {
             Ok("kubernetes") => Platform::Kubernetes,
             Ok("container") if env::var_os(KUBELET_VARIABLE).is_some() => Platform::Kubernetes,
             Ok("container") => Platform::Container,
+            Ok("dev") => Platform::Development,
+            _ if env::args_os().nth(1).is_some_and(|it| it == "dev") => Platform::Development,
             _ => Platform::Machine,
         }
     }

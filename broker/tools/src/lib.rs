@@ -5,4 +5,5 @@ pub mod backup;
 pub mod convert;
 pub mod ctl;
 pub mod health;
+mod json_text;
 pub mod verify;

@@ -2,7 +2,7 @@
 
 mod api;
 mod backup;
-mod ctl;
+pub(crate) mod ctl;
 mod dynsec;
 mod import;
 mod jwks;
@@ -11,6 +11,7 @@ mod logins;
 mod prefix;
 mod promise;
 mod rights;
+mod rotation;
 mod secrets;
 mod tokens;
 mod without_lease;

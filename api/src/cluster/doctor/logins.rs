@@ -1,38 +1,56 @@
-//! A cluster that has users, but also admits clients without a login.
+//! A cluster that admits clients without a login, or will soon refuse users that have no new password yet.
 
-use raftmq_accounts::Accounts;
+use raftmq_telemetry::clock::steady_ms;
 
 use super::{Evidence, Finding, Severity};
+use crate::api::Api;
+
+/// The doctor warns this long before an old password ends.
+const WARNING_MS: u64 = 24 * 3_600_000;
+/// It looks at this many old passwords, so that its time does not grow with the fleet.
+const OLD_PASSWORDS_MAX: usize = 100_000;
 
 /// The accounts, as far as the rules need them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Logins {
     users: usize,
     pub(super) are_required: bool,
+    /// The users whose old password ends soon, and who have not used the new one.
+    behind: usize,
 }
 
 impl Logins {
-    pub(crate) fn of(accounts: &Accounts) -> Logins {
+    pub(crate) fn of(api: &Api) -> Logins {
+        let (accounts, soon_ms) = (api.replicated().accounts(), steady_ms() + WARNING_MS);
+        let ending = accounts.old_passwords().take(OLD_PASSWORDS_MAX);
+        let ending = ending.take_while(|(until_ms, _)| *until_ms <= soon_ms);
+        let ending = ending.filter_map(|(_, name)| accounts.login(name)?.old_password);
         Logins {
             users: accounts.user_count(),
-            are_required: accounts.policy().requires_login,
+            are_required: accounts.policy().requires_login || api.config().requires_login,
+            behind: ending.filter(|old| !old.is_new_one_used).count(),
         }
     }
 }
 
 pub(super) fn findings(evidence: &Evidence) -> Vec<Finding> {
-    let Logins {
-        users,
-        are_required,
-    } = evidence.logins;
-    if users == 0 || are_required {
-        return Vec::new();
+    let (logins, mut findings) = (evidence.logins, Vec::new());
+    if logins.users > 0 && !logins.are_required {
+        let message = "The cluster has users, but does not require a login. So the rules of its roles do not bind a \
+            client that gives another name, or none.";
+        let fix = "Run raftmq ctl accounts require. Its forecast names the connected clients that would be refused.";
+        let finding = Finding::new(Severity::Warning, "login_not_required", message);
+        findings.push(finding.shown_by("users", logins.users).fixed_by(fix));
     }
-    let message = "The cluster has users, but does not require a login. So the rules of its roles do not bind a client \
-        that gives another name, or none.";
-    let fix = "Run raftmq ctl accounts require. Its forecast names the connected clients that would be refused.";
-    let finding = Finding::new(Severity::Warning, "login_not_required", message);
-    vec![finding.shown_by("users", users).fixed_by(fix)]
+    if logins.behind > 0 {
+        let message =
+            "Old passwords end within a day, and their users have not logged in with the new ones.";
+        let fix = "raftmq ctl user list --old-password names them. Give them their new passwords, or more time: \
+            raftmq ctl user set NAME --keep-old 7d.";
+        let finding = Finding::new(Severity::Warning, "old_password_ends", message);
+        findings.push(finding.shown_by("users", logins.behind).fixed_by(fix));
+    }
+    findings
 }
 
 #[cfg(test)]
@@ -46,6 +64,7 @@ mod tests {
             let logins = Logins {
                 users,
                 are_required,
+                behind: 0,
             };
             findings(&Evidence {
                 logins,

@@ -21,6 +21,7 @@ pub(super) fn fitted(
             Platform::Machine => None,
             Platform::Container => for_containers(finding),
             Platform::Kubernetes => for_pods(finding, evidence),
+            Platform::Development => for_development(finding),
         };
         if let Some(fix) = fix {
             finding.fix = fix;
@@ -36,6 +37,20 @@ fn names_machine(finding: &Finding) -> bool {
 /// The node at the other end of a link.
 fn peer(finding: &Finding) -> Option<u64> {
     finding.evidence.get("peer")?.as_u64()
+}
+
+fn for_development(finding: &Finding) -> Option<String> {
+    let id = finding
+        .node_id
+        .map_or("NODE".to_owned(), |id| id.to_string());
+    Some(match finding.code {
+        _ if !names_machine(finding) => return None,
+        "node_unreachable" | "no_quorum" => {
+            format!("Run raftmq dev --restart {id}, with the other options of the first command.")
+        }
+        _ => "The output of raftmq dev has the reason. End it with Ctrl-C, and run it again."
+            .to_owned(),
+    })
 }
 
 fn for_containers(finding: &Finding) -> Option<String> {
@@ -178,7 +193,12 @@ mod tests {
     #[test]
     fn only_a_machine_gets_the_commands_of_a_machine() {
         for evidence in faults() {
-            for platform in [Platform::Machine, Platform::Container, Platform::Kubernetes] {
+            for platform in [
+                Platform::Machine,
+                Platform::Container,
+                Platform::Kubernetes,
+                Platform::Development,
+            ] {
                 let text = fixes(&evidence, platform);
                 let has_them = OF_MACHINES.iter().any(|word| text.contains(word));
                 assert_eq!(has_them, platform == Platform::Machine, "{text}");

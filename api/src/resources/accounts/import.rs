@@ -12,11 +12,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Manager, checked, described, invalid, shortened};
+use super::difference::Difference;
 use super::groups::{GroupChange, NewGroup};
 use super::object::{Edit, Object};
 use super::policy::PolicyChange;
 use super::roles::{NewRole, RoleChange};
 use super::users::{NewUser, UserChange};
+use crate::api::Api;
 use crate::http::{body::JsonBody, code::Code, error::ApiError, reply};
 use crate::openapi::Operation;
 use crate::router::Endpoints;
@@ -66,8 +68,10 @@ struct Body {
     dry_run: bool,
 }
 
-/// The treatment of a name that the cluster has already. A replaced user keeps its password, unless it brings one.
-#[derive(Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+/// The treatment of a name that the cluster has already. With `replace`, a user keeps its password unless it brings
+/// one. `update` is like it, but leaves out objects that would stay equal, also in a chosen password. `amend` changes
+/// only the given fields, and refuses a new name.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "ExistingAccounts")]
 enum Existing {
@@ -75,6 +79,8 @@ enum Existing {
     Refuse,
     Keep,
     Replace,
+    Update,
+    Amend,
 }
 
 /// The effect of an import, or the expected one.
@@ -91,6 +97,9 @@ struct Report {
     passwords: Vec<Password>,
     /// Empty except in a dry run.
     refused: Vec<Refused>,
+    /// Only with `update`, and if nothing is refused. The other objects count as kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    differences: Option<Vec<Difference>>,
     /// About how much the table grows.
     bytes: u64,
     /// The room in the table before the import.
@@ -106,8 +115,8 @@ struct ByKind<T> {
 }
 
 impl<T> ByKind<T> {
-    fn of<O: Object>(&mut self) -> &mut T {
-        match O::KIND {
+    fn of(&mut self, kind: &str) -> &mut T {
+        match kind {
             Role::KIND => &mut self.roles,
             Group::KIND => &mut self.groups,
             _ => &mut self.users,
@@ -144,6 +153,7 @@ struct Import {
 
 /// The changes that an import makes to one version of the accounts.
 struct Plan<'a> {
+    api: &'a Api,
     accounts: &'a Accounts,
     existing: Existing,
     /// The names in the request, and those that were found in the table, each with its kind.
@@ -155,7 +165,7 @@ struct Plan<'a> {
 }
 
 impl Import {
-    fn plan<'a>(&self, accounts: &'a Accounts) -> Plan<'a> {
+    fn plan<'a>(&self, api: &'a Api, accounts: &'a Accounts) -> Plan<'a> {
         let roles = self
             .roles
             .iter()
@@ -165,6 +175,7 @@ impl Import {
             .iter()
             .map(|(name, _)| (Group::KIND, name.clone()));
         let mut plan = Plan {
+            api,
             accounts,
             existing: self.existing,
             linkable: roles.chain(groups).collect(),
@@ -244,12 +255,17 @@ impl Plan<'_> {
 
     /// Applies the changes to a copy. That measures them, and finds the limits on the number of objects.
     fn try_out(&mut self) {
-        let op = ChangeAccounts {
+        let mut op = ChangeAccounts {
             changes: std::mem::take(&mut self.changes),
             audit: None,
         };
         match self.accounts.with_changes(&op, self.accounts.version() + 1) {
-            Ok(after) => self.report.bytes = after.bytes().saturating_sub(self.accounts.bytes()),
+            Ok(after) => {
+                self.report.bytes = after.bytes().saturating_sub(self.accounts.bytes());
+                if self.existing == Existing::Update && self.report.refused.is_empty() {
+                    self.leave_out_equal(&mut op.changes, &after);
+                }
+            }
             // Otherwise the cause may be a link to a refused object.
             Err((change, refusal)) if self.report.refused.is_empty() => {
                 let (origin, message) = (self.origins.drain(..).nth(change), refusal.to_string());
@@ -262,21 +278,39 @@ impl Plan<'_> {
         self.changes = op.changes;
     }
 
+    fn leave_out_equal(&mut self, changes: &mut Vec<AccountChange>, after: &Accounts) {
+        let (report, mut origins) = (&mut self.report, self.origins.iter());
+        let differences = report.differences.insert(Vec::new());
+        changes.retain(|change| {
+            let difference = Difference::of(change, [self.accounts, after], self.api);
+            let kind = origins.next().map(|origin| origin.kind);
+            if let (None, Some(kind)) = (&difference, kind.filter(|kind| *kind != "policy")) {
+                *report.replaced.of(kind) -= 1;
+                *report.kept.of(kind) += 1;
+            }
+            difference.map(|it| differences.push(it)).is_some()
+        });
+    }
+
     /// `None` for an object that is kept.
     fn change<E: Edit>(&mut self, name: &str, edit: &E) -> Result<Option<AccountChange>, String> {
+        let kind = <E::Object as Object>::KIND;
         let old = <E::Object as Object>::get(self.accounts, name);
         if old.is_some() {
-            self.report.existing.of::<E::Object>().push(name.to_owned());
+            self.report.existing.of(kind).push(name.to_owned());
             match self.existing {
                 Existing::Refuse => return Err(EXISTS.to_owned()),
-                Existing::Replace => {}
+                Existing::Replace | Existing::Update | Existing::Amend => {}
                 Existing::Keep => {
-                    *self.report.kept.of::<E::Object>() += 1;
+                    *self.report.kept.of(kind) += 1;
                     return Ok(None);
                 }
             }
         }
-        let mut object = E::blank(name.to_owned(), old);
+        let mut object = match self.existing {
+            Existing::Amend => old.ok_or("it does not exist")?,
+            _ => E::blank(name.to_owned(), old),
+        };
         let password = edit.apply(&mut object)?;
         let version = object.version();
         let change = checked(object.put(), version)?;
@@ -300,7 +334,7 @@ impl Plan<'_> {
         } else {
             &mut report.created
         };
-        *counts.of::<E::Object>() += 1;
+        *counts.of(kind) += 1;
         report.passwords.extend(password.map(|password| Password {
             name: name.to_owned(),
             password,
@@ -384,20 +418,23 @@ async fn import(manager: Manager, JsonBody(body): JsonBody<Body>) -> Result<Resp
     let table = manager.api.config().budget.of(Part::Table).clone();
     let free_bytes = table.limit_bytes().saturating_sub(table.used_bytes());
     let (dry_run, mut report) = (body.dry_run, Report::default());
+    let (api, updates) = (&manager.api, import.existing == Existing::Update);
+    for (name, user) in &mut import.users {
+        if user.has_chosen_password() && (updates || !dry_run) {
+            let present = api.replicated().directory().read()?.user(name);
+            let present = present.filter(|_| updates).map(|it| it.password_hash);
+            let hashed = user.hash_password(present).await;
+            hashed.map_err(|message| invalid(named("user", name, &message)))?;
+        }
+    }
     if dry_run {
         report = import
-            .plan(&manager.api.replicated().directory().read()?)
+            .plan(api, &api.replicated().directory().read()?)
             .report;
         report.passwords.clear();
     } else {
-        for (name, user) in &mut import.users {
-            if user.has_chosen_password() {
-                let hashed = user.hash_password().await;
-                hashed.map_err(|message| invalid(named("user", name, &message)))?;
-            }
-        }
         let importing = manager.change(|accounts| {
-            let plan = import.plan(accounts);
+            let plan = import.plan(api, accounts);
             report = plan.report;
             match report.refused.is_empty() {
                 true => Ok((plan.changes, import.action(&report))),

@@ -5,11 +5,13 @@
 
 mod audit;
 mod change;
+mod difference;
 mod fields;
 mod forecast;
 mod groups;
 mod import;
 mod object;
+mod old_password;
 mod policy;
 mod roles;
 mod tokens;
@@ -17,9 +19,35 @@ mod users;
 
 pub(super) use change::{described, note, note_change};
 
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use self::object::{Edit, Object};
 use crate::http::code::Code;
 use crate::openapi::{Header, Operation, query};
 use crate::router::Endpoints;
+
+/// Checks the body that creates a `role`, `group` or `user`, or that changes the `policy`, without a cluster.
+///
+/// # Errors
+/// The first mistake. It quotes no password.
+pub fn check_account(kind: &str, body: &Value) -> Result<(), String> {
+    fn check<N: DeserializeOwned + Into<(String, E)>, E: Edit>(body: &Value) -> Result<(), String> {
+        let (name, edit) = N::deserialize(body).map_err(|it| it.to_string())?.into();
+        let mut object = E::blank(name, None);
+        edit.apply(&mut object)?;
+        change::checked(object.put(), 0).map(drop)
+    }
+    match kind {
+        "role" => check::<roles::NewRole, roles::RoleChange>(body),
+        "group" => check::<groups::NewGroup, groups::GroupChange>(body),
+        "user" => check::<users::NewUser, users::UserChange>(body),
+        _ => {
+            let policy = policy::PolicyChange::deserialize(body).map_err(|it| it.to_string())?;
+            policy.change(&Default::default()).map(drop)
+        }
+    }
+}
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let endpoints = audit::endpoints(forecast::endpoints(policy::endpoints(endpoints)));

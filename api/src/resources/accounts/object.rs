@@ -30,6 +30,10 @@ pub(super) trait Object: prost::Message + Default + Clone + 'static {
     fn name(&self) -> &str;
     /// 0 for an object that the table does not have.
     fn version(&self) -> u64;
+    /// The hash of a password, which no row has.
+    fn hidden_part(&self) -> &str {
+        ""
+    }
     fn put(self) -> Kind;
     fn remove(name: String) -> Kind;
     fn row(self, api: &Api) -> Self::Row;

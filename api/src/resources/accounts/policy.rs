@@ -43,9 +43,12 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
 /// The settings for all accounts.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "AccountPolicy")]
-struct Policy {
+pub(super) struct Policy {
     /// Every client needs a login.
     require_login: bool,
+    /// Only if true: this node's `mqtt.require_login` requires logins, regardless of `require_login`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    require_login_by_setting: Option<bool>,
     /// The group whose roles apply to clients without a user name.
     anonymous_group: Option<String>,
     defaults: Defaults,
@@ -129,7 +132,7 @@ impl PolicyChange {
     }
 }
 
-fn shown(accounts: &Accounts) -> Response {
+pub(super) fn shown(accounts: &Accounts, api: &Api) -> Policy {
     let policy = accounts.policy();
     let verdict = |allows| {
         Some(if allows {
@@ -138,8 +141,9 @@ fn shown(accounts: &Accounts) -> Response {
             Verdict::Deny
         })
     };
-    reply::json(&Policy {
+    Policy {
         require_login: policy.requires_login,
+        require_login_by_setting: if_set(api.config().requires_login),
         anonymous_group: if_set(policy.anonymous_group.clone()),
         defaults: Defaults {
             publish: verdict(policy.allows_publish),
@@ -153,12 +157,12 @@ fn shown(accounts: &Accounts) -> Response {
             roles: accounts.role_count() as u64,
             tokens: accounts.tokens().count() as u64,
         },
-    })
+    }
 }
 
 async fn show(State(api): State<Api>, query: Parameters) -> Result<Response, ApiError> {
     let (accounts, qualifiers) = read(&api, &query).await?;
-    Ok(qualifiers.attach(shown(&accounts)))
+    Ok(qualifiers.attach(reply::json(&shown(&accounts, &api))))
 }
 
 async fn change(
@@ -173,5 +177,6 @@ async fn change(
         ))
     });
     changing.await?;
-    Ok(shown(&manager.api.replicated().accounts()))
+    let accounts = manager.api.replicated().accounts();
+    Ok(reply::json(&shown(&accounts, &manager.api)))
 }

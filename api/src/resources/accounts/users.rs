@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use raftmq_accounts::{Accounts, hash_chosen};
+use raftmq_accounts::{Accounts, hash_chosen, verify_chosen};
 use raftmq_plugin_api::secret;
 use raftmq_plugins::passwords::check_hash;
 use raftmq_proto::v1::{AccountLink, User, account_change::Kind};
@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::change::{Manager, invalid};
 use super::fields::{GivenLink, Link, LinkEdits, Secret, assign, bodies, clearable, if_set, shown};
 use super::object::{self, Edit, Filter, Name, Object, Writing};
+use super::old_password;
 use crate::api::Api;
 use crate::http::{body::JsonBody, code::Code, error::ApiError, parameters::Parameters, reply};
 use crate::openapi::{Operation, Text, query};
@@ -20,7 +21,8 @@ use crate::router::Endpoints;
 const CREATING: &str = "Takes one of password, password_hash and generate_password. With none of them and without \
     by_certificate, it generates a password. Only this answer shows a generated password.";
 const CHANGING: &str = "The user's connections end if it is disabled, or if password, client_id, by_certificate, \
-    superuser or its topic prefix change. Other changes apply without a reconnect.";
+    superuser or its topic prefix change. Other changes apply without a reconnect, and so does a new password with \
+    keep_old_password_seconds.";
 
 pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
     let named = |operation: Operation| {
@@ -36,6 +38,10 @@ pub(super) fn endpoints(endpoints: Endpoints) -> Endpoints {
             query::text(
                 "role",
                 "Only users that have this role themselves, not through a group.",
+            ),
+            query::boolean(
+                "uses_old_password",
+                "Only users with a valid old password that a connection has, or who have not used the new one.",
             ),
         ]);
     let creating = Operation::json::<Row>("create_user", "Create a user")
@@ -89,6 +95,8 @@ pub(super) struct Row {
     text_name: String,
     text_description: String,
     has_password: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_password: Option<old_password::Row>,
     /// Its connections in the whole cluster.
     connections: u64,
     /// Only in the answer to the request that has generated it.
@@ -105,6 +113,10 @@ bodies! {
         password_hash: Secret,
         /// Generates a random password, which is quick to check.
         generate_password: bool,
+        /// With a new password: how long the one before stays valid. Without: the time that is left for it. 0 ends it.
+        #[schemars(range(max = old_password::SECONDS_MAX))]
+        #[serde(default, deserialize_with = "crate::http::integer::optional")]
+        keep_old_password_seconds: u64,
         /// The only client identifier that the user may have; null or empty: any.
         #[serde(default, deserialize_with = "clearable")]
         client_id: String,
@@ -155,6 +167,10 @@ impl Object for User {
         self.version
     }
 
+    fn hidden_part(&self) -> &str {
+        &self.password_hash
+    }
+
     fn put(self) -> Kind {
         Kind::PutUser(self)
     }
@@ -165,6 +181,7 @@ impl Object for User {
 
     fn row(self, api: &Api) -> Row {
         Row {
+            old_password: old_password::Row::of(&self, api),
             connections: api.replicated().connections_of(&self.name) as u64,
             name: self.name,
             client_id: if_set(self.client_id),
@@ -209,10 +226,16 @@ impl UserChange {
     }
 
     /// Replaces a chosen password with its hash, which takes long. [`Edit::apply`] ignores a chosen password.
-    pub(super) async fn hash_password(&mut self) -> Result<(), String> {
+    ///
+    /// The hash is `present` if that fits the password. Another salt would end the user's connections.
+    pub(super) async fn hash_password(&mut self, present: Option<String>) -> Result<(), String> {
         self.check_password()?;
         if let Some(Secret(password)) = self.password.take() {
-            self.password_hash = Some(Secret(hash_chosen(&password).await?));
+            let hash = match present {
+                Some(hash) if verify_chosen(&password, &hash).await? => hash,
+                _ => hash_chosen(&password).await?,
+            };
+            self.password_hash = Some(Secret(hash));
         }
         Ok(())
     }
@@ -226,6 +249,7 @@ impl Edit for UserChange {
         User {
             name,
             password_hash: replaced.password_hash,
+            old_password: replaced.old_password,
             version: replaced.version,
             ..User::default()
         }
@@ -251,17 +275,14 @@ impl Edit for UserChange {
             add: &self.add_groups,
         };
         groups.apply(&mut user.groups, "group")?;
-        if let Some(Secret(hash)) = &self.password_hash {
-            user.password_hash.clone_from(hash);
-            return Ok(None);
-        }
+        let given = self.password_hash.as_ref().map(|Secret(hash)| hash.clone());
         let needs_one = user.version == 0 && !user.by_certificate && self.password.is_none();
-        let password = self
-            .generate_password
-            .unwrap_or(needs_one)
-            .then(secret::generate);
-        if let Some(password) = &password {
-            user.password_hash = secret::hash(password);
+        let generates = given.is_none() && self.generate_password.unwrap_or(needs_one);
+        let password = generates.then(secret::generate);
+        // In a dry run, a chosen password has no hash.
+        if self.password.is_none() {
+            let hash = given.or_else(|| password.as_deref().map(secret::hash));
+            old_password::change(user, hash, self.keep_old_password_seconds)?;
         }
         Ok(password)
     }
@@ -269,13 +290,18 @@ impl Edit for UserChange {
 
 async fn list(State(api): State<Api>, query: Parameters) -> Result<Response, ApiError> {
     let (group, role) = (query.text("group"), query.text("role"));
+    let (uses_old, node) = (query.boolean("uses_old_password")?, api.clone());
     let has = |links: &[AccountLink], name: &Option<String>| {
         name.as_ref()
             .is_none_or(|name| links.iter().any(|link| link.name == *name))
     };
-    let is_filtered = group.is_some() || role.is_some();
-    let filter: Filter<User> =
-        Box::new(move |user| has(&user.groups, &group) && has(&user.roles, &role));
+    let is_filtered = group.is_some() || role.is_some() || uses_old.is_some();
+    let filter: Filter<User> = Box::new(move |user| {
+        let old = || old_password::Row::of(user, &node);
+        has(&user.groups, &group)
+            && has(&user.roles, &role)
+            && uses_old.is_none_or(|wanted| wanted == old().is_some_and(|it| it.is_in_use()))
+    });
     object::list_where(api, query, is_filtered.then_some(filter)).await
 }
 
@@ -298,7 +324,7 @@ async fn write(
     name: String,
     mut edit: UserChange,
 ) -> Result<Response, ApiError> {
-    edit.hash_password().await.map_err(invalid)?;
+    edit.hash_password(None).await.map_err(invalid)?;
     let (row, password) = object::write(&manager, writing, &name, &edit).await?;
     Ok(reply::json(&Row { password, ..row }))
 }

@@ -105,6 +105,30 @@ struct NewStream {
     when_full: Option<WhenFull>,
 }
 
+impl NewStream {
+    fn stored(self) -> v1::Stream {
+        v1::Stream {
+            name: self.name,
+            filters: self.topics,
+            max_bytes: self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES),
+            max_age_seconds: self.max_age_seconds.unwrap_or(DEFAULT_MAX_AGE_SECONDS),
+            refuses: self.when_full == Some(WhenFull::Refuse),
+            ..v1::Stream::default()
+        }
+    }
+}
+
+/// The stream that a body creates, without a cluster.
+///
+/// # Errors
+/// The first mistake.
+pub fn check_stream(body: &serde_json::Value) -> Result<v1::Stream, String> {
+    let stream = NewStream::deserialize(body).map_err(|it| it.to_string())?;
+    let stream = stream.stored();
+    raftmq_store::streams::check_name(&stream.name)?;
+    raftmq_store::streams::check(&stream).map(|()| stream)
+}
+
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "StreamSettings")]
@@ -239,16 +263,9 @@ async fn add(
     JsonBody(new): JsonBody<NewStream>,
 ) -> Result<Response, ApiError> {
     let action = described(format!("created stream {:?}", new.name), &new);
-    let stream = v1::Stream {
-        name: new.name.clone(),
-        filters: new.topics,
-        max_bytes: new.max_bytes.unwrap_or(DEFAULT_MAX_BYTES),
-        max_age_seconds: new.max_age_seconds.unwrap_or(DEFAULT_MAX_AGE_SECONDS),
-        refuses: new.when_full == Some(WhenFull::Refuse),
-        ..v1::Stream::default()
-    };
-    change::make(&api, caller, &new.name, StreamChange::Add(stream), action).await?;
-    shown(&api, &new.name)
+    let (name, change) = (new.name.clone(), StreamChange::Add(new.stored()));
+    change::make(&api, caller, &name, change, action).await?;
+    shown(&api, &name)
 }
 
 async fn edit(

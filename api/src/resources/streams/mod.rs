@@ -22,6 +22,7 @@ mod readers;
 mod series;
 mod warnings;
 
+pub use definitions::check_stream;
 pub(super) use message::{Message, precise_time};
 pub(super) use series::tell_streams;
 

@@ -49,7 +49,7 @@ pub(super) fn modify(fields: &Fields, accounts: &Accounts, hash: &str) -> Change
     fields.replace("textname", &mut user.text_name);
     fields.replace("textdescription", &mut user.text_description);
     if !hash.is_empty() {
-        user.password_hash = hash.to_owned();
+        (user.password_hash, user.old_password) = (hash.to_owned(), None);
     }
     if let Some(roles) = links::roles(fields, accounts, BAD_ROLES)? {
         user.roles = roles;
@@ -68,6 +68,7 @@ pub(super) fn set_password(fields: &Fields, accounts: &Accounts, hash: &str) -> 
     }
     Ok(vec![put(User {
         password_hash: hash.to_owned(),
+        old_password: None,
         ..links::user(accounts, &name)?
     })])
 }

@@ -52,7 +52,9 @@ impl Sender {
         let permissions = match &self.user_name {
             Some(name) => accounts
                 .login(name)
-                .filter(|login| !login.disabled && Some(login.version) == self.login_version)
+                .filter(|login| {
+                    !login.disabled && self.login_version.is_some_and(|it| login.accepts(it))
+                })
                 .and_then(|_| accounts.permissions(name)),
             None if accounts.policy().requires_login => None,
             None => accounts.anonymous_permissions(),

@@ -34,6 +34,12 @@ pub fn check_hash(hash: &str) -> Result<(), String> {
     }
 }
 
+/// Verifies a password on this thread, which can take a second.
+pub fn is_hash_of(hash: &str, password: &[u8]) -> bool {
+    let slowly = || PasswordHash::parse_any(hash).is_ok_and(|hash| hash.is_of(password));
+    secret::verify(hash, password).unwrap_or_else(slowly)
+}
+
 struct Checker {
     checks: Arc<Checks>,
 }

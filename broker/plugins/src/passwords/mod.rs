@@ -34,7 +34,7 @@ mod room;
 mod verdicts;
 pub(crate) mod watched;
 
-pub use checker::{check_hash, checker, hash_password};
+pub use checker::{check_hash, checker, hash_password, is_hash_of};
 pub use command::{Change, PasswdError, PasswdRequest, change};
 pub(crate) use edit::replace as replace_file;
 pub use emqx::EmqxHash;

@@ -42,7 +42,7 @@ const COMMON: &str = "Options of all 'raftmq ctl' commands";
     raftmq ctl --url http://node2:6060 nodes"
 )]
 pub(super) struct CtlArgs {
-    /// HTTP API of any node, or of several with commas between them; also RAFTMQ_URL [default: the node that the RAFTMQ_ variables describe, else http://127.0.0.1:6060]
+    /// HTTP API of any node, or of several with commas between them; also RAFTMQ_URL [default: the node that the RAFTMQ_ variables or /etc/raftmq describe, else http://127.0.0.1:6060]
     #[arg(long, value_name = "URL", global = true, help_heading = COMMON)]
     url: Option<String>,
     /// Token of the HTTP API (http.bearer_token, or from 'token add'). Better: RAFTMQ_TOKEN, which other users of the machine cannot see
@@ -51,6 +51,9 @@ pub(super) struct CtlArgs {
     /// PEM file with the CA of an https:// node; also RAFTMQ_CA [default: the CAs that this machine trusts]
     #[arg(long, value_name = "FILE", global = true, help_heading = COMMON)]
     ca: Option<PathBuf>,
+    /// Ask the node with this configuration file, with its token. It stands before the command
+    #[arg(short = 'f', long = "file", value_name = "FILE", conflicts_with_all = ["url", "ca"])]
+    configuration: Option<PathBuf>,
     /// Print the JSON of the server, with all details
     #[arg(long, global = true, help_heading = COMMON)]
     json: bool,
@@ -134,6 +137,17 @@ enum CtlCommand {
     Connector(Box<ConnectorCommand>),
     #[command(flatten)]
     Accounts(AccountOrder),
+    /// Make accounts, streams and connectors equal to files
+    #[command(
+        after_help = "A second run changes nothing. Objects that the files do not name stay, unless their \
+        section [owns] covers them.\n\nExamples:\n  \
+        raftmq ctl definitions > plant.toml\n  \
+        raftmq ctl apply plant.toml --dry-run\n  \
+        raftmq ctl apply plant.toml --wait 2m"
+    )]
+    Apply(raftmq_tools::ctl::Apply),
+    /// Print roles, groups, streams and connectors as a file for 'apply', without secrets
+    Definitions(raftmq_tools::ctl::Definitions),
     /// List the bans
     Bans(lists::ListArgs),
     /// Refuse a client, a user, an IP address or a network on all nodes
@@ -223,8 +237,9 @@ impl CtlArgs {
             text.filter(|text| !text.trim().is_empty())
         };
         let url = self.url.or_else(|| variable(URL_VARIABLE));
-        let token = self.token.or_else(|| variable(TOKEN_VARIABLE));
-        let asks_own_node = url.is_none() && self.ca.is_none();
+        let of_variable = variable(TOKEN_VARIABLE).filter(|_| self.configuration.is_none());
+        let token = self.token.or(of_variable);
+        let asks_own_node = url.is_none() && self.ca.is_none() || self.configuration.is_some();
         let url = url.as_deref().unwrap_or(DEFAULT_URL);
         let wrong = |error: ClientError| Refusal::Usage(error.to_string());
         let client = |url: &str| {
@@ -240,7 +255,10 @@ impl CtlArgs {
         };
         let urls = url.trim().trim_end_matches(',').split(',').map(str::trim);
         let clients: Result<Vec<_>, _> = match asks_own_node {
-            true => own_node::client(environment, token.as_deref()).map(|own| vec![own]),
+            true => {
+                let http = own_node::settings(self.configuration, environment)?;
+                own_node::client(&http, token.as_deref()).map(|own| vec![own])
+            }
             false => urls.map(client).collect(),
         };
         Ok(Plan {
@@ -280,6 +298,8 @@ impl CtlCommand {
             Self::Stream(command) => Command::Stream(Box::new(command)),
             Self::Connector(command) => Command::Connector(command),
             Self::Accounts(order) => Command::Accounts(Box::new(order)),
+            Self::Apply(apply) => Command::Apply(apply),
+            Self::Definitions(wish) => Command::Definitions(wish),
             Self::Bans(list) => list.bans(),
             Self::Ban(args) => args.command(),
             Self::Unban(args) => args.command(),

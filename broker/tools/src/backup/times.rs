@@ -36,6 +36,10 @@ pub fn shift_times(item: &mut Kind, by_ms: i64) -> Result<(), Malformed> {
             part: Some(Part::Entries(entries)),
             ..
         }) => *entries = shifted_entries(entries, by_ms)?.into(),
+        Kind::Account(v1::AccountChange {
+            kind: Some(v1::account_change::Kind::PutUser(user)),
+            ..
+        }) => (user.old_password.iter_mut()).for_each(|it| shift(&mut it.until_ms)),
         Kind::Stream(_) | Kind::Connector(_) | Kind::Account(_) | Kind::RemovedUser(_) => {}
     }
     Ok(())

@@ -9,7 +9,7 @@ use super::{
 use serde_json::Value;
 
 /// Whether a command asks before it changes something.
-#[derive(Debug, PartialEq, clap::Args)]
+#[derive(Debug, Default, PartialEq, clap::Args)]
 pub struct Yes {
     /// Do not ask for confirmation. Without a terminal there is no question
     #[arg(short, long)]

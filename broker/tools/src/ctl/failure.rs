@@ -19,6 +19,9 @@ pub enum Failure {
     /// The doctor has critical findings.
     #[error("{0}")]
     Critical(String),
+    /// `apply --check` has found differences.
+    #[error("the cluster differs from the files")]
+    Differs,
     /// The user was asked and did not agree.
     #[error("nothing was changed")]
     Declined,
@@ -28,6 +31,14 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// The exit status of the program.
+    pub fn status(&self) -> u8 {
+        match self {
+            Failure::Differs => 3,
+            _ => 1,
+        }
+    }
+
     /// Escapes the message, because it may contain names that users chose.
     pub(super) fn refused(message: &str) -> Self {
         Self::Refused(printable(message))

@@ -8,9 +8,11 @@
 //! - `accounts/`: users, groups, roles, tokens and their import, with their arguments.
 //! - `streams/`: the commands for streams, with their arguments. `event_source`: server-sent events.
 //! - `connectors/`: the same for connectors. `text_file`: the encodings of the files that commands read.
+//! - `apply/`: accounts, streams and connectors from files, and back. `habits`: filters of other brokers.
 //! - Each other file has one command, or two related ones.
 
 mod accounts;
+mod apply;
 mod backup;
 mod bans;
 mod choice;
@@ -25,6 +27,7 @@ mod encoding;
 mod event_source;
 mod explain;
 mod failure;
+mod habits;
 mod kick;
 mod log;
 mod membership;
@@ -44,6 +47,7 @@ mod text_file;
 mod top;
 
 pub use accounts::AccountOrder;
+pub use apply::{Apply, CheckConnector, Definitions};
 pub use connectors::ConnectorCommand;
 pub use failure::Failure;
 pub use plan::{
@@ -60,11 +64,15 @@ use std::io;
 ///
 /// # Errors
 /// [`Failure`].
-pub fn run(plan: Plan) -> Result<(), Failure> {
+pub fn run(plan: Plan, check: CheckConnector) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let ended = runtime.block_on(async {
+        // It can wait for a cluster that does not answer yet.
+        if let Command::Apply(apply) = &plan.command {
+            return Box::pin(apply.run(&plan.clients, plan.format, check)).await;
+        }
         let server = Server::choose(plan.clients, plan.format).await?;
         service::warn_of_outage(&server, &plan.command).await?;
         perform(&server, plan.command).await
@@ -87,6 +95,8 @@ async fn perform(server: &Server, command: Command) -> Result<(), Failure> {
         Command::Accounts(order) => Box::pin(accounts::perform(server, *order)).await,
         Command::Stream(command) => Box::pin(streams::perform(server, *command)).await,
         Command::Connector(command) => Box::pin(connectors::perform(server, *command)).await,
+        Command::Apply(_) => unreachable!("`run` does it without a server"),
+        Command::Definitions(wish) => wish.run(server).await,
         Command::Export(file, extent) => backup::export(server, &file, extent).await,
         Command::Import(file, expiry) => backup::import(server, &file, expiry).await,
         Command::Nodes => nodes::nodes(server).await,

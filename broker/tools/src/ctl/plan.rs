@@ -107,6 +107,10 @@ pub enum Command {
     Stream(Box<super::StreamCommand>),
     /// Shows, changes or tests connectors.
     Connector(Box<super::ConnectorCommand>),
+    /// Makes accounts, streams and connectors equal to files.
+    Apply(super::Apply),
+    /// Prints them as such a file.
+    Definitions(super::Definitions),
     /// Lists the bans.
     Bans(Parameters, Extent),
     /// Bans a client, a user, an address or a network.

@@ -105,17 +105,29 @@ impl Server {
 
     /// As [`Server::post_patiently`], for JSON that is already text.
     pub async fn post_text_patiently(&self, path: &str, body: &str) -> Result<Reply, Failure> {
-        let url = format!("{BASE}{path}");
-        for _ in 0..60 {
-            let method = "POST".parse().map_err(|_| unreadable("the method"))?;
-            let reply = self.client.send(method, &url, Some(body.into())).await?;
-            match reply.status {
-                200..=299 => return Ok(reply),
-                429 => tokio::time::sleep(std::time::Duration::from_secs(1)).await,
-                _ => return Err(self.refusal(&reply)),
-            }
+        let reply = self.try_patiently("POST", path, Some(body)).await?;
+        match reply.status {
+            200..=299 => Ok(reply),
+            _ => Err(self.refusal(&reply)),
         }
-        self.send("POST", path, Some(body.into())).await
+    }
+
+    /// A request below `/api/v1`, whatever its status. Waits up to a minute for the node's rate limit.
+    pub async fn try_patiently(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&str>,
+    ) -> Result<Reply, Failure> {
+        let (url, mut pauses) = (format!("{BASE}{path}"), 0..60);
+        loop {
+            let method = method.parse().map_err(|_| unreadable("the method"))?;
+            let reply = self.client.send(method, &url, body.map(Into::into)).await?;
+            if reply.status != 429 || pauses.next().is_none() {
+                return Ok(reply);
+            }
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
     }
 
     /// PATCH of JSON.
@@ -250,7 +262,7 @@ impl Server {
     }
 }
 
-const TOKEN_MISSING: &str = "A token is needed: set RAFTMQ_TOKEN to the value of the node's setting http.bearer_token, or to one from 'raftmq ctl token add'.";
+const TOKEN_MISSING: &str = "A token is needed: set RAFTMQ_TOKEN to the value of the node's setting http.bearer_token, or to one from 'raftmq ctl token add'. On a node, root needs none, and 'raftmq ctl -f FILE' takes it from a configuration file.";
 const TOKEN_WRONG: &str = "The token was refused. RAFTMQ_TOKEN or --token has to be the value of the node's setting http.bearer_token, or one from 'raftmq ctl token add'.";
 
 fn warn_of_gaps(reply: &Reply) {

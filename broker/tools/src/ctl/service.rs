@@ -72,13 +72,22 @@ fn told(cluster: &Value) -> Option<String> {
         };
         return Some(format!("{text}{remedy} {MORE}"));
     }
+    let is_local = rows.clone().all(|row| {
+        let name = row["node_name"].as_str();
+        name.is_some_and(|name| name.contains("@127.0.0.1:"))
+    });
     let is_down = |error: &str| !error.contains(NOT_JOINED);
     let silent = rows.filter(|row| row["error"].as_str().is_some_and(is_down));
     let silent: Vec<_> = silent.filter_map(|row| row["node_id"].as_u64()).collect();
     let remedy = match Platform::of_this_process() {
         _ if silent.is_empty() => String::new(),
+        // The command cannot see who has started the nodes of this machine.
+        Platform::Machine if is_local => format!(
+            " Start {}; under raftmq dev: raftmq dev --restart NODE.",
+            nodes(&silent)
+        ),
         Platform::Machine => format!(" Start {}: systemctl start raftmq.", nodes(&silent)),
-        Platform::Container => format!(" Start {}.", nodes(&silent)),
+        Platform::Container | Platform::Development => format!(" Start {}.", nodes(&silent)),
         Platform::Kubernetes => format!(" Look for {}: kubectl get pods.", nodes(&silent)),
     };
     Some(format!("{text}{remedy} {MORE}"))

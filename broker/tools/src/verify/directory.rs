@@ -38,7 +38,8 @@ impl Directory {
     }
 
     pub async fn requires_login(&self) -> Result<bool, ApiFailure> {
-        Ok(self.ask("GET", "", None).await?["require_login"] == true)
+        let policy = self.ask("GET", "", None).await?;
+        Ok(policy["require_login"] == true || policy["require_login_by_setting"] == true)
     }
 
     /// Adds a role that allows everything below `topic_root`.

@@ -40,6 +40,8 @@ fn command_lines_from_habit_work_or_get_a_tip() {
         ("doctor", 2, "'raftmq ctl doctor'"),
         ("status", 2, "'raftmq ctl status'"),
         ("-p 1884", 2, "--mqtt-addr"),
+        ("ctl backup", 2, "'raftmq ctl export FILE'"),
+        ("ctl restore", 2, "'raftmq ctl import FILE'"),
         ("ctl topics", 2, "'raftmq ctl routes'"),
     ] {
         let (code, text) = ran(folder.path(), line);

@@ -164,7 +164,7 @@ impl Run<'_> {
                 self.table.parts.drop_of(proposer);
                 Outcome::PartsDropped
             }
-            Some(Kind::Tick(op)) => self.tick(op.now_ms),
+            Some(Kind::Tick(op)) => self.tick(epoch, op.now_ms),
             Some(Kind::Checkpoint(_)) => Outcome::Checkpoint {
                 index: epoch.index(),
             },
@@ -269,10 +269,19 @@ impl Run<'_> {
     fn claimed(&mut self, op: &v1::ClaimSession, epoch: Epoch) -> Session {
         let node = NodeId(op.node_id);
         let will = op.will.as_ref().map(|will| self.will_to_keep(will));
-        let sessions = &mut self.table.sessions;
+        let by_old_password = self.note_password(op);
+        let kinds = &mut self.table.sessions.kinds;
         let attributes = match &op.attributes {
-            Some(attributes) => Attributes::new(attributes, &mut sessions.kinds),
-            None => Attributes::new(&v1::ClientAttributes::default(), &mut sessions.kinds),
+            Some(given) if given.by_old_password == by_old_password => {
+                Attributes::new(given, kinds)
+            }
+            given => {
+                let attributes = v1::ClientAttributes {
+                    by_old_password,
+                    ..given.clone().unwrap_or_default()
+                };
+                Attributes::new(&attributes, kinds)
+            }
         };
         let known = self.table.sessions.get(&op.client_id);
         // Ids and kinds are not fixed before `FormQueues`: see `persistence`.

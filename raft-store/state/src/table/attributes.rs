@@ -27,6 +27,7 @@ struct ConnectionKind {
     keep_alive_seconds: u32,
     superuser: bool,
     is_table_user: bool,
+    by_old_password: bool,
     local_address: Box<str>,
     listener: Box<str>,
     mount_point: Option<Box<str>>,
@@ -39,6 +40,7 @@ impl ConnectionKind {
             keep_alive_seconds: stored.keep_alive_seconds,
             superuser: stored.superuser,
             is_table_user: stored.is_table_user,
+            by_old_password: stored.by_old_password,
             local_address: stored.local_address.as_str().into(),
             listener: stored.listener.as_str().into(),
             mount_point: stored.mount_point.as_deref().map(Into::into),
@@ -50,6 +52,7 @@ impl ConnectionKind {
             && self.protocol_version == stored.protocol_version
             && self.superuser == stored.superuser
             && self.is_table_user == stored.is_table_user
+            && self.by_old_password == stored.by_old_password
             && *self.local_address == *stored.local_address
             && *self.listener == *stored.listener
             && self.mount_point.as_deref() == stored.mount_point.as_deref()
@@ -104,6 +107,7 @@ impl Attributes {
             connected_at_ms: self.connected_at_ms,
             superuser: self.kind.superuser,
             is_table_user: self.kind.is_table_user,
+            by_old_password: self.kind.by_old_password,
             listener: self.kind.listener.to_string(),
             mount_point: self.mount_point().map(Into::into),
         }
@@ -126,6 +130,10 @@ impl Attributes {
 
     pub fn is_table_user(&self) -> bool {
         self.kind.is_table_user
+    }
+
+    pub fn is_by_old_password(&self) -> bool {
+        self.kind.by_old_password
     }
 
     pub fn connected_at_ms(&self) -> u64 {

@@ -70,6 +70,7 @@ impl Frozen {
                 },
                 in_memory: session.in_memory,
                 attributes: Some(ClientAttributes {
+                    by_old_password: false,
                     // It serves only the will, which a backup lacks.
                     mount_point: None,
                     ..session.attributes()

@@ -355,6 +355,7 @@ impl Table {
             self.sessions.first_due_ms(),
             self.retained.first_due_ms(),
             self.bans.first_due_ms(),
+            self.accounts.first_old_password().map(|(at_ms, _)| at_ms),
             self.delayed.first_due_ms(),
         ]
         .into_iter()

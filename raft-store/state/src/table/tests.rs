@@ -24,6 +24,7 @@ mod permissions;
 mod persistence;
 mod restore;
 mod room;
+mod rotation;
 mod slices;
 mod snapshots;
 mod streams;

@@ -95,6 +95,11 @@ impl Session {
     pub fn is_of_table_user(&self) -> bool {
         self.attributes.is_table_user()
     }
+
+    /// Whether its latest claim had an earlier password than that of this login version.
+    pub(super) fn has_old_password(&self, login_version: u64) -> bool {
+        self.epoch.0 < login_version || self.attributes.is_by_old_password()
+    }
 }
 
 impl Table {
@@ -102,6 +107,13 @@ impl Table {
     pub fn connections_of(&self, user: &str) -> usize {
         let connections = self.sessions.users.connections(user);
         connections.iter().map(|(_, count)| count).sum()
+    }
+
+    /// The connections of a user that have logged in with its old password.
+    pub fn connections_with_old_password(&self, user: &str) -> usize {
+        let version = self.accounts.login(user).map_or(0, |login| login.version);
+        let connected = self.sessions_of(user).filter(|it| it.connected);
+        connected.filter(|it| it.has_old_password(version)).count()
     }
 
     /// The connections of a user of the table on one node.

@@ -63,6 +63,7 @@ impl Crowd {
             connected_at_ms: NOW_MS + client as u64,
             superuser: false,
             listener: "tcp".into(),
+            by_old_password: false,
             is_table_user: false,
             mount_point: None,
         };

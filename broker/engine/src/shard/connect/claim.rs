@@ -44,6 +44,7 @@ pub(super) fn claim_op(
         superuser: false,
         listener: listener.name.to_string(),
         is_table_user: false,
+        by_old_password: false,
         mount_point: request
             .will
             .as_ref()

@@ -16,8 +16,10 @@ use crate::{
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_net::{connect_request::ConnectRequest, listener::Listener};
-use raftmq_plugin_api::{AUTHENTICATION_TIME_MAX, Denial, Grant, LoginKind, secret};
+use raftmq_plugin_api::{AUTHENTICATION_TIME_MAX, Denial, Grant, LoginKind, PasswordMark, secret};
 use raftmq_proto::v1;
+use raftmq_store::table::accounts::Login;
+use raftmq_telemetry::clock::steady_ms;
 use std::{net::SocketAddr, sync::Arc};
 
 /// A client that the accounts have admitted.
@@ -42,81 +44,102 @@ pub(super) async fn log_in(
     let Some(name) = request.user_name.as_deref() else {
         return Ok(None);
     };
-    let (admitted, obstacle, slow_hash) = {
+    let mut identity;
+    let (mut account, accounts_version, obstacle, slow_hashes) = {
         let table = engine.store.table().read();
         let accounts = table.accounts();
         let Some((login, permissions)) = accounts.login_and_permissions(name) else {
             return Ok(None);
         };
-        let mut identity = ClientIdentity::new(request, peer, listener, Grant::default());
-        let is_right = match &identity.password {
-            _ if login.by_certificate && request.is_certified => Some(true),
-            Some(password) if !login.password_hash.is_empty() => {
-                secret::verify_mark(login.password_hash, password)
-            }
-            _ => Some(false),
-        };
-        if is_right == Some(false) {
-            return Err(refused_by_plugin(Denial::BadCredentials));
-        }
-        identity.check = LoginCheck::Table;
+        identity = ClientIdentity::new(request, peer, listener, Grant::default());
         let holder = identity.account_holder(&request.client_id, listener);
-        identity.set_account(Some(Account::new(holder, Some(login), permissions)));
+        let mut account = Account::new(holder, Some(login), permissions);
+        let mut slow_hashes = Vec::new();
+        if !(login.by_certificate && request.is_certified) {
+            match check_quickly(login, identity.password.as_deref()) {
+                Ok(version) => account.set_login_version(version),
+                Err(slow) if slow.is_empty() => {
+                    return Err(refused_by_plugin(Denial::BadCredentials));
+                }
+                Err(slow) => slow_hashes = slow,
+            }
+        }
         let obstacle = match login.client_id {
             _ if login.disabled => Some("the user is disabled"),
             "" => None,
             bound => (bound != request.client_id)
                 .then_some("the user is bound to another client identifier"),
         };
-        let admitted = Admitted {
-            identity,
-            accounts_version: accounts.version(),
-        };
-        (
-            admitted,
-            obstacle,
-            is_right.is_none().then(|| login.password_hash.to_owned()),
-        )
+        (account, accounts.version(), obstacle, slow_hashes)
     };
-    if let Some(hash) = slow_hash {
-        Box::pin(check_slowly(
-            engine,
-            &hash,
-            request,
-            peer,
-            listener,
-            connect_stream,
-        ))
-        .await?;
+    if !slow_hashes.is_empty() {
+        let checking = check_slowly(engine, slow_hashes, request, peer, listener, connect_stream);
+        account.set_login_version(Box::pin(checking).await?);
     }
+    identity.check = LoginCheck::Table;
+    identity.set_account(Some(account));
     // Only a client with the right password learns the state of the account.
     match obstacle {
         Some(why) => Err(not_authorized(why)),
-        None => check_prefix(admitted).map(Some),
+        None => check_prefix(Admitted {
+            identity,
+            accounts_version,
+        })
+        .map(Some),
     }
 }
 
-/// Checks a password that a person chose, on other threads.
+/// Hashes, each with the login version of its password.
+type SlowHashes = Vec<(String, u64)>;
+
+/// The login version of a generated password. Otherwise the hashes that remain, the likelier one first.
+fn check_quickly(login: Login<'_>, password: Option<&PasswordMark>) -> Result<u64, SlowHashes> {
+    let password = password.ok_or_else(Vec::new)?;
+    let old = login.old_password.filter(|old| old.until_ms > steady_ms());
+    let mut hashes = [
+        (login.password_hash, login.version),
+        old.map_or(("", 0), |old| (&old.hash, old.login_version)),
+    ];
+    if old.is_some_and(|old| !old.is_new_one_used) {
+        hashes.reverse();
+    }
+    let mut slow = Vec::new();
+    for (hash, version) in hashes.into_iter().filter(|(hash, _)| !hash.is_empty()) {
+        match secret::verify_mark(hash, password) {
+            Some(true) => return Ok(version),
+            Some(false) => {}
+            None => slow.push((hash.to_owned(), version)),
+        }
+    }
+    Err(slow)
+}
+
+/// Checks a password that a person chose, on other threads. Returns its login version.
 async fn check_slowly(
     engine: &Engine,
-    hash: &str,
+    hashes: SlowHashes,
     request: &ConnectRequest,
     peer: SocketAddr,
     listener: &Listener,
     connect_stream: Option<ConnectStream<'_>>,
-) -> Result<(), Refusal> {
+) -> Result<u64, Refusal> {
     let checker = engine.password_checker.as_ref();
     let checker = checker.ok_or_else(|| refused_by_plugin(Denial::Unavailable))?;
-    let credentials = credentials(request, LoginKind::Named, peer, listener);
-    let checking = checker.check(hash, Arc::new(credentials));
-    let is_right = tokio::select! {
-        biased;
-        checked = tokio::time::timeout(AUTHENTICATION_TIME_MAX, checking) => checked.unwrap_or(Err(Denial::Busy)),
-        Some(()) = async { abandoned(connect_stream?).await; Some(()) } => return Err(Refusal::hung_up()),
+    let credentials = Arc::new(credentials(request, LoginKind::Named, peer, listener));
+    let checking = async {
+        for (hash, version) in hashes {
+            if checker.check(&hash, credentials.clone()).await? {
+                return Ok(version);
+            }
+        }
+        Err(Denial::BadCredentials)
     };
-    match is_right.map_err(refused_by_plugin)? {
-        true => Ok(()),
-        false => Err(refused_by_plugin(Denial::BadCredentials)),
+    tokio::select! {
+        biased;
+        checked = tokio::time::timeout(AUTHENTICATION_TIME_MAX, checking) => {
+            checked.unwrap_or(Err(Denial::Busy)).map_err(refused_by_plugin)
+        }
+        Some(()) = async { abandoned(connect_stream?).await; Some(()) } => Err(Refusal::hung_up()),
     }
 }
 
@@ -134,6 +157,13 @@ pub(super) fn admit_other(
         return Err(not_authorized(
             "a user of the cluster logs in only with its own password or certificate",
         ));
+    }
+    let requires_login = listener.settings.requires_login || accounts.policy().requires_login;
+    if requires_login && identity.check == LoginCheck::Unchecked {
+        return Err(not_authorized(&match user_name {
+            "" => "the client has no user name, and every client needs a login".to_owned(),
+            name => format!("there is no user {name:.80}, and every client needs a login"),
+        }));
     }
     if let Some(why) = identity.check.refusal(accounts, user_name) {
         return Err(not_authorized(why));

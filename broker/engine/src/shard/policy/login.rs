@@ -183,9 +183,15 @@ impl ClientIdentity {
         if self.check == LoginCheck::Internal {
             return false;
         }
-        let account = self.find_account(accounts, client_id, listener);
-        let new = account.as_ref();
+        let mut account = self.find_account(accounts, client_id, listener);
         let user_name = self.user_name.as_deref().unwrap_or_default();
+        if let (Some(account), Some(own)) = (&mut account, self.login_version())
+            && account.login_version() != Some(own)
+            && accounts.login(user_name).is_some_and(|it| it.accepts(own))
+        {
+            account.set_login_version(own);
+        }
+        let new = account.as_ref();
         let mount_point = new.map_or(&*listener.settings.mount_point, Account::mount_point);
         self.is_withdrawn |= new.and_then(Account::login_version) != self.login_version()
             || mount_point != self.mount_point(listener)

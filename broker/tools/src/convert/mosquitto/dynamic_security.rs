@@ -6,7 +6,10 @@
 //! The plugin compares a subscription with its `$share/<group>/`. So an entry for `jobs/#` opens no share group.
 
 use super::rules::{self, Rules};
-use crate::convert::report::{Place, Report};
+use crate::{
+    convert::report::{Place, Report},
+    json_text::Mistake,
+};
 use raftmq_config::quoted;
 use raftmq_mqtt::topic::validate_share_name;
 use serde::{Deserialize, de::IgnoredAny};
@@ -121,13 +124,10 @@ pub(super) fn convert(
     report: &mut Report,
 ) -> Users {
     let mut users = Users::default();
-    let mut file: File = match serde_json::from_str(text) {
+    let mut file = match super::keys::read(text).and_then(|read| File::parse(&read.text)) {
         Ok(file) => file,
-        Err(error) => {
-            report.stop(
-                &Place::line(path, error.line()),
-                format!("invalid JSON or a wrong type at column {}", error.column()),
-            );
+        Err((line, why)) => {
+            report.stop(&Place::line(path, line), why);
             return users;
         }
     };
@@ -207,6 +207,12 @@ impl Users {
 }
 
 impl File {
+    /// `text` has passed [`super::keys::read`]. The words of serde are left out, because they can quote a hash.
+    pub(crate) fn parse(text: &str) -> Result<File, Mistake> {
+        let why = "a link lacks its rolename or username, or a value is null or out of range";
+        serde_json::from_str(text).map_err(|error| (error.line(), why.to_owned()))
+    }
+
     pub(crate) fn has_fields_of_2_1(&self) -> bool {
         self.change_index.is_some()
             || self

@@ -17,6 +17,7 @@ mod directives;
 pub(crate) mod dynamic_security;
 mod endpoint;
 mod general;
+pub(crate) mod keys;
 mod listeners;
 pub(crate) mod rules;
 mod scopes;

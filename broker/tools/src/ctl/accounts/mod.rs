@@ -7,6 +7,9 @@ mod roles;
 mod tokens;
 mod users;
 
+pub(super) use import::rotation::kept_seconds;
+pub(super) use roles::filter as rule_filter;
+
 use super::{
     Extent, Failure, Format, Parameters,
     confirmation::{self, Forecast, Yes},

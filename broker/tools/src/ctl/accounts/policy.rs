@@ -161,6 +161,9 @@ fn forecast(answer: &Value) -> String {
 fn logins(policy: &Value) -> String {
     let text = match policy["require_login"] == true {
         true => "Every client needs a login.",
+        false if policy["require_login_by_setting"] == true => {
+            "Every client needs a login, because the node has the setting mqtt.require_login."
+        }
         false => {
             "Logins are not required: the settings and plugins of each node decide on clients that are not users."
         }

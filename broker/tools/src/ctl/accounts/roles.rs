@@ -2,12 +2,13 @@
 
 use super::{Listing, One, Removal, changes, facts, given, items, path};
 use crate::ctl::{
-    Failure,
+    Failure, habits,
     output::{generic::cell, name, table::Table},
     request::{Server, json},
+    streams::measures::size,
 };
 use clap::{Args, Subcommand};
-use raftmq_config::{ByteCount, parse_size};
+use raftmq_config::ByteCount;
 use raftmq_mqtt::topic;
 use serde_json::{Value, json as object};
 
@@ -110,7 +111,7 @@ pub struct Set {
     remove_rule: Vec<String>,
 }
 
-fn filter(text: &str) -> Result<String, String> {
+pub(in crate::ctl) fn filter(text: &str) -> Result<String, String> {
     topic::validate_filter(text).map_err(|error| error.to_string())?;
     if topic::is_shared(text) {
         return Err(
@@ -118,15 +119,12 @@ fn filter(text: &str) -> Result<String, String> {
                 .to_owned(),
         );
     }
+    habits::warn_of(text, habits::Use::Rule);
     let is_part = |level: &str| level.len() > 2 && (level.contains("%u") || level.contains("%c"));
     match text.split('/').any(is_part) {
         true => Err("%u and %c must be whole levels, as in dev/%u/#".to_owned()),
         false => Ok(text.to_owned()),
     }
-}
-
-fn size(text: &str) -> Result<u64, String> {
-    parse_size(text).ok_or_else(|| "sizes are written as 500kB, 64MiB or 1GiB".to_owned())
 }
 
 fn is_same_rule(one: &Value, other: &Value) -> bool {

@@ -1,9 +1,10 @@
 //! `user`: the users that log in with MQTT.
 
+use super::import::rotation::{Passwd, kept_seconds};
 use super::{Listing, One, Removal, changes, facts, for_each, given, items, linked, links, path};
 use crate::ctl::{
-    Failure,
-    output::{generic::cell, name, table::Table, warn},
+    Failure, habits,
+    output::{count, generic::cell, name, shown_rfc3339, table::Table, warn},
     request::{Server, json},
 };
 use clap::{Args, Subcommand};
@@ -26,7 +27,11 @@ pub enum UserCommand {
     Show(One),
     /// Change the roles, groups and other properties of users
     Set(Set),
-    /// Give a user a new password, and disconnect its clients
+    /// Give users new passwords. Their clients are disconnected, unless the old ones are kept for a while
+    #[command(after_help = "Examples:\n  \
+        raftmq ctl user passwd sensor-1 --keep-old 7d\n  \
+        raftmq ctl user passwd --from devices.csv --keep-old 30d --passwords new.csv\n  \
+        raftmq ctl user list --old-password")]
     Passwd(Passwd),
     /// Let disabled users log in again
     Enable(Several),
@@ -66,14 +71,14 @@ pub struct Add {
 }
 
 #[derive(Debug, PartialEq, Args)]
-struct Password {
+pub(super) struct Password {
     /// Read the password from standard input instead of generating one. A terminal asks twice
     #[arg(long)]
     password_stdin: bool,
 }
 
 impl Password {
-    fn chosen(&self) -> Result<Option<String>, Failure> {
+    pub(super) fn chosen(&self) -> Result<Option<String>, Failure> {
         if !self.password_stdin {
             return Ok(None);
         }
@@ -97,17 +102,11 @@ pub struct List {
     /// Only members of this group
     #[arg(long)]
     group: Option<String>,
+    /// Only users that still need their old password: a connection has it, or the new one was never used
+    #[arg(long)]
+    old_password: bool,
     #[command(flatten)]
     listing: Listing,
-}
-
-/// A new password.
-#[derive(Debug, PartialEq, Args)]
-pub struct Passwd {
-    /// User name
-    name: String,
-    #[command(flatten)]
-    password: Password,
 }
 
 /// Some users.
@@ -145,6 +144,9 @@ pub struct Set {
     /// Whether the user is exempt from access rules
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     superuser: Option<bool>,
+    /// The time from now for which the old password stays valid, such as 7d; 0 ends it
+    #[arg(long, value_name = "TIME", value_parser = kept_seconds)]
+    keep_old: Option<u64>,
     /// Free text
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -158,6 +160,10 @@ pub async fn perform(server: &Server, command: UserCommand) -> Result<(), Failur
                 ("prefix", list.prefix),
                 ("role", list.role),
                 ("group", list.group),
+                (
+                    "uses_old_password",
+                    list.old_password.then(|| true.to_string()),
+                ),
             ];
             let conditions = conditions
                 .into_iter()
@@ -178,17 +184,12 @@ pub async fn perform(server: &Server, command: UserCommand) -> Result<(), Failur
                 "client_id": set.client_id,
                 "by_certificate": set.certificate,
                 "superuser": set.superuser,
+                "keep_old_password_seconds": set.keep_old,
                 "text_description": set.description,
             }))?;
             patch(server, &set.names, &body, "Changed").await
         }
-        UserCommand::Passwd(passwd) => {
-            let body = match passwd.password.chosen()? {
-                Some(password) => object!({"password": password}),
-                None => object!({"generate_password": true}),
-            };
-            patch(server, &[passwd.name], &body, "Changed the password of").await
-        }
+        UserCommand::Passwd(passwd) => passwd.run(server).await,
         UserCommand::Enable(users) => {
             patch(
                 server,
@@ -233,6 +234,9 @@ async fn add(server: &Server, users: &Add) -> Result<(), Failure> {
                 name(one)
             ));
         }
+        if habits::is_no_level(one) {
+            warn(&format!("{} has /, + or # in it, so a rule with %u allows it nothing", name(one)));
+        }
         let text = told("Added", &user);
         Ok((user, text))
     })
@@ -253,7 +257,12 @@ async fn lacks_roles(server: &Server, user: &Value) -> bool {
     true
 }
 
-async fn patch(server: &Server, names: &[String], body: &Value, verb: &str) -> Result<(), Failure> {
+pub(super) async fn patch(
+    server: &Server,
+    names: &[String],
+    body: &Value,
+    verb: &str,
+) -> Result<(), Failure> {
     for_each(server, names, async |one: &str| {
         let user = json(&server.patch(&path("user", one), body).await?)?;
         let text = told(verb, &user);
@@ -280,11 +289,27 @@ async fn remove(server: &Server, removal: &Removal) -> Result<(), Failure> {
 
 /// A generated password is the last word of the line.
 fn told(verb: &str, user: &Value) -> String {
-    let sentence = format!("{verb} user {}.", name(&cell(&user["name"])));
+    let mut sentence = format!("{verb} user {}.", name(&cell(&user["name"])));
+    sentence
+        .extend(old_until(user).map(|time| format!(" The old password is valid until {time}.")));
     match user["password"].as_str() {
         Some(password) => format!("{sentence} Password, shown only once: {}\n", name(password)),
         None => sentence + "\n",
     }
+}
+
+fn old_until(user: &Value) -> Option<String> {
+    shown_rfc3339(user["old_password"]["valid_until"].as_str()?)
+}
+
+fn old_password(user: &Value) -> String {
+    let old = &user["old_password"];
+    let used = match (old["connections"].as_u64(), old["is_new_one_used"] == true) {
+        (Some(number @ 1..), _) => count(number, "connection has it", "connections have it"),
+        (_, false) => "the new one was never used".to_owned(),
+        (_, true) => "not in use".to_owned(),
+    };
+    old_until(user).map_or(String::new(), |time| format!("until {time}, {used}"))
 }
 
 fn login(user: &Value) -> String {
@@ -316,9 +341,11 @@ fn table(users: &[Value]) -> String {
         "roles",
         "groups",
     ];
-    let mut table = Table::new(heading).of_names();
+    let has_old = users.iter().any(|user| !user["old_password"].is_null());
+    let mut table =
+        Table::new(heading.into_iter().chain(has_old.then_some("old password"))).of_names();
     for user in users {
-        table.row(vec![
+        let mut cells = vec![
             cell(&user["name"]),
             state(user),
             login(user),
@@ -326,7 +353,9 @@ fn table(users: &[Value]) -> String {
             cell(&user["client_id"]),
             links(&user["roles"]),
             links(&user["groups"]),
-        ]);
+        ];
+        cells.extend(has_old.then(|| old_password(user)));
+        table.row(cells);
     }
     table.render()
 }
@@ -338,6 +367,7 @@ fn details(user: &Value) -> String {
         ("Description", cell(&user["text_description"])),
         ("State", state(user)),
         ("Login", login(user)),
+        ("Old password", old_password(user)),
         ("Client identifier", cell(&user["client_id"])),
         ("Roles", links(&user["roles"])),
         ("Groups", links(&user["groups"])),

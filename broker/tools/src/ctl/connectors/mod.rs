@@ -7,6 +7,8 @@ mod settings;
 mod status;
 mod trial;
 
+pub(super) use settings::mapping;
+
 use super::{Failure, encoding::segment, request::Server};
 use clap::{Args, Subcommand};
 

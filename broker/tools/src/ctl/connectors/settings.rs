@@ -134,7 +134,7 @@ fn password() -> Result<String, Failure> {
 }
 
 /// The JSON of a file, or of the argument itself.
-fn mapping(argument: &str) -> Result<Value, Failure> {
+pub(in crate::ctl) fn mapping(argument: &str) -> Result<Value, Failure> {
     let (source, text) = match argument.trim_start().starts_with(['{', '[']) {
         true => ("the mapping", Ok(argument.to_owned())),
         false => (
@@ -149,24 +149,11 @@ fn mapping(argument: &str) -> Result<Value, Failure> {
 }
 
 fn parsed(text: &str) -> Result<Value, String> {
-    let error = match serde_json::from_str(text) {
-        Ok(Value::Null) => return Err("the mapping is null".to_owned()),
-        Ok(mapping) => return Ok(mapping),
-        Err(_) if text.trim().is_empty() => return Err("the file is empty".to_owned()),
-        Err(error) => error,
-    };
-    let line = text
-        .lines()
-        .nth(error.line().saturating_sub(1))
-        .unwrap_or_default();
-    let rest = line.get(error.column().saturating_sub(1)..).unwrap_or(line);
-    let hint = match rest.chars().next() {
-        Some('/' | '#') => ". JSON has no comments",
-        Some('\'' | '“' | '”' | '„') => ". JSON needs straight double quotes (\")",
-        Some('\u{a0}') => ". There is a no-break space",
-        _ => "",
-    };
-    Err(format!("this is not JSON: {error}{hint}"))
+    let whole = crate::json_text::parse(text).map_err(|(_, why)| why)?;
+    match serde_json::from_str(whole.get()).map_err(|error| error.to_string())? {
+        Value::Null => Err("the mapping is null".to_owned()),
+        mapping => Ok(mapping),
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ mod status;
 
 pub(super) use copying::with_copy_progress;
 
-use super::{Failure, encoding::segment, request::Server};
+use super::{Failure, encoding::segment, habits, request::Server};
 use clap::{Args, Subcommand};
 use raftmq_mqtt::{stream_filter::Start, topic};
 use serde::Deserialize;
@@ -127,6 +127,7 @@ pub(super) fn typed<'a, T: Deserialize<'a>>(answer: &'a Value) -> Result<T, Fail
 
 pub(super) fn filter(text: &str) -> Result<String, String> {
     topic::validate_filter(text).map_err(|error| error.to_string())?;
+    habits::warn_of(text, habits::Use::Selection);
     Ok(text.to_owned())
 }
 

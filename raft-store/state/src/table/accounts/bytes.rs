@@ -7,6 +7,8 @@ use super::{Accounts, State, user::texts_of};
 
 /// A user in its tree, the header of its texts, and a profile of its own.
 const USER_BYTES: u64 = 140;
+/// An old password, and its deadline in their tree.
+const OLD_PASSWORD_BYTES: u64 = 160;
 const LINK_BYTES: u64 = 14;
 /// A role, group or token with its entries in all indexes.
 const OBJECT_BYTES: u64 = 450;
@@ -18,6 +20,12 @@ const REVOKING_BYTES: u64 = 8 << 10;
 
 fn of_user(text_bytes: usize, links: usize) -> u64 {
     USER_BYTES + allocated(text_bytes) + LINK_BYTES * links as u64
+}
+
+fn of_old_password(name: &str, old: Option<&v1::OldPassword>) -> u64 {
+    old.map_or(0, |old| {
+        OLD_PASSWORD_BYTES + allocated(name.len() + old.hash.len())
+    })
 }
 
 fn of_group(group: &v1::Group, links: usize) -> u64 {
@@ -53,6 +61,7 @@ pub(in crate::table) fn of_change(change: &v1::AccountChange) -> u64 {
         Some(Kind::PutUser(user)) => {
             let text_bytes = texts_of(user).iter().map(|text| text.len()).sum();
             of_user(text_bytes, user.roles.len() + user.groups.len())
+                + of_old_password(&user.name, user.old_password.as_ref())
         }
         Some(Kind::PutGroup(group)) => of_group(group, group.roles.len()),
         Some(Kind::PutRole(role)) => of_role(role),
@@ -69,6 +78,7 @@ impl State {
                 self.user(name).map(|user| {
                     let links = user.profile.roles.len() + user.profile.groups.len();
                     of_user(user.text_bytes(), links)
+                        + of_old_password(name, user.login().old_password)
                 })
             }
             Kind::PutGroup(v1::Group { name, .. }) | Kind::RemoveGroup(name) => {

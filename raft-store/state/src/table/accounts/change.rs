@@ -8,7 +8,7 @@ use raftmq_proto::v1::{self, account_change::Kind};
 
 use super::bytes::of_change;
 use super::user::{Profile, User};
-use super::{Accounts, Group, State, check};
+use super::{Accounts, Group, Lost, State, check, rotation};
 
 /// The most changes in one command, which holds the table's lock for all of them.
 pub const CHANGES_MAX: usize = 20_000;
@@ -80,6 +80,8 @@ pub(in crate::table) struct Effects {
     pub removed: Vec<String>,
     /// Users whose connections end, because their [`super::Login`] has changed.
     pub logged_out: Vec<String>,
+    /// Users that lose one of two passwords, with their login versions before the change.
+    pub partly_logged_out: Vec<(String, u64, Lost)>,
     /// Logins were not required before.
     pub begins_to_require_login: bool,
 }
@@ -147,6 +149,7 @@ impl State {
             Kind::PutPolicy(policy) => self.put_policy(policy, version, effects)?,
             Kind::RemoveUser(name) => {
                 let user = self.users.remove(name.as_bytes());
+                self.deadlines.replace(user.as_ref(), None);
                 let by_certificate = user.is_some_and(|user| user.profile.by_certificate);
                 self.remember_removed(name, by_certificate);
                 effects.concerned.add(name);
@@ -222,29 +225,34 @@ impl State {
             disabled: user.disabled,
             by_certificate: user.by_certificate,
             superuser: user.superuser,
+            old_password: user.old_password.clone().map(Box::new),
         });
         let mut new = User::new(user, profile, version);
-        if let Some(old) = self.user(&user.name) {
-            new.login_version = old.login_version;
-            if new.login() != old.login() {
-                new.login_version = version;
+        let known = self.users.get(user.name.as_bytes());
+        let lost = rotation::follow(&mut new, known, version);
+        if let Some(old) = known {
+            if lost == Lost::ALL {
                 effects.logged_out.push(user.name.clone());
-                effects.concerned.add(&user.name);
-            } else if !self
-                .roles_of(old)
-                .map(Arc::as_ptr)
-                .eq(self.roles_of(&new).map(Arc::as_ptr))
-            {
+            } else if lost != Lost::default() {
+                let name = user.name.clone();
+                (effects.partly_logged_out).push((name, old.login_version, lost));
+            }
+            let roles = |user| self.roles_of(user).map(Arc::as_ptr);
+            if lost != Lost::default() || !roles(old).eq(roles(&new)) {
                 effects.concerned.add(&user.name);
             }
         } else {
             self.removed.forget(&user.name);
         }
+        self.deadlines.replace(known, Some(&new));
         self.users.insert(new);
         Ok(())
     }
 
     fn shared(&mut self, profile: Profile) -> Arc<Profile> {
+        if profile.old_password.is_some() {
+            return Arc::new(profile);
+        }
         if let Some(known) = self.profiles.iter().find(|known| ***known == profile) {
             return known.clone();
         }

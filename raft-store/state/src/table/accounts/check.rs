@@ -54,6 +54,12 @@ fn check_user(user: &v1::User) -> Checked {
         ));
     }
     check_line("the password hash", &user.password_hash)?;
+    if let Some(old) = &user.old_password {
+        check_name("the old password hash", &old.hash)?;
+        if old.hash == user.password_hash {
+            return Err("the new password is the old one".to_owned());
+        }
+    }
     check_line("the client identifier", &user.client_id)?;
     check_links("role", &user.roles)?;
     check_links("group", &user.groups)?;

@@ -5,6 +5,7 @@
 //! | `check`, `change` | the limits of one object; changes, all or none |
 //! | `permissions`, `role` | the decision of a user's roles; the index of the rules of one |
 //! | `tree`, `catalog`, `user`, `removed`, `audit` | storage that is copied on write |
+//! | `rotation` | old passwords |
 //! | `bytes` | the memory of the objects |
 //! | `stored` | the records of snapshots and backups |
 
@@ -16,6 +17,7 @@ mod check;
 mod permissions;
 mod removed;
 mod role;
+mod rotation;
 mod stored;
 mod tree;
 mod user;
@@ -30,6 +32,7 @@ pub(super) use change::Effects;
 pub use change::{AccountRefusal, CHANGES_MAX, Concerned, GROUPS_MAX, ROLES_MAX, TOKENS_MAX};
 pub use check::{LINKS_MAX, NAME_BYTES_MAX, RULES_MAX, check};
 pub use permissions::{Decision, Names, Permissions, Request};
+pub(super) use rotation::Lost;
 pub use user::Login;
 
 use catalog::{Catalog, Link};
@@ -47,6 +50,7 @@ struct State {
     policy: v1::AccountPolicy,
     users: Tree<User>,
     removed: removed::Removed,
+    deadlines: rotation::Deadlines,
     roles: Catalog<Arc<Role>>,
     groups: Catalog<Group>,
     tokens: Arc<BTreeMap<String, v1::ApiToken>>,

@@ -142,11 +142,13 @@ impl Accounts {
             Record::Object(object) => {
                 let version = version_in(&object).ok_or_else(no_object)?;
                 state.change(&object, version, &mut Effects::default())?;
-                if let Some(Kind::PutUser(user)) = &object.kind
-                    && record.login_version != version
-                    && let Some(mut user) = state.user(&user.name).cloned()
+                if let Some(Kind::PutUser(stored)) = &object.kind
+                    && (record.login_version != version || stored.old_password.is_some())
+                    && let Some(mut user) = state.user(&stored.name).cloned()
                 {
                     user.login_version = record.login_version;
+                    let old_version = stored.old_password.as_ref().map(|it| it.login_version);
+                    user.edit_old_password(|old| old.login_version = old_version.unwrap_or(0));
                     state.users.insert(user);
                 }
             }

@@ -8,7 +8,7 @@ use super::catalog::Link;
 use super::tree::Keyed;
 
 /// The facts about a user that decide a login.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq)]
 pub struct Login<'a> {
     /// Empty: no password admits the user.
     pub password_hash: &'a str,
@@ -20,18 +20,30 @@ pub struct Login<'a> {
     pub by_certificate: bool,
     /// Whether the user is exempt from access rules.
     pub superuser: bool,
-    /// The position of the command that last changed one of the other fields.
+    /// The position of the command that last changed one of the fields above.
     pub version: u64,
+    /// The password before a rotation, while it is valid.
+    pub old_password: Option<&'a v1::OldPassword>,
+}
+
+impl Login<'_> {
+    /// Whether a client that has logged in under this version keeps its login.
+    pub fn accepts(&self, version: u64) -> bool {
+        let old = self.old_password;
+        version == self.version || old.is_some_and(|old| old.login_version == version)
+    }
 }
 
 /// The links and flags of a user. The users of a fleet have equal ones, and share them.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(super) struct Profile {
     pub roles: Box<[Link]>,
     pub groups: Box<[Link]>,
     pub disabled: bool,
     pub by_certificate: bool,
     pub superuser: bool,
+    /// It is here so that other users pay nothing for it.
+    pub old_password: Option<Box<v1::OldPassword>>,
 }
 
 #[derive(Clone)]
@@ -101,6 +113,16 @@ impl User {
             by_certificate: self.profile.by_certificate,
             superuser: self.profile.superuser,
             version: self.login_version,
+            old_password: self.profile.old_password.as_deref(),
+        }
+    }
+
+    /// Changes the old password, if there is one.
+    pub fn edit_old_password(&mut self, edit: impl FnOnce(&mut v1::OldPassword)) {
+        if self.profile.old_password.is_some()
+            && let Some(old) = &mut Arc::make_mut(&mut self.profile).old_password
+        {
+            edit(old);
         }
     }
 
@@ -120,6 +142,7 @@ impl User {
             text_name,
             text_description,
             version: self.version,
+            old_password: self.profile.old_password.as_deref().cloned(),
         }
     }
 }

@@ -9,6 +9,9 @@ use super::super::accounts::{AccountRefusal, Effects};
 use super::super::{EndReason, Epoch, Outcome, Refusal, Restored, Session, TableEvent};
 use super::Run;
 
+/// The steps of a slice that the change of a user takes.
+const USER_STEPS: usize = 4;
+
 impl Run<'_> {
     pub(super) fn change_accounts(&mut self, epoch: Epoch, op: &v1::ChangeAccounts) -> Outcome {
         match self.table.accounts.change(op, epoch.0) {
@@ -48,7 +51,13 @@ impl Run<'_> {
             return Ok(());
         }
         let is_current = match accounts.login(name) {
-            Some(login) => is_table_user && login.version == op.login_version && !login.disabled,
+            Some(login) => {
+                let old = login.old_password;
+                let has_ended = old.is_some_and(|old| {
+                    old.login_version == op.login_version && old.until_ms <= op.now_ms
+                });
+                is_table_user && login.accepts(op.login_version) && !login.disabled && !has_ended
+            }
             None if is_table_user => false,
             None if op.is_login_checked => true,
             None => !accounts.policy().requires_login && !accounts.was_removed(name),
@@ -78,6 +87,35 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Notes which password an admitted claim has used. Returns whether it is the old one.
+    pub(super) fn note_password(&mut self, op: &v1::ClaimSession) -> bool {
+        let accounts = &mut self.table.accounts;
+        let name = op.attributes.as_ref().map_or("", |it| &it.username);
+        let login = (accounts.old_password_count() > 0).then(|| accounts.login(name));
+        let Some(old) = login.and_then(|login| login?.old_password) else {
+            return false;
+        };
+        let is_old = old.login_version == op.login_version;
+        if !is_old && !old.is_new_one_used {
+            accounts.note_new_password(name);
+        }
+        is_old
+    }
+
+    pub(super) fn expire_old_passwords(&mut self, epoch: Epoch, now_ms: u64) {
+        let (mut slice, mut effects) = (self.slice(), Effects::default());
+        while let Some((until_ms, name)) = self.table.accounts.first_old_password()
+            && until_ms <= now_ms
+            && slice.admit(USER_STEPS + self.table.session_count_of(name))
+        {
+            let name = name.to_owned();
+            (self.table.accounts).end_old_password(&name, epoch.0, &mut effects);
+        }
+        if !effects.partly_logged_out.is_empty() {
+            self.enforce(effects, now_ms);
+        }
+    }
+
     /// Ends sessions and connections in the entry that withdraws their login. If their nodes did it, a node that fails
     /// first would leave their wills to be published.
     fn enforce(&mut self, effects: Effects, now_ms: u64) {
@@ -87,6 +125,16 @@ impl Run<'_> {
         }
         for client_id in self.clients_named(&effects.logged_out) {
             self.log_out(&client_id, now_ms, "its user was changed or disabled");
+        }
+        for (name, login_version, lost) in &effects.partly_logged_out {
+            let is_lost = |session: &&Session| match session.has_old_password(*login_version) {
+                true => lost.old,
+                false => lost.present,
+            };
+            let sessions = self.table.sessions_of(name).filter(is_lost);
+            for client_id in Vec::from_iter(sessions.map(|it| it.client_id.clone())) {
+                self.log_out(&client_id, now_ms, "its password is no longer valid");
+            }
         }
         if effects.begins_to_require_login && self.table.accounts.policy().requires_login {
             for client_id in self.clients_that(|session| session.is_unchecked) {

@@ -2,7 +2,7 @@
 
 use raftmq_proto::versions::WITH_SLICES;
 
-use super::super::{EndReason, Outcome, Session};
+use super::super::{EndReason, Epoch, Outcome, Session};
 use super::Run;
 use crate::Slice;
 
@@ -24,12 +24,13 @@ impl Run<'_> {
     }
 
     /// Each kind of work has a slice of its own, so that a large amount of one does not hold up the others.
-    pub(super) fn tick(&mut self, now_ms: u64) -> Outcome {
+    pub(super) fn tick(&mut self, epoch: Epoch, now_ms: u64) -> Outcome {
         self.end_lost_connections(now_ms, self.slice());
         self.expire_sessions(now_ms);
         let slice = self.slice();
         self.table.retained.expire(now_ms, slice);
         self.expire_bans(now_ms);
+        self.expire_old_passwords(epoch, now_ms);
         self.assign_due_delayed(now_ms);
         Outcome::Ticked
     }

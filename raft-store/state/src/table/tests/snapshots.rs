@@ -53,6 +53,7 @@ fn everything() -> World {
             connected_at_ms: world.now_ms + number as u64,
             superuser: number == 1,
             listener: ["", "tcp:1883"][number % 2].into(),
+            by_old_password: number == 2,
             is_table_user: false,
             mount_point: None,
         };

@@ -1,6 +1,9 @@
 //! The requests of an import: objects as JSON, in pieces that the HTTP API accepts.
 
-use super::catalog::{Link, Object, Origin, Secret, User};
+use super::{
+    catalog::{Link, Object, Origin, Secret, User},
+    passwords::Passwords,
+};
 use crate::ctl::{Failure, request::Server};
 use raftmq_plugins::passwords::hash_password;
 use serde::{Deserialize, Serialize};
@@ -17,6 +20,9 @@ pub enum Mode {
     Check,
     Keep,
     Replace,
+    /// Changes only the given fields of existing users.
+    Amend,
+    CheckAmend,
 }
 
 /// An object as the API takes it.
@@ -50,6 +56,11 @@ struct UserJson<'a> {
 }
 
 impl Piece {
+    pub fn new(origin: Origin, fields: &serde_json::Value) -> Piece {
+        let json = fields.to_string();
+        Piece { origin, json }
+    }
+
     pub fn of_user(
         user: &User,
         password_hash: Option<&str>,
@@ -80,10 +91,7 @@ impl Piece {
         if !roles.is_empty() {
             fields["roles"] = serde_json::json!(roles);
         }
-        Piece {
-            origin: object.origin,
-            json: fields.to_string(),
-        }
+        Piece::new(object.origin, &fields)
     }
 }
 
@@ -120,10 +128,10 @@ pub async fn send(
     mode: Mode,
 ) -> Result<Outcome, Failure> {
     let mut outcome = Outcome::default();
-    let existing = if mode == Mode::Replace {
-        "replace"
-    } else {
-        "keep"
+    let existing = match mode {
+        Mode::Check | Mode::Keep => "keep",
+        Mode::Replace => "replace",
+        Mode::Amend | Mode::CheckAmend => "amend",
     };
     while let Some(first) = pieces.first() {
         let mut objects = String::new();
@@ -145,7 +153,7 @@ pub async fn send(
             ));
             continue;
         }
-        let dry_run = mode == Mode::Check;
+        let dry_run = matches!(mode, Mode::Check | Mode::CheckAmend);
         let body =
             format!(r#"{{"dry_run":{dry_run},"existing":"{existing}","{list}":[{objects}]}}"#);
         let reply = server
@@ -181,6 +189,32 @@ pub fn steps<'a>(mut users: &'a [&'a User], mode: Mode) -> impl Iterator<Item = 
         users = rest;
         (!step.is_empty()).then_some(step)
     })
+}
+
+/// The hash of each user; `None`: it keeps its password. Only a user that `is_new` gets a generated or an empty one.
+pub fn hashes(
+    users: &[&User],
+    passwords: &mut Passwords,
+    is_new: impl Fn(&User) -> bool,
+) -> Result<Vec<Option<String>>, Failure> {
+    let (mut generating, mut plain) = (Vec::new(), Vec::new());
+    for user in users {
+        match &user.secret {
+            Secret::Generated if is_new(user) => generating.push(user.name.as_str()),
+            Secret::Plain(password) => plain.push(password.as_str()),
+            _ => {}
+        }
+    }
+    let mut slow = hash_all(&plain)?.into_iter();
+    let mut fast = passwords.generate(&generating)?.into_iter();
+    let hash = |user: &&User| match &user.secret {
+        Secret::Hash(hash) => Some(hash.clone()),
+        Secret::Plain(_) => slow.next(),
+        _ if !is_new(user) => None,
+        Secret::Generated => fast.next(),
+        Secret::None => Some(String::new()),
+    };
+    Ok(users.iter().map(hash).collect())
 }
 
 /// Hashes chosen passwords on all processors, and keeps their order.

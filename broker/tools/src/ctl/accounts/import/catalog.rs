@@ -43,6 +43,14 @@ impl Findings {
         self.warnings.push((origin, text.into()));
     }
 
+    /// For a finding that each user of a file may have.
+    pub fn warning_once(&mut self, origin: Origin, text: String) {
+        let warning = (origin, text);
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
     fn place(&self, origin: Origin) -> String {
         let file = self.files.get(origin.file).map_or("", String::as_str);
         match origin.line {
@@ -145,6 +153,8 @@ pub struct Catalog {
     /// The policy's `defaults`.
     pub defaults: Option<(Origin, Value)>,
     pub anonymous_group: Option<(Origin, String)>,
+    /// Whether a file has hashes of the kind that `--algorithm` describes.
+    pub has_hashes: bool,
     pub findings: Findings,
 }
 

@@ -1,7 +1,7 @@
 //! Checks a catalog against the cluster, with dry runs that change nothing.
 
 use super::{
-    super::policy,
+    super::{items, policy},
     Import,
     batches::{self, Mode, Outcome, Piece},
     catalog::{Catalog, Findings, Link, Object, Origin, Secret},
@@ -24,21 +24,39 @@ pub struct Targets {
     pub kind: &'static str,
     pub present: HashSet<String>,
     imported: HashSet<String>,
+    /// Those whose rules have `%u`.
+    pub with_user_name: HashSet<String>,
 }
 
 impl Targets {
-    /// `options` are the values of `--role` or `--group`.
+    /// `options` are the values of `--role` or `--group`. Groups need the `roles`.
     async fn fetch(
         server: &Server,
         kind: &'static str,
         imported: &[Object],
         options: &[String],
+        roles: Option<&Targets>,
     ) -> Result<Targets, Failure> {
         let rows = server
             .rows(&format!("/accounts/{kind}s"), &Vec::new(), Extent::All)
             .await?;
+        let has_it = |role: &str| roles.is_some_and(|it| it.with_user_name.contains(role));
+        let of_cluster = rows.iter().filter(|row| {
+            row["rules"].to_string().contains("%u")
+                || items(&row["roles"])
+                    .iter()
+                    .any(|it| has_it(&cell(&it["name"])))
+        });
+        let of_files = imported.iter().filter(|object| {
+            object.fields["rules"].to_string().contains("%u")
+                || object.roles.iter().any(|it| has_it(&it.name))
+        });
+        let of_cluster = of_cluster.map(|row| cell(&row["name"]));
         let targets = Targets {
             kind,
+            with_user_name: of_cluster
+                .chain(of_files.map(|it| it.name.clone()))
+                .collect(),
             present: rows.iter().map(|row| cell(&row["name"])).collect(),
             imported: imported.iter().map(|object| object.name.clone()).collect(),
         };
@@ -113,9 +131,17 @@ pub async fn check(
     catalog: &mut Catalog,
 ) -> Result<Checked, Failure> {
     let policy = policy_change(&server.get(policy::POLICY).await?, import, catalog);
+    let roles = Targets::fetch(server, "role", &catalog.roles, &import.role, None).await?;
     let mut checked = Checked {
-        roles: Targets::fetch(server, "role", &catalog.roles, &import.role).await?,
-        groups: Targets::fetch(server, "group", &catalog.groups, &import.group).await?,
+        groups: Targets::fetch(
+            server,
+            "group",
+            &catalog.groups,
+            &import.group,
+            Some(&roles),
+        )
+        .await?,
+        roles,
         existing: HashSet::new(),
         policy,
         bytes: 0,

@@ -1,84 +1,16 @@
-//! The users in a CSV file: finds the header, and reads one user from each row.
+//! The users in a CSV file: lays out the columns, and reads one user from each row.
 
 use super::{
     Import,
     catalog::{Catalog, Link, Origin, Secret, User},
+    cells::{self, intact, intact_secret},
+    headings::{Column, column, header, is_common_word, is_title, simplified},
     sheet::{self, Row, SAMPLE_ROWS, Sheet},
 };
 use crate::ctl::output::{list, name};
 
-#[derive(Clone, Copy, PartialEq)]
-enum Column {
-    Name,
-    Password,
-    Hash,
-    Salt,
-    Superuser,
-    Disabled,
-    Role,
-    Group,
-    ClientId,
-    Description,
-}
-
-/// Headings without case, spaces and punctuation. Of several for the name, the first in this list counts.
-const HEADINGS: [(Column, &[&str]); 10] = [
-    (
-        Column::Name,
-        &[
-            "username",
-            "usernames",
-            "userid",
-            "user",
-            "users",
-            "login",
-            "name",
-            "names",
-            "devicename",
-            "deviceid",
-            "device",
-            "devices",
-            "serialnumber",
-            "serial",
-            "hostname",
-            "imei",
-            "id",
-        ],
-    ),
-    (Column::Password, &["password", "passwords", "passwd"]),
-    (Column::Hash, &["passwordhash"]),
-    (Column::Salt, &["salt"]),
-    (Column::Superuser, &["issuperuser", "superuser"]),
-    (Column::Disabled, &["disabled"]),
-    (Column::Role, &["role", "roles"]),
-    (Column::Group, &["group", "groups"]),
-    (Column::ClientId, &["clientid", "clientidentifier"]),
-    (Column::Description, &["description"]),
-];
-
-const TITLE_ROWS_MAX: usize = 5;
-
-fn simplified(heading: &str) -> String {
-    heading
-        .chars()
-        .filter(|c| c.is_alphanumeric())
-        .flat_map(char::to_lowercase)
-        .collect()
-}
-
-/// The column with this heading, and the heading's rank. `for_name` is the value of `--name-column`.
-fn column(heading: &str, for_name: Option<&str>) -> Option<(Column, usize)> {
-    let heading = simplified(heading);
-    if for_name.is_some_and(|wanted| simplified(wanted) == heading) {
-        return Some((Column::Name, 0));
-    }
-    let mut known = HEADINGS
-        .iter()
-        .filter(|(column, _)| for_name.is_none() || *column != Column::Name);
-    known.find_map(|(column, names)| {
-        Some((*column, names.iter().position(|known| *known == heading)?))
-    })
-}
+const UNKNOWN_FORMAT: &str = "the format is unknown. The import reads CSV, the JSON of EMQX 5, and mosquitto's files. \
+    If these are names, give --columns name";
 
 /// The meaning of the cells of a file.
 #[derive(Default)]
@@ -87,6 +19,8 @@ struct Layout {
     columns: Vec<Option<Column>>,
     /// The positions that have a heading.
     headed: Vec<usize>,
+    /// The unused columns that seem to limit a login, with their headings.
+    restricting: Vec<(usize, String)>,
     /// The header's line, and its cells.
     header: Option<(usize, Vec<String>)>,
     /// The header has spaces around its separators, so those around a password are not part of it.
@@ -145,44 +79,6 @@ impl From<String> for Mistake {
     }
 }
 
-/// A title has several words, and a name rarely does.
-fn is_title(row: &Row) -> bool {
-    row.filled()
-        .next()
-        .is_some_and(|(_, cell)| cell.contains(' ') || cell.ends_with(':'))
-}
-
-/// A heading that can also be the name of a user or of a role.
-fn is_common_word(cell: &str) -> bool {
-    matches!(cell, "user" | "users" | "device" | "devices")
-}
-
-/// The header, with its position among the rows.
-fn header<'r>(rows: &'r [Row], for_name: Option<&str>) -> Option<(usize, &'r Row)> {
-    // A headerless `sensor-1,secret,device` has no heading.
-    let known = |row: &Row| {
-        let cells = row
-            .filled()
-            .enumerate()
-            .filter(|(place, (_, cell))| *place == 0 || !is_common_word(cell));
-        cells
-            .filter(|(_, (_, cell))| column(cell, for_name).is_some())
-            .count()
-    };
-    let first = rows.iter().position(|row| !is_title(row) || known(row) > 0);
-    let mut numbered = rows.iter().enumerate();
-    // Below a title of one word.
-    let named = numbered.clone().take(TITLE_ROWS_MAX).find(|(_, row)| {
-        known(row) > 1
-            || row
-                .filled()
-                .any(|(_, cell)| matches!(&*simplified(cell), "name" | "username"))
-    });
-    named.or_else(|| {
-        numbered.find(|(at, row)| known(row) > 1 || (Some(*at) == first && known(row) == 1))
-    })
-}
-
 impl Layout {
     fn find(
         rows: &[Row],
@@ -212,15 +108,38 @@ impl Layout {
         let Some((at, row)) = header(rows, for_name) else {
             return match for_name {
                 Some(heading) => Err((0, format!("no column has the heading {}", name(heading)))),
-                None => Layout::without_header(rows),
+                None => Layout::without_header(rows, file, catalog),
             };
         };
+        if row.filled().any(|(_, it)| it.starts_with('<')) {
+            return Err((row.line, UNKNOWN_FORMAT.to_owned()));
+        }
         if row.filled().all(|(_, cell)| is_common_word(cell)) {
             let why = "this line is read as the header. If it is a user, give --columns name";
             catalog.findings.warning(file.at(row.line), why);
         }
+        let headings = row.filled().filter(|(_, it)| !import.ignores(it));
         let (mut layout, ignored) =
-            Layout::of(row.filled(), for_name).map_err(|why| (row.line, why))?;
+            Layout::of(headings, for_name).map_err(|why| (row.line, why))?;
+        layout.headed = row.filled().map(|(at, _)| at).collect();
+        let has_secret = layout
+            .columns
+            .iter()
+            .any(|it| matches!(it, Some(Column::Password | Column::Hash)));
+        for (at, heading) in row
+            .filled()
+            .filter(|(_, it)| !import.ignores(it) && column(it, for_name).is_none())
+        {
+            match simplified(heading) {
+                it if cells::restricts(&it) => layout.restricting.push((at, name(heading))),
+                it if cells::may_be_secret(&it) && !has_secret => {
+                    let why = "may have the passwords, which would be replaced by generated ones. Call it password \
+                               or password_hash, or give --ignore-column";
+                    return Err((row.line, format!("the column {} {why}", name(heading))));
+                }
+                _ => {}
+            }
+        }
         for title in &rows[..at] {
             catalog.findings.warning(
                 file.at(title.line),
@@ -265,7 +184,13 @@ impl Layout {
             let column = found.map(|(column, _)| column);
             match column {
                 None => ignored.push(name(text)),
-                Some(Column::Role | Column::Group) => {}
+                Some(
+                    Column::Role
+                    | Column::Group
+                    | Column::Disabled
+                    | Column::Enabled
+                    | Column::Status,
+                ) => {}
                 Some(_) if layout.columns.contains(&column) => {
                     return Err(format!("there are two columns for {}", name(text)));
                 }
@@ -279,12 +204,20 @@ impl Layout {
     }
 
     /// A list of names. Nothing tells whether a second column is a password or a place, so it is not guessed.
-    fn without_header(rows: &[Row]) -> Result<Layout, (usize, String)> {
+    fn without_header(
+        rows: &[Row],
+        file: Origin,
+        catalog: &mut Catalog,
+    ) -> Result<Layout, (usize, String)> {
         let Some((first, rest)) = rows.split_first() else {
             return Ok(Layout::default());
         };
         let has_password = |row: &Row| row.cells.as_slice().matches(':').count() == 1;
+        let is_foreign = |row: &&Row| cells::is_of_other_format(row.cells.as_slice());
         let at = match first.filled().collect::<Vec<_>>()[..] {
+            _ if rows.iter().filter(is_foreign).count() * 2 > rows.len() => {
+                return Err((0, UNKNOWN_FORMAT.to_owned()));
+            }
             _ if rows.iter().filter(|row| has_password(row)).count() * 2 > rows.len() => {
                 let why = "this looks like user:password. Hash the file with mosquitto_passwd -U first. \
                            If these are names, give --columns name";
@@ -295,7 +228,18 @@ impl Layout {
                            If it is a user, give --columns name";
                 return Err((first.line, why.to_owned()));
             }
-            [(at, _)] => at,
+            [(at, cell)] => {
+                let others =
+                    Vec::from_iter(rest.iter().filter_map(|it| Some(it.filled().next()?.1)));
+                if cells::is_odd_one(cell, &others) {
+                    let cell = name(cell);
+                    let why = format!(
+                        "{cell} is unlike the other names, and becomes a user. If it is a heading, give --name-column {cell}"
+                    );
+                    catalog.findings.warning(file.at(first.line), why);
+                }
+                at
+            }
             _ => {
                 let why = "there are several columns, but no known heading. Add a header such as name,password,role, \
                            or give --name-column HEADING, or --columns name,password,role";
@@ -305,6 +249,17 @@ impl Layout {
         Layout::of([(at, "name")].into_iter(), None)
             .map(|(layout, _)| layout)
             .map_err(|why| (0, why))
+    }
+
+    /// The spaces around a secret belong to it, but not the formula that keeps it text in a spreadsheet.
+    fn secret<'c>(&self, written: &'c str) -> Result<&'c str, String> {
+        let cell = if self.is_padded {
+            written.trim()
+        } else {
+            written
+        };
+        let text = cell.strip_prefix("=\"").and_then(|it| it.strip_suffix('"'));
+        intact_secret(text.unwrap_or(cell))
     }
 
     fn user(
@@ -339,28 +294,21 @@ impl Layout {
             match self.columns.get(at).copied().flatten() {
                 Some(Column::Name) => user.name = intact(cell)?.to_owned(),
                 Some(Column::ClientId) => user.client_id = intact(cell)?.to_owned(),
-                Some(Column::Password) if self.is_padded => password = written.trim(),
-                Some(Column::Password) => password = written,
-                Some(Column::Hash) => {
-                    hash = if self.is_padded {
-                        written.trim()
-                    } else {
-                        written
-                    }
-                }
-                Some(Column::Salt) => {
-                    salt = if self.is_padded {
-                        written.trim()
-                    } else {
-                        written
-                    }
-                }
+                Some(Column::Password) => password = self.secret(written)?,
+                Some(Column::Hash) => hash = self.secret(written)?,
+                Some(Column::Salt) => salt = self.secret(written)?,
                 Some(Column::Superuser) => user.superuser = flag(cell, at)?,
-                Some(Column::Disabled) => user.disabled = flag(cell, at)?,
-                Some(Column::Role) => add_links(cell, &mut user.roles),
-                Some(Column::Group) => add_links(cell, &mut user.groups),
+                Some(Column::Disabled) => user.disabled |= flag(cell, at)?,
+                Some(Column::Enabled) => user.disabled |= !flag(cell, at)?,
+                Some(Column::Status) => user.disabled |= cells::is_out_of_use(cell),
+                Some(Column::Role) => add_links(intact(cell)?, &mut user.roles),
+                Some(Column::Group) => add_links(intact(cell)?, &mut user.groups),
                 Some(Column::Description) => user.text_description = cell.to_owned(),
-                None if self.headed.contains(&at) => {}
+                None if self.headed.contains(&at) => {
+                    if let Some((_, heading)) = self.restricting.iter().find(|(of, _)| *of == at) {
+                        return Err(Mistake::Options(unapplied(&format!("column {heading}"))));
+                    }
+                }
                 None => return Err(format!("column {} has a value, but no heading", at + 1).into()),
             }
         }
@@ -381,41 +329,25 @@ impl Layout {
                 return Err("the hash is missing".to_owned().into());
             }
             ("", "") => Secret::Generated,
-            (_, "") => Secret::Plain(password.to_owned()),
-            ("", _) => import.hashing.secret(hash, salt)?,
-            _ => return Err("there is both a password and a hash".to_owned().into()),
+            _ => import.hashing.secret([password, hash, salt], catalog)?,
         };
         Ok(user)
     }
 }
 
-/// Refuses the values that a spreadsheet writes in the place of a long number or a failed formula.
-fn intact(cell: &str) -> Result<&str, String> {
-    let is_number = |text: &str| {
-        !text.is_empty()
-            && text
-                .bytes()
-                .all(|byte| byte.is_ascii_digit() || b".,".contains(&byte))
-    };
-    let is_rounded = cell
-        .split_once("E+")
-        .is_some_and(|(digits, power)| is_number(digits) && is_number(power));
-    match is_rounded
-        || (cell.starts_with('#') && (cell.ends_with(['!', '?', '#']) || cell == "#N/A"))
-    {
-        true => Err(format!(
-            "a spreadsheet has replaced the value with {}. Format the column as text",
-            name(cell)
-        )),
-        false => Ok(cell),
-    }
+/// The refusal of a column or key that limits a login.
+pub fn unapplied(what: &str) -> String {
+    format!(
+        "the {what} seems to limit a login, and the import cannot apply it. Express it with roles or the column \
+         disabled, and give --ignore-column"
+    )
 }
 
 /// The error does not quote the cell: in a row that has slipped, it may be a password.
-fn flag(cell: &str, at: usize) -> Result<bool, String> {
+pub fn flag(cell: &str, at: usize) -> Result<bool, String> {
     match cell.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "1" => Ok(true),
-        "false" | "no" | "0" => Ok(false),
+        "true" | "yes" | "1" | "t" | "y" | "wahr" | "ja" => Ok(true),
+        "false" | "no" | "0" | "f" | "n" | "falsch" | "nein" => Ok(false),
         _ => Err(format!("column {} is neither true nor false", at + 1)),
     }
 }

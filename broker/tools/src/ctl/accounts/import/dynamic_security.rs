@@ -4,10 +4,12 @@ use super::{
     JsonLines,
     acl_file::has_placeholder_level,
     catalog::{Catalog, Link, Object, Origin, Secret, User},
-    report_json,
 };
 use crate::{
-    convert::mosquitto::dynamic_security::{File, Reference, Role, Version},
+    convert::mosquitto::{
+        dynamic_security::{File, Reference, Role, Version},
+        keys,
+    },
     ctl::output::name,
 };
 use raftmq_plugins::passwords::check_hash;
@@ -16,7 +18,7 @@ use serde_json::{Value, json, value::RawValue};
 use std::collections::{HashMap, HashSet};
 
 /// The texts of the objects, for their line numbers.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct Parts<'t> {
     #[serde(default, borrow)]
     clients: Vec<&'t RawValue>,
@@ -28,12 +30,16 @@ struct Parts<'t> {
 
 /// `oldest` is the version of a file that shows no sign of 2.1.
 pub fn read(text: &str, at: Origin, oldest: Version, catalog: &mut Catalog) {
-    let both = serde_json::from_str::<File>(text)
-        .and_then(|file| Ok((file, serde_json::from_str::<Parts<'_>>(text)?)));
-    let (file, parts) = match both {
+    let read = keys::read(text).and_then(|read| Ok((File::parse(&read.text)?, read)));
+    let (file, read) = match read {
         Ok(both) => both,
-        Err(error) => return report_json(&error, at, catalog),
+        Err((line, why)) => return catalog.findings.error(at.at(line), why),
     };
+    for (line, why) in &read.remarks {
+        catalog.findings.warning(at.at(*line), why);
+    }
+    let text = read.text.as_str();
+    let parts: Parts<'_> = serde_json::from_str(text).unwrap_or_default();
     let origins = |parts: &[&RawValue]| {
         let mut lines = JsonLines::new(text, at);
         parts

@@ -3,16 +3,17 @@
 use super::{
     Import, JsonLines,
     catalog::{Catalog, Origin, Secret, User},
-    columns::Mistake,
-    report_json,
+    cells,
+    columns::{Mistake, flag, unapplied},
+    headings::{Column, column, simplified},
 };
+use crate::{ctl::output::name, json_text};
 use clap::Args;
 use raftmq_plugins::passwords::{EmqxHash, check_hash};
-use serde::Deserialize;
-use serde_json::{Value, value::RawValue};
+use serde_json::value::RawValue;
 
 /// The settings of EMQX's `password_hash_algorithm`, which its files do not contain.
-#[derive(Debug, PartialEq, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 pub struct Hashing {
     /// EMQX: the algorithm of the column password_hash. bcrypt is detected
     #[arg(long, value_parser = ["plain", "md5", "sha", "sha256", "sha512", "bcrypt", "pbkdf2"])]
@@ -30,9 +31,45 @@ pub struct Hashing {
     iterations: Option<u32>,
 }
 
+/// The shortest digest in Base64. With `--algorithm`, such a text is no password.
+const ENCODED_CHARS_MIN: usize = 22;
+
 impl Hashing {
+    pub fn is_given(&self) -> bool {
+        *self != Hashing::default()
+    }
+
+    /// The secret in the cells of a user. Tables often have the hash under the heading `password`, and a hash that
+    /// became the password would let in everybody who has seen the table.
+    pub fn secret(
+        &self,
+        [password, hash, salt]: [&str; 3],
+        catalog: &mut Catalog,
+    ) -> Result<Secret, Mistake> {
+        let is_encoded = password.len() >= ENCODED_CHARS_MIN
+            && password
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"+/=-_".contains(&it));
+        let is_marked = cells::is_marked_hash(password.trim());
+        let is_hash = is_marked || cells::is_digest(password.trim());
+        let hash = match (password, hash) {
+            ("", hash) => hash,
+            (_, "") if !salt.is_empty() => password,
+            (_, "") if is_hash && !is_marked && self.algorithm.is_none() => {
+                let why = "the column of the passwords seems to have hashes: give --algorithm and --salt-position. If \
+                           these are the passwords themselves, give --algorithm plain";
+                return Err(Mistake::Options(why.to_owned()));
+            }
+            (_, "") if is_hash || is_encoded && self.is_given() => password,
+            (_, "") => return Ok(Secret::Plain(password.to_owned())),
+            _ => return Err("there is both a password and a hash".to_owned().into()),
+        };
+        catalog.has_hashes = true;
+        self.of_hash(hash, salt)
+    }
+
     /// A wrong guess of algorithm or position would lock out all users, so there are no defaults.
-    pub fn secret(&self, hash: &str, salt: &str) -> Result<Secret, Mistake> {
+    fn of_hash(&self, hash: &str, salt: &str) -> Result<Secret, Mistake> {
         let missing = |option: &str| {
             let why = format!(
                 "the file does not say how its hashes were made: give {option}, as in EMQX's password_hash_algorithm"
@@ -41,7 +78,7 @@ impl Hashing {
         };
         let algorithm = match self.algorithm.as_deref() {
             Some(algorithm) => algorithm,
-            None if hash.starts_with('$') => {
+            None if hash.starts_with('$') || cells::is_marked_hash(hash) => {
                 return Ok(check_hash(hash).map(|()| Secret::Hash(hash.to_owned()))?);
             }
             None => return missing("--algorithm and --salt-position"),
@@ -67,25 +104,19 @@ impl Hashing {
     }
 }
 
-#[derive(Deserialize)]
-struct Entry {
-    user_id: String,
-    password: Option<String>,
-    password_hash: Option<String>,
-    salt: Option<String>,
-    #[serde(default)]
-    is_superuser: Value,
-}
-
 pub fn read(text: &str, file: Origin, import: &Import, catalog: &mut Catalog) {
-    let parts: Vec<&RawValue> = match serde_json::from_str(text) {
+    let parts = json_text::parse(text).and_then(|whole| {
+        let why = |_| (0, "EMQX's file is a list of users".to_owned());
+        serde_json::from_str::<Vec<&RawValue>>(whole.get()).map_err(why)
+    });
+    let parts = match parts {
         Ok(parts) => parts,
-        Err(error) => return report_json(&error, file, catalog),
+        Err((line, why)) => return catalog.findings.error(file.at(line), why),
     };
     let mut lines = JsonLines::new(text, file);
     for part in parts {
         let origin = lines.origin_of(part);
-        match user(part, origin, &import.hashing) {
+        match user(part, origin, import, catalog) {
             Ok(user) => catalog.users.push(user),
             Err(Mistake::Row(why)) => catalog.findings.error(origin, why),
             Err(Mistake::Options(why)) => return catalog.findings.error(file, why),
@@ -93,30 +124,59 @@ pub fn read(text: &str, file: Origin, import: &Import, catalog: &mut Catalog) {
     }
 }
 
-fn user(part: &RawValue, origin: Origin, hashing: &Hashing) -> Result<User, Mistake> {
-    let wrong = |why: &str| Mistake::Row(why.to_owned());
-    let entry: Entry = serde_json::from_str(part.get()).map_err(|_| {
-        wrong("expected an object with the strings user_id, and password_hash or password")
-    })?;
-    let filled = |text: Option<String>| text.filter(|text| !text.is_empty());
-    let secret = match (filled(entry.password), filled(entry.password_hash)) {
-        (Some(password), None) => Secret::Plain(password),
-        (None, Some(hash)) => hashing.secret(&hash, &entry.salt.unwrap_or_default())?,
-        _ => return Err(wrong("expected one of password_hash and password")),
-    };
-    let superuser = match &entry.is_superuser {
-        Value::Null => false,
-        Value::Bool(flag) => *flag,
-        other => other
-            .as_str()
-            .and_then(|text| text.parse().ok())
-            .ok_or_else(|| wrong("is_superuser is neither true nor false"))?,
-    };
-    Ok(User {
+/// The keys mean the same as the headings of a CSV file.
+fn user(
+    part: &RawValue,
+    origin: Origin,
+    import: &Import,
+    catalog: &mut Catalog,
+) -> Result<User, Mistake> {
+    let expected =
+        || "expected an object with the strings user_id, and password_hash or password".to_owned();
+    let mut user = User {
         origin,
-        name: entry.user_id,
-        secret,
-        superuser,
         ..User::default()
-    })
+    };
+    let (mut secrets, mut seen) = ([const { String::new() }; 3], Vec::new());
+    for member in json_text::members(part).ok_or_else(expected)? {
+        let (key, value) = (simplified(&member.name), member.value.get());
+        if seen.contains(&key) {
+            return Err(format!("the key {} is given twice", name(&member.name)).into());
+        }
+        seen.push(key.clone());
+        let text = || serde_json::from_str::<String>(value).map_err(|_| expected());
+        let secret = || text().and_then(|text| Ok(cells::intact_secret(&text)?.to_owned()));
+        let flag = || {
+            flag(value.trim_matches('"'), 0)
+                .map_err(|_| format!("{} is neither true nor false", name(&member.name)))
+        };
+        match column(&member.name, Some("user_id")).map(|(column, _)| column) {
+            _ if ["null", "\"\"", "[]"].contains(&value) || import.ignores(&member.name) => {}
+            Some(Column::Name) => user.name = text()?,
+            Some(Column::Password) => secrets[0] = secret()?,
+            Some(Column::Hash) => secrets[1] = secret()?,
+            Some(Column::Salt) => secrets[2] = secret()?,
+            Some(Column::Superuser) => user.superuser = flag()?,
+            Some(Column::Disabled) => user.disabled |= flag()?,
+            Some(Column::Enabled) => user.disabled |= !flag()?,
+            Some(Column::Status) => user.disabled |= cells::is_out_of_use(value.trim_matches('"')),
+            Some(Column::ClientId) => user.client_id = text()?,
+            _ if cells::restricts(&key) => {
+                return Err(Mistake::Options(unapplied(&format!(
+                    "key {}",
+                    name(&member.name)
+                ))));
+            }
+            _ => catalog
+                .findings
+                .warning_once(origin.at(0), format!("unused key: {}", name(&member.name))),
+        }
+    }
+    if user.name.is_empty() || secrets[0].is_empty() && secrets[1].is_empty() {
+        return Err(expected().into());
+    }
+    user.secret = import
+        .hashing
+        .secret(secrets.each_ref().map(String::as_str), catalog)?;
+    Ok(user)
 }

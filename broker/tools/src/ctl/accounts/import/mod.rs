@@ -3,23 +3,27 @@
 //! | module | concern |
 //! | --- | --- |
 //! | `catalog` | users, groups and roles with their lines, and the findings about them |
-//! | `sheet`, `columns` | the rows of a CSV file; the user in a row |
+//! | `sheet`, `headings`, `columns`, `cells` | the rows of a CSV file; its header; the user in a row; misleading cells |
 //! | `emqx` | EMQX's hashes and JSON files |
 //! | `password_file`, `acl_file`, `dynamic_security` | mosquitto's files |
 //! | `check`, `upload` | the check by the cluster; the change |
 //! | `batches`, `progress`, `summary` | their requests, their progress and their result |
 //! | `passwords` | the output of generated passwords |
+//! | `rotation` | `user passwd`, which takes the same lists |
 
 mod acl_file;
 mod batches;
 mod catalog;
+mod cells;
 mod check;
 mod columns;
 mod dynamic_security;
 mod emqx;
+mod headings;
 mod password_file;
 mod passwords;
 mod progress;
+pub(super) mod rotation;
 mod sheet;
 mod summary;
 #[cfg(test)]
@@ -36,7 +40,7 @@ use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 
 /// The files of an import, and how to read them.
-#[derive(Debug, PartialEq, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 pub struct Import {
     /// The files; - is standard input. Give mosquitto's ACL file together with its password file
     #[arg(required = true, value_name = "FILE")]
@@ -71,6 +75,9 @@ pub struct Import {
     /// CSV: the columns of a file without a header, such as name,password,,role
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     columns: Vec<String>,
+    /// Leave out this column, or this key of EMQX's JSON; can be repeated
+    #[arg(long, value_name = "HEADING")]
+    ignore_column: Vec<String>,
     #[command(flatten)]
     hashing: emqx::Hashing,
 }
@@ -99,15 +106,26 @@ impl Kind {
         let mut lines = syntax::lines(text).take(100).map(|(_, line)| line);
         let has_hash = |line: &str| {
             let hash = line.split_once(':').unwrap_or_default().1.trim_start();
-            ["$6$", "$7$", "$argon2"]
-                .iter()
-                .any(|mark| hash.starts_with(mark))
+            let marks = ["$6$", "$7$", "$argon2"];
+            let is_row = line
+                .split(':')
+                .next()
+                .unwrap_or_default()
+                .contains([',', ';', '\t']);
+            marks.iter().any(|it| hash.starts_with(it)) || password_file::is_hash(hash) && !is_row
         };
         let is_rule = |line: &str| {
             let (word, rest) = syntax::first_word(line);
             matches!(word, "topic" | "pattern") && !rest.is_empty()
         };
-        match text.trim_start().chars().next() {
+        let is_remark = |line: &&str| {
+            line.is_empty()
+                || ["#", "//", "/*", "```"]
+                    .iter()
+                    .any(|it| line.starts_with(it))
+        };
+        let first = text.lines().map(str::trim).find(|line| !is_remark(line));
+        match first.and_then(|line| line.chars().next()) {
             Some('{') => Kind::DynamicSecurity,
             Some('[') => Kind::EmqxJson,
             _ => lines
@@ -171,12 +189,21 @@ impl Import {
                     .error(file, "the file has no user, group or role");
             }
         }
+        if self.hashing.is_given() && !catalog.has_hashes {
+            let why = "--algorithm and its options have no effect, because no file has hashes that need them";
+            catalog.findings.warning(Origin::default(), why);
+        }
         catalog.drop_repetitions();
         if let Some(acl) = acl {
             acl.give_to_users(self.certificate, &mut catalog);
         }
         self.complete_users(&mut catalog);
         catalog
+    }
+
+    fn ignores(&self, heading: &str) -> bool {
+        let is_it = |it: &String| headings::simplified(it) == headings::simplified(heading);
+        self.ignore_column.iter().any(is_it)
     }
 
     fn complete_users(&self, catalog: &mut Catalog) {
@@ -217,20 +244,10 @@ impl<'t> JsonLines<'t> {
     }
 
     fn origin_of(&mut self, part: &serde_json::value::RawValue) -> Origin {
-        let offset = part
-            .get()
-            .as_ptr()
-            .addr()
-            .saturating_sub(self.text.as_ptr().addr());
+        let offset = crate::json_text::offset_of(part, self.text);
         let between = self.text.get(self.offset..offset).unwrap_or_default();
         self.offset = offset;
         self.origin.line += between.matches('\n').count();
         self.origin
     }
-}
-
-/// Reports an error of serde without its text, which can quote a password.
-fn report_json(error: &serde_json::Error, file: Origin, catalog: &mut Catalog) {
-    let why = format!("invalid JSON or a wrong type at column {}", error.column());
-    catalog.findings.error(file.at(error.line()), why);
 }

@@ -1,6 +1,9 @@
 //! mosquitto's `password_file`: one `user:hash` in each line.
 
-use super::catalog::{Catalog, Origin, Secret, User};
+use super::{
+    catalog::{Catalog, Origin, Secret, User},
+    cells,
+};
 use crate::{convert::mosquitto::syntax, ctl::output::name};
 use raftmq_plugins::passwords::check_hash;
 use std::collections::HashMap;
@@ -38,11 +41,20 @@ pub fn read(text: &str, file: Origin, catalog: &mut Catalog) {
     }
 }
 
+pub fn is_hash(text: &str) -> bool {
+    cells::is_marked_hash(text) || cells::is_digest(text)
+}
+
 fn parts(line: &str) -> Result<(&str, &str), String> {
     // Files that were joined have a byte order mark in the middle.
     let parts = line.trim_start_matches('\u{feff}').split_once(':');
     match parts.map(|(name, hash)| (name.trim_ascii(), hash.trim_ascii())) {
         None | Some(("", _)) => Err("the line is not user:hash".to_owned()),
+        Some((_, hash)) if !hash.starts_with('$') && is_hash(hash) => Err(
+            "this kind of hash is not supported, so the user needs a new password. mosquitto_passwd -U would only \
+             hash the hash"
+                .to_owned(),
+        ),
         Some((_, hash)) if !hash.starts_with('$') => {
             Err("the password is not hashed: see mosquitto_passwd -U".to_owned())
         }

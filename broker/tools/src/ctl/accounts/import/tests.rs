@@ -277,3 +277,167 @@ fn dynamic_security_fills_in_names_only_in_2_1() {
                 {\"username\": \"b\", \"encoded_password\": \"x\"}]}";
     assert_eq!(places(&read("", &[bad]).findings.errors()), ["f1:4"]);
 }
+
+#[track_caller]
+fn assert_refused(options: &str, file: &str, cause: &str) {
+    let errors = read(options, &[file.as_bytes()]).findings.errors();
+    assert!(
+        errors.len() == 1 && errors[0].contains(cause),
+        "{file}: {errors:?}"
+    );
+}
+
+#[test]
+fn a_hash_never_becomes_a_password() {
+    let (digest, options) = ("ab".repeat(32), "--algorithm sha256 --salt-position suffix");
+    let secret = |options, file: String| good(options, &[file.as_bytes()]).users.remove(0).secret;
+    let expected = secret(options, format!("name,password_hash,salt\na,{digest},s"));
+    assert!(secret(options, format!("name,password,salt\na,{digest},s")) == expected);
+    assert!(
+        secret(
+            options,
+            json!([{"user_id": "a", "Password": digest, "SALT": "s"}]).to_string()
+        ) == expected
+    );
+    assert!(secret("", format!("name,password\na,{}", hash())) == Secret::Hash(hash()));
+    assert!(
+        secret("--algorithm plain", format!("name,password\na,{digest}"))
+            == Secret::Plain(digest.clone())
+    );
+    assert!(
+        secret("", "name,password\na,\"=\"\"007\"\"\"".to_owned())
+            == Secret::Plain("007".to_owned())
+    );
+    for password in ["$ecret$", "#Secret!", "correct-horse-battery-staple"] {
+        assert!(
+            secret("", format!("name,password\na,{password}"))
+                == Secret::Plain(password.to_owned())
+        );
+    }
+    for (cells, cause) in [
+        (digest.as_str(), "--algorithm plain"),
+        (DIGEST, "--algorithm plain"),
+        ("pw,pepper", "--algorithm"),
+        ("{SSHA}0123456789abcdefghijklmn", "the hash is not"),
+        ("pbkdf2_sha256$1000$salt$0123456789", "the hash is not"),
+        ("$1$saltsalt$0123456789abcdefghij", "the hash is not"),
+    ] {
+        assert_refused("", &format!("name,password,salt\na,{cells}"), cause);
+    }
+    let warnings = good(options, &[b"name,password\na,pw"]).findings.warnings();
+    assert!(warnings.concat().contains("no effect"), "{warnings:?}");
+}
+
+#[test]
+fn a_destroyed_or_missing_password_is_refused() {
+    for cell in [
+        "#NAME?", "#WERT!", "#DIV/0!", "#N/A", "Err:509", "1.23E+15", "NULL", "\\N", "******",
+    ] {
+        assert_refused("", &format!("name,password\na,pw\nb,{cell}"), "f1:3");
+    }
+}
+
+#[test]
+fn a_column_that_restricts_is_applied_or_stops_the_import() {
+    let csv = "name,is_active,Locked,status\na,t,0,online\nb,f,0,\nc,1,yes,\nd,,,Revoked\n";
+    let json = json!([
+        {"user_id": "a", "password": "x", "enabled": true},
+        {"user_id": "b", "password": "x", "enabled": 0},
+        {"user_id": "c", "password": "x", "isLocked": "true"},
+        {"user_id": "d", "password": "x", "status": "blocked"},
+    ]);
+    for file in [csv.to_owned(), json.to_string()] {
+        let users = good("", &[file.as_bytes()]).users;
+        assert_eq!(
+            Vec::from_iter(users.iter().map(|it| it.disabled)),
+            [false, true, true, true]
+        );
+    }
+    for (file, heading) in [
+        ("name,expires_at\na,\nb,2020-01-01", "expires_at"),
+        ("name,pw_hash\na,00", "pw_hash"),
+        (
+            r#"[{"user_id": "a", "password": "x", "acl": ["a"]}]"#,
+            "acl",
+        ),
+    ] {
+        assert_refused("", file, heading);
+        good(&format!("--ignore-column {heading}"), &[file.as_bytes()]);
+    }
+}
+
+#[test]
+fn an_unknown_heading_gets_a_warning() {
+    let warns = |text: String| {
+        good("", &[text.as_bytes()])
+            .findings
+            .warnings()
+            .concat()
+            .contains("--name-column")
+    };
+    for heading in [
+        "MAC",
+        "Sensor",
+        "DevEUI",
+        "Gerät",
+        "Seriennummer",
+        "Benutzername",
+        "设备",
+    ] {
+        assert!(warns(format!("{heading}\nsensor-1\nsensor-2")), "{heading}");
+        assert!(warns(format!("{heading}\nann\nbob")), "{heading}");
+    }
+    assert!(!warns("ann\nbob".to_owned()) && !warns("Gate-1\ngate-2".to_owned()));
+}
+
+#[test]
+fn dynamic_security_has_its_keys_in_any_case() {
+    let file = json!({
+        "DefaultAclAccess": {"PublishClientReceive": true},
+        "Clients": [{"userName": "ann", "clientId": "c1", "Disabled": true, "colour": 1, "roles": [{"roleName": "r"}]}],
+        "roles": [{"roleName": "r", "ACLs": [{"aclType": "publishClientSend", "Topic": "a", "Allow": true}]}],
+    });
+    let catalog = good("", &[file.to_string().as_bytes()]);
+    let ann = &catalog.users[0];
+    assert_eq!(
+        (&*ann.client_id, ann.disabled, linked(&ann.roles)),
+        ("c1", true, vec!["r"])
+    );
+    assert_eq!(catalog.roles[0].fields["rules"][0]["allow"], true);
+    assert!(catalog.findings.warnings().concat().contains("\"colour\""));
+    assert_eq!(catalog.defaults.expect("defaults").1["receive"], "allow");
+}
+
+#[test]
+fn a_broken_or_foreign_file_is_called_so() {
+    for (file, cause) in [
+        ("// ours\n{\"clients\": []}", "JSON has no comments"),
+        ("```json\n{\"clients\": []}\n```", "fence"),
+        (
+            "{\"clients\": [],\n}",
+            "f1:2: this is not JSON: trailing comma",
+        ),
+        (
+            "{\"clients\": [\n{\"iterations\": \"101\"}]}",
+            "f1:2: iterations has to be a whole number",
+        ),
+        (
+            r#"{"clients": [{"clientid": "a", "clientId": "b"}]}"#,
+            "clientid is given twice",
+        ),
+        (r#"{"version": "4.4", "auth_mnesia": []}"#, "EMQX 4"),
+        (r#"{"data": [], "meta": {}}"#, "no hashes"),
+        (r#"{"accounts": []}"#, "format is unknown"),
+        ("<users>\n<user>ann</user>\n</users>", "format is unknown"),
+        (
+            "users:\n  - name: ann\n    password: x",
+            "format is unknown",
+        ),
+        (
+            "h1:PBKDF2$sha512$1000$c2FsdA==$aGFzaGhhc2g=",
+            "not supported",
+        ),
+    ] {
+        assert_refused("", file, cause);
+    }
+}

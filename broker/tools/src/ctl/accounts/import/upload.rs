@@ -6,8 +6,8 @@ use super::{
     super::{path, policy, print_secret},
     Import,
     batches::{self, Mode, Piece},
-    catalog::{Catalog, Secret, User},
-    check::{Checked, check},
+    catalog::{Catalog, Link, Secret, User},
+    check::{Checked, Targets, check},
     passwords::Passwords,
     progress::Progress,
     summary::Summary,
@@ -15,28 +15,21 @@ use super::{
 use crate::ctl::{
     Failure, Format,
     confirmation::{self, Forecast},
+    habits,
     output::{count, name, note, warn},
     request::Server,
 };
 use serde_json::json;
 use std::path::Path;
 
+/// A warning names this many users.
+const NAMED_MAX: usize = 5;
+
 pub async fn run(server: &Server, import: &Import, mut catalog: Catalog) -> Result<(), Failure> {
     let checked = check(server, import, &mut catalog).await;
-    catalog
-        .findings
-        .warnings()
-        .iter()
-        .for_each(|text| warn(text));
-    let errors = catalog.findings.errors();
-    errors.iter().for_each(|text| note(text));
+    let refused = refuse_errors(&catalog, "nothing was imported");
     let checked = checked?;
-    if !errors.is_empty() {
-        let problems = count(errors.len() as u64, "problem", "problems");
-        return Err(Failure::Refused(format!(
-            "{problems}; nothing was imported"
-        )));
-    }
+    refused?;
     if let Some(free) = checked.free_bytes.filter(|free| *free < checked.bytes) {
         return Err(Failure::Refused(format!(
             "the import needs {} KiB in the table, which has {} KiB left; nothing was imported. Raise \
@@ -45,21 +38,7 @@ pub async fn run(server: &Server, import: &Import, mut catalog: Catalog) -> Resu
             free / 1024
         )));
     }
-    let is_new = |user: &&User| !checked.existing.contains(&user.name);
-    let without_role =
-        |user: &&User| user.roles.is_empty() && user.groups.is_empty() && !user.superuser;
-    if let users @ 1.. = catalog
-        .users
-        .iter()
-        .filter(without_role)
-        .filter(is_new)
-        .count()
-    {
-        let users = count(users as u64, "user has", "users have");
-        warn(&format!(
-            "{users} no role, so only the defaults of 'raftmq ctl accounts status' apply. See --role"
-        ));
-    }
+    warn_of_unusable(&catalog, &checked);
     let summary = Summary::of(import, &catalog, &checked);
     let mut passwords = Passwords::printed(server.format());
     if !import.dry_run {
@@ -83,6 +62,62 @@ pub async fn run(server: &Server, import: &Import, mut catalog: Catalog) -> Resu
         })?;
     }
     summary.print(server, import, &passwords)
+}
+
+/// Prints all findings, and fails if one is an error.
+pub fn refuse_errors(catalog: &Catalog, effect: &str) -> Result<(), Failure> {
+    catalog.findings.warnings().iter().for_each(|it| warn(it));
+    let errors = catalog.findings.errors();
+    errors.iter().for_each(|text| note(text));
+    match errors.len() as u64 {
+        0 => Ok(()),
+        errors => Err(Failure::Refused(format!(
+            "{}; {effect}",
+            count(errors, "problem", "problems")
+        ))),
+    }
+}
+
+/// Names the new users that the import would leave without a login or without rights.
+fn warn_of_unusable(catalog: &Catalog, checked: &Checked) {
+    let has_placeholder = |user: &User| {
+        let has = |links: &[Link], targets: &Targets| {
+            links
+                .iter()
+                .any(|it| targets.with_user_name.contains(&it.name))
+        };
+        has(&user.roles, &checked.roles) || has(&user.groups, &checked.groups)
+    };
+    let cases: [(&dyn Fn(&User) -> bool, &str); 3] = [
+        (
+            &|it| it.roles.is_empty() && it.groups.is_empty() && !it.superuser,
+            "no role, so only the defaults of 'raftmq ctl accounts status' apply. See --role",
+        ),
+        (
+            &|it| it.secret == Secret::None && !it.by_certificate && !it.disabled,
+            "no password, and cannot log in. For logins by certificate, give --certificate",
+        ),
+        (
+            &|it| habits::is_no_level(&it.name) && has_placeholder(it),
+            "/, + or # in the name, so the rules with %u allow nothing",
+        ),
+    ];
+    let new = catalog
+        .users
+        .iter()
+        .filter(|it| !checked.existing.contains(&it.name));
+    for (is_concerned, why) in cases {
+        let users = Vec::from_iter(new.clone().filter(|it| is_concerned(it)));
+        let first =
+            Vec::from_iter(users.iter().take(NAMED_MAX).map(|it| name(&it.name))).join(", ");
+        let more = if users.len() > NAMED_MAX { ", ..." } else { "" };
+        if !users.is_empty() {
+            warn(&format!(
+                "{} {why} ({first}{more})",
+                count(users.len() as u64, "user has", "users have")
+            ));
+        }
+    }
 }
 
 fn open(path: &Path, import: &Import, catalog: &Catalog) -> Result<Passwords, Failure> {
@@ -130,29 +165,14 @@ async fn change(
         .collect();
     let mut progress = Progress::new("imported", users.len());
     for step in batches::steps(&users, mode) {
-        let (mut generating, mut plain) = (Vec::new(), Vec::new());
-        for user in step {
-            match &user.secret {
-                Secret::Generated if is_new(user) => generating.push(user.name.as_str()),
-                Secret::Plain(password) => plain.push(password.as_str()),
-                _ => {}
-            }
-        }
-        let (slow, fast) = (batches::hash_all(&plain)?, passwords.generate(&generating)?);
-        let (mut slow, mut fast) = (
-            slow.iter().map(String::as_str),
-            fast.iter().map(String::as_str),
-        );
         let mut pieces = Vec::with_capacity(step.len());
-        for user in step {
-            let hash = match &user.secret {
-                Secret::Hash(hash) => Some(hash.as_str()),
-                Secret::Plain(_) => slow.next(),
-                _ if !is_new(user) => None,
-                Secret::Generated => fast.next(),
-                Secret::None => Some(""),
-            };
-            pieces.push(Piece::of_user(user, hash, &user.roles, &user.groups)?);
+        for (user, hash) in step.iter().zip(batches::hashes(step, passwords, is_new)?) {
+            pieces.push(Piece::of_user(
+                user,
+                hash.as_deref(),
+                &user.roles,
+                &user.groups,
+            )?);
         }
         let existing = batches::send(server, "users", &pieces, mode)
             .await?

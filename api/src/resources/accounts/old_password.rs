@@ -1,0 +1,107 @@
+//! The old password of a user: how a request keeps, extends or ends it, and how an answer shows it.
+
+use raftmq_proto::v1::{OldPassword, User};
+use raftmq_telemetry::clock::{on_calendar, steady_ms};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::api::Api;
+use crate::resources::streams::precise_time;
+
+/// Ten years.
+pub(super) const SECONDS_MAX: u64 = 3_650 * 86_400;
+
+/// The password before a rotation, while it is valid.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "OldPassword")]
+pub(super) struct Row {
+    /// RFC 3339. Its connections end then.
+    valid_until: String,
+    /// The connections that have logged in with it.
+    connections: u64,
+    /// Whether the user has ever logged in with the new password.
+    is_new_one_used: bool,
+}
+
+impl Row {
+    pub(super) fn of(user: &User, api: &Api) -> Option<Row> {
+        let old = user.old_password.as_ref()?;
+        Some(Row {
+            valid_until: precise_time(on_calendar(old.until_ms)),
+            connections: api.replicated().connections_with_old_password(&user.name) as u64,
+            is_new_one_used: old.is_new_one_used,
+        })
+    }
+
+    pub(super) fn is_in_use(&self) -> bool {
+        self.connections > 0 || !self.is_new_one_used
+    }
+}
+
+/// Gives the user the hash, if there is one, and keeps its old password for `kept_seconds`.
+pub(super) fn change(
+    user: &mut User,
+    hash: Option<String>,
+    kept_seconds: Option<u64>,
+) -> Result<(), String> {
+    if kept_seconds > Some(SECONDS_MAX) {
+        return Err("an old password can stay for at most ten years".to_owned());
+    }
+    let until_ms = kept_seconds.filter(|seconds| *seconds > 0);
+    let until_ms = until_ms.map(|seconds| steady_ms() + seconds * 1_000);
+    let Some(hash) = hash else {
+        match (&mut user.old_password, until_ms) {
+            (Some(old), Some(until_ms)) => old.until_ms = until_ms,
+            (old, None) if kept_seconds.is_some() => *old = None,
+            (None, Some(_)) => return Err("the user has no old password to keep".to_owned()),
+            _ => {}
+        }
+        return Ok(());
+    };
+    // A repeated request must not extend the time.
+    if hash == user.password_hash && kept_seconds != Some(0) {
+        return Ok(());
+    }
+    let before = std::mem::replace(&mut user.password_hash, hash);
+    let (Some(until_ms), earlier) = (until_ms, user.old_password.take()) else {
+        return Ok(());
+    };
+    let hash = match earlier {
+        // Nobody has the password that is replaced, for example because its file was lost.
+        Some(earlier) if !earlier.is_new_one_used => earlier.hash,
+        Some(_) => {
+            return Err("the user has two valid passwords already, and a third would lock out the clients of the \
+                        first. End that one with: raftmq ctl user set NAME --keep-old 0"
+                .to_owned());
+        }
+        None => before,
+    };
+    user.old_password = (!hash.is_empty()).then(|| OldPassword {
+        hash,
+        until_ms,
+        ..OldPassword::default()
+    });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_rotation_locks_nobody_out() {
+        let mut user = User {
+            password_hash: "A".into(),
+            ..User::default()
+        };
+        let mut rotate = |hash: &str, is_new_one_used| {
+            (user.old_password.iter_mut()).for_each(|old| old.is_new_one_used = is_new_one_used);
+            let changed = change(&mut user, Some(hash.into()), Some(60));
+            changed.map(|()| user.old_password.clone().map(|old| old.hash))
+        };
+        assert_eq!(rotate("B", false), Ok(Some("A".into())));
+        assert_eq!(rotate("C", false), Ok(Some("A".into())));
+        assert_eq!(rotate("C", true), Ok(Some("A".into())));
+        assert!(rotate("D", true).is_err());
+    }
+}

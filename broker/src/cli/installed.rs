@@ -1,0 +1,110 @@
+//! The settings of the node that a package has installed, as its systemd unit reads them.
+
+use raftmq_config::{CTL_VARIABLES, FILE_VARIABLE, PASSWORD_VARIABLE, Sources};
+use std::{fs, io, path::Path};
+
+const FOLDER: &str = "/etc/raftmq";
+
+/// Adds the installed file if no setting is given at all, and `node.env` if that file is read. Also returns a note if
+/// this user may not read `node.env`.
+pub(super) fn completed(sources: Sources) -> (Sources, Option<String>) {
+    completed_from(Path::new(FOLDER), sources)
+}
+
+fn completed_from(folder: &Path, mut sources: Sources) -> (Sources, Option<String>) {
+    let (file, variables) = (folder.join("raftmq.toml"), folder.join("node.env"));
+    let is_setting = |name: &str| {
+        name.starts_with("RAFTMQ_") && !CTL_VARIABLES.contains(&name) && name != PASSWORD_VARIABLE
+    };
+    let has_settings = !sources.flags.is_empty()
+        || sources
+            .environment
+            .iter()
+            .any(|(name, _)| is_setting(&name.to_string_lossy()));
+    if sources.file.is_none() && !has_settings && fs::File::open(&file).is_ok() {
+        sources.file = Some(file.clone());
+    }
+    let of_variable = sources
+        .environment
+        .iter()
+        .find(|(name, _)| name == FILE_VARIABLE);
+    let named = sources
+        .file
+        .clone()
+        .or(of_variable.map(|(_, path)| path.into()));
+    let real = |path: &Path| path.canonicalize().ok();
+    if named
+        .and_then(|it| real(&it))
+        .is_none_or(|it| Some(it) != real(&file))
+    {
+        return (sources, None);
+    }
+    let text = match fs::read_to_string(&variables) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return (sources, None),
+        Err(error) => {
+            let note = format!(
+                "note: {} is left out ({error}). Run this as root",
+                variables.display()
+            );
+            return (sources, Some(note));
+        }
+    };
+    // The last line for a name counts, and the environment overrides all.
+    for (name, value) in text.lines().rev().filter_map(assignment) {
+        if sources.environment.iter().all(|(known, _)| known != name) {
+            sources.environment.push((name.into(), value.into()));
+        }
+    }
+    (sources, None)
+}
+
+/// A line of systemd's `EnvironmentFile`.
+fn assignment(line: &str) -> Option<(&str, &str)> {
+    let (name, value) = line.split_once('=')?;
+    let (name, value) = (name.trim(), value.trim());
+    let unquoted = ['"', '\'']
+        .iter()
+        .find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
+    (!name.starts_with(['#', ';'])).then_some((name, unquoted.unwrap_or(value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_installed_files_count_unless_another_node_is_meant() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, other) = (
+            folder.path().join("raftmq.toml"),
+            folder.path().join("other.toml"),
+        );
+        fs::write(&file, "")
+            .and(fs::write(&other, ""))
+            .expect("files");
+        let lines = "RAFTMQ_NODE_ID=2\r\n#RAFTMQ_NODE_ID=4\r\nRAFTMQ_NODE_ID = \"3\"\r\n";
+        fs::write(folder.path().join("node.env"), lines).expect("a file");
+        let id = |file: Option<&Path>, variable: &str| {
+            let (file, environment) = (
+                file.map(Path::to_owned),
+                vec![(variable.into(), "7".into())],
+            );
+            let sources = completed_from(
+                folder.path(),
+                Sources {
+                    file,
+                    environment,
+                    flags: Vec::new(),
+                },
+            )
+            .0;
+            raftmq_config::read(&sources).expect("settings").node.id
+        };
+        assert_eq!(id(None, "RAFTMQ_TOKEN"), 3);
+        assert_eq!(id(Some(&file), "RAFTMQ_NODE_NAME"), 3);
+        assert_eq!(id(Some(&file), "RAFTMQ_NODE_ID"), 7);
+        assert_ne!(id(None, "RAFTMQ_NODE_NAME"), 3);
+        assert_ne!(id(Some(&other), "RAFTMQ_TOKEN"), 3);
+    }
+}

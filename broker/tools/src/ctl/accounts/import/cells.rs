@@ -1,0 +1,180 @@
+//! Recognises cells and headings that are not what an import would take them for.
+
+use crate::ctl::output::name;
+
+/// The lengths of the digests from MD5 to SHA-512, in bytes.
+const DIGEST_BYTES: [usize; 6] = [16, 20, 28, 32, 48, 64];
+
+/// Whether a text names the method of a hash, as `$2b$`, `{SSHA}` and `pbkdf2_sha256$` do.
+pub fn is_marked_hash(text: &str) -> bool {
+    let lower = text.to_ascii_lowercase();
+    let method = lower.trim_start_matches(['$', '{']);
+    let method = &method[..method.find(['$', '}', ':']).unwrap_or(0)];
+    let is_named = [
+        "pbkdf2", "argon2", "scrypt", "bcrypt", "sha", "ssha", "md5", "crypt",
+    ]
+    .iter()
+    .any(|it| method.starts_with(it));
+    let is_crypt =
+        text.starts_with('$') && (1..=6).contains(&method.len()) && text.matches('$').count() >= 3;
+    let is_of_mysql = text.strip_prefix('*').is_some_and(is_digest);
+    text.len() >= 20 && (is_named || is_crypt || is_of_mysql)
+}
+
+/// Whether a text is a bare digest: hexadecimal, or Base64 with its padding.
+pub fn is_digest(text: &str) -> bool {
+    let hex = text
+        .strip_prefix("\\x")
+        .or(text.strip_prefix("0x"))
+        .unwrap_or(text);
+    let is_hex = hex.bytes().all(|it| it.is_ascii_hexdigit());
+    let letters = text.trim_end_matches('=');
+    let is_base64 = letters.len() < text.len()
+        && letters
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || b"+/".contains(&it));
+    DIGEST_BYTES.iter().any(|bytes| {
+        is_hex && hex.len() == 2 * bytes || is_base64 && letters.len() == (4 * bytes).div_ceil(3)
+    })
+}
+
+/// Refuses the values that a spreadsheet writes in the place of a long number or a failed formula.
+pub fn intact(cell: &str) -> Result<&str, String> {
+    let is_error = cell.starts_with('#') && cell.ends_with(['!', '?', '#']);
+    match is_error || is_destroyed(cell) {
+        true => Err(format!(
+            "a spreadsheet has replaced the value with {}. Format the column as text",
+            name(cell)
+        )),
+        false => Ok(cell),
+    }
+}
+
+/// The same for a password, hash or salt. All users with such a cell would share one password that anybody can guess.
+pub fn intact_secret(cell: &str) -> Result<&str, String> {
+    let text = cell.trim();
+    let is_absent = [
+        "null",
+        "\\n",
+        "none",
+        "nan",
+        "n/a",
+        "(null)",
+        "<null>",
+        "(hidden)",
+        "undefined",
+    ];
+    let is_masked = text.chars().count() > 2 && text.chars().all(|it| "*•●".contains(it));
+    if is_destroyed(text) {
+        Err("a spreadsheet has replaced a password, hash or salt with an error or a rounded number. Format the \
+             column as text"
+            .to_owned())
+    } else if is_masked || is_absent.contains(&&*text.to_lowercase()) {
+        Err("a password, hash or salt is only the mark of a missing or hidden value, such as NULL or ***".to_owned())
+    } else {
+        Ok(cell)
+    }
+}
+
+/// Errors are in upper case in every language: `#NAME?`, `#WERT!`, `#¡VALOR!`.
+fn is_destroyed(cell: &str) -> bool {
+    let is_number = |text: &str| {
+        !text.is_empty()
+            && text
+                .bytes()
+                .all(|it| it.is_ascii_digit() || b".,".contains(&it))
+    };
+    let is_rounded = cell
+        .split_once("E+")
+        .is_some_and(|(digits, power)| is_number(digits) && is_number(power));
+    let word = cell
+        .strip_prefix('#')
+        .and_then(|rest| rest.strip_suffix(['!', '?', '#']));
+    let is_error = word.is_some_and(|word| {
+        word.chars()
+            .all(|it| it.is_uppercase() || "#/0¡¿_".contains(it))
+    });
+    let is_code = cell.strip_prefix("Err:").is_some_and(is_number);
+    is_rounded || is_error || is_code || matches!(cell, "#N/A" | "#NV" | "#N/D")
+}
+
+/// Whether a heading, in lower case and without punctuation, names a limit on a login that no import can take over.
+pub fn restricts(heading: &str) -> bool {
+    let beginnings = [
+        "validuntil",
+        "validto",
+        "validfrom",
+        "notafter",
+        "notbefore",
+        "acl",
+        "permission",
+        "allow",
+        "deny",
+        "denied",
+        "whitelist",
+        "blacklist",
+        "deletedat",
+        "disabledat",
+        "revokedat",
+        "lockeduntil",
+        "mountpoint",
+    ];
+    let subjects = ["", "account", "password", "login", "user"];
+    let expires = subjects
+        .iter()
+        .filter_map(|it| heading.strip_prefix(it))
+        .any(|it| it.starts_with("expir"));
+    expires || heading.ends_with("acl") || beginnings.iter().any(|it| heading.starts_with(it))
+}
+
+/// Whether such a heading may be that of the passwords or their hashes.
+pub fn may_be_secret(heading: &str) -> bool {
+    matches!(heading, "secret" | "token" | "accesstoken" | "credentials")
+        || ["passw", "kennwort", "hash"]
+            .iter()
+            .any(|it| heading.contains(it))
+}
+
+/// Whether the value of a column `status` says that the user must not log in.
+pub fn is_out_of_use(status: &str) -> bool {
+    let words = [
+        "disabled",
+        "inactive",
+        "deactivated",
+        "locked",
+        "blocked",
+        "banned",
+        "deleted",
+        "revoked",
+        "suspended",
+        "expired",
+        "retired",
+        "decommissioned",
+        "stolen",
+        "0",
+        "false",
+    ];
+    words.contains(&&*status.to_lowercase())
+}
+
+/// Whether the first of these names is so unlike the others that it may be their heading.
+pub fn is_odd_one(first: &str, others: &[&str]) -> bool {
+    let traits: [fn(&str) -> bool; 3] = [
+        |it| !it.contains(|c: char| c.is_ascii_digit()),
+        |it| it.starts_with(char::is_uppercase),
+        |it| !it.is_ascii(),
+    ];
+    let is_rare =
+        |has: fn(&str) -> bool| others.iter().filter(|it| has(it)).count() * 5 < others.len();
+    traits[0](first) && traits.into_iter().any(|has| has(first) && is_rare(has))
+}
+
+/// Whether a line belongs to XML, YAML, SQL or a file of settings.
+pub fn is_of_other_format(line: &str) -> bool {
+    let line = line.trim();
+    line.contains(['<', '{', '}'])
+        || line.starts_with("- ")
+        || [" = ", ": ", "INSERT INTO"]
+            .iter()
+            .any(|it| line.contains(it))
+}

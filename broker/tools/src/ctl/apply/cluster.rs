@@ -1,0 +1,243 @@
+//! Reads the objects of the cluster for a plan, and makes its steps.
+
+use super::{
+    accounts::{self, Mode},
+    mistakes,
+    plan::{self, Action, Present, Step},
+    report::Report,
+    wanted::{Declared, Kind, Pattern, Wanted},
+};
+use crate::ctl::{
+    Extent, Failure,
+    encoding::{query, segment},
+    output::{generic::cell, warn},
+    request::{Server, json},
+    streams::FRESH,
+};
+use serde_json::{Value, json as object};
+
+/// Why an attempt has ended.
+pub enum Setback {
+    /// Another attempt may succeed: the cluster does not serve, holds the change back, or was changed meanwhile.
+    Passing(Failure),
+    Final(Failure),
+}
+
+impl From<Failure> for Setback {
+    fn from(failure: Failure) -> Setback {
+        Setback::Final(failure)
+    }
+}
+
+impl From<Setback> for Failure {
+    fn from((Setback::Passing(failure) | Setback::Final(failure)): Setback) -> Failure {
+        failure
+    }
+}
+
+/// Returns the JSON of the answer, or null.
+pub async fn call(
+    server: &Server,
+    method: &str,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value, Setback> {
+    let body = body.map(Value::to_string);
+    let reply = server.try_patiently(method, path, body.as_deref()).await;
+    let reply = reply.map_err(Setback::Passing)?;
+    let answer = json(&reply).unwrap_or_default();
+    let (code, message) = (cell(&answer["code"]), cell(&answer["message"]));
+    match reply.status {
+        200..=299 => Ok(answer),
+        _ if code == "unknown_path" || message.contains("unknown variant `update`") => {
+            Err(Setback::Passing(Failure::refused(
+                "the node has an older version: apply needs 0.3.0",
+            )))
+        }
+        404 if method == "DELETE" => Ok(Value::Null),
+        404 | 429 | 502..=504 => Err(Setback::Passing(server.refusal(&reply))),
+        _ if code == "change_refused" || code.ends_with("_exists") => {
+            Err(Setback::Passing(server.refusal(&reply)))
+        }
+        _ => Err(server.refusal(&reply).into()),
+    }
+}
+
+/// All streams or connectors, or the accounts that a pattern covers.
+pub async fn rows(server: &Server, kind: Kind, pattern: &Pattern) -> Result<Vec<Value>, Setback> {
+    if matches!(kind, Kind::Stream | Kind::Connector) {
+        let mut list = call(server, "GET", &(kind.path() + FRESH), None).await?;
+        return Ok(crate::ctl::request::array(list["items"].take())?);
+    }
+    let prefix = Some(pattern.prefix()).filter(|it| !it.is_empty());
+    let mut parameters = Vec::from_iter(prefix.map(|it| ("prefix", it.to_owned())));
+    parameters.push(("_consistency", "leader".to_owned()));
+    let rows = server.rows(&kind.path(), &parameters, Extent::All).await;
+    let mut rows = rows.map_err(Setback::Passing)?;
+    rows.retain(|row| row["name"].as_str().is_some_and(|it| pattern.covers(it)));
+    Ok(rows)
+}
+
+/// Asks only for the kinds that the files concern, so a token for accounts suffices for accounts.
+async fn present(server: &Server, wanted: &Wanted) -> Result<Present, Setback> {
+    let mut present = Present {
+        now_seconds: jiff::Timestamp::now().as_second(),
+        ..Present::default()
+    };
+    let policy = call(server, "GET", &(Kind::Policy.path() + FRESH), None).await?;
+    present.rows.insert((Kind::Policy, String::new()), policy);
+    let concerns =
+        |kind| wanted.of(kind).next().is_some() || wanted.patterns(kind).next().is_some();
+    let all = Pattern::parse("*").map_err(Failure::Refused)?;
+    let mut lists = Vec::from_iter(
+        wanted
+            .owns
+            .iter()
+            .filter(|(kind, _)| *kind >= Kind::Role)
+            .cloned(),
+    );
+    if concerns(Kind::Stream) || concerns(Kind::Connector) {
+        lists.push((Kind::Stream, all.clone()));
+    }
+    if concerns(Kind::Connector) || wanted.patterns(Kind::Stream).next().is_some() {
+        lists.push((Kind::Connector, all));
+    }
+    for (kind, pattern) in lists {
+        for row in rows(server, kind, &pattern).await? {
+            let name = row["name"].as_str().unwrap_or_default().to_owned();
+            present.rows.insert((kind, name), row);
+        }
+    }
+    Ok(present)
+}
+
+/// The steps, after all checks that the cluster can make without a change.
+pub async fn plan(server: &Server, wanted: &Wanted) -> Result<Vec<Step>, Setback> {
+    let present = present(server, wanted).await?;
+    let (of_accounts, mut refused) = accounts::compare(server, wanted).await?;
+    let steps = plan::plan(wanted, &present, of_accounts).unwrap_or_else(|found| {
+        refused.extend(found);
+        Vec::new()
+    });
+    for step in steps.iter().filter(|it| it.kind == Kind::Connector) {
+        let Some(declared) = wanted.get(step.kind, &step.name) else {
+            continue;
+        };
+        let stream = declared.fields["stream"].as_str();
+        if stream.is_some_and(|it| present.get(Kind::Stream, it).is_none()) {
+            continue;
+        }
+        let name = (step.action == Action::Change).then_some(&step.name);
+        let trial =
+            object!({"name": name, "definition": body_of(step, declared), "connect": false});
+        match call(server, "POST", "/connector-test", Some(&trial)).await {
+            Err(Setback::Final(why)) => refused.push(format!(
+                "{}: {}: {why}",
+                declared.place,
+                step.kind.with(&step.name)
+            )),
+            other => _ = other?,
+        }
+    }
+    match refused.is_empty() {
+        true => Ok(steps),
+        false => Err(mistakes(refused).into()),
+    }
+}
+
+/// All fields, with null for each setting and secret that goes.
+fn body_of(step: &Step, declared: &Declared) -> Value {
+    let mut body = declared.fields.clone();
+    let gone = step.fields.iter().filter(|(_, [_, new])| new.is_null());
+    for (part, key) in gone.filter_map(|(field, _)| field.split_once('.')) {
+        body[part][key] = Value::Null;
+    }
+    body
+}
+
+pub async fn change(
+    server: &Server,
+    wanted: &Wanted,
+    steps: &[Step],
+    report: &mut Report,
+) -> Result<(), Setback> {
+    let is_import = |step: &Step| step.kind >= Kind::Role && step.action != Action::Remove;
+    for run in
+        steps.chunk_by(|one, next| is_import(one) && is_import(next) && one.kind == next.kind)
+    {
+        let step = &run[0];
+        let path = format!("{}/{}", step.kind.path(), segment(&step.name));
+        let made = match wanted.get(step.kind, &step.name) {
+            None => call(server, "DELETE", &path, None).await.map(drop),
+            Some(_) if is_import(step) => {
+                let names = Vec::from_iter(run.iter().map(|it| it.name.as_str()));
+                for batch in accounts::batches(wanted, step.kind, &names) {
+                    let (made, _) =
+                        accounts::send(server, wanted, step.kind, batch, Mode::Change).await?;
+                    made.iter().try_for_each(|it| report.made(it))?;
+                }
+                continue;
+            }
+            Some(declared) => put(server, step, declared, steps).await,
+        };
+        let named =
+            |why: Failure| Failure::Refused(format!("{}: {why}", step.kind.with(&step.name)));
+        made.map_err(|setback| match setback {
+            Setback::Passing(why) => Setback::Passing(named(why)),
+            Setback::Final(why) => Setback::Final(named(why)),
+        })?;
+        report.made(step)?;
+    }
+    // Last, because a server that does not answer takes time. The connector's stream captures meanwhile.
+    for step in steps
+        .iter()
+        .filter(|it| it.kind == Kind::Connector && it.action != Action::Remove)
+    {
+        let path = format!("{}/{}/test", step.kind.path(), segment(&step.name));
+        if let Err(why) = call(server, "POST", &path, None).await {
+            warn(&format!(
+                "{} keeps trying: {}",
+                step.kind.with(&step.name),
+                Failure::from(why)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Adds or changes a stream or a connector.
+async fn put(
+    server: &Server,
+    step: &Step,
+    declared: &Declared,
+    steps: &[Step],
+) -> Result<(), Setback> {
+    let (mut body, list) = (body_of(step, declared), step.kind.path());
+    let one = format!("{list}/{}", segment(&step.name));
+    let (method, path) = match (step.kind, step.action) {
+        (Kind::Stream, Action::Add) => ("POST", list),
+        (Kind::Stream, _) => ("PUT", one),
+        (_, Action::Add) => {
+            let is_its_stream = |it: &Step| {
+                (it.kind, it.action) == (Kind::Stream, Action::Add) && body["stream"] == it.name
+            };
+            let start = declared
+                .start
+                .as_deref()
+                .or(steps.iter().any(is_its_stream).then_some("earliest"));
+            let parameters = start
+                .map(|it| ("from", it))
+                .into_iter()
+                .chain([("test", "false")]);
+            ("POST", list + &query(parameters))
+        }
+        _ => ("PATCH", one + "?test=false"),
+    };
+    if step.action == Action::Add {
+        body["name"] = step.name.as_str().into();
+    }
+    let row = call(server, method, &path, Some(&body)).await?;
+    let warnings = row["warnings"].as_array().into_iter().flatten();
+    warnings.for_each(|it| warn(&cell(it)));
+    Ok(())
+}

@@ -1,0 +1,448 @@
+//! `raftmq ctl apply` and `definitions`.
+
+use std::fs;
+use std::process::Stdio;
+
+use raftmq_cluster_tests::{
+    Cluster, Postgres, Ran, SOON, Seed, Setup, is_long, program, rounds, run_program,
+};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use crate::accounts::ctl::{is_admitted, login};
+use crate::connectors::{connector_when, http_target};
+
+const OWNS_ALL: &str =
+    "[owns]\nroles = ['*']\ngroups = ['*']\nusers = ['*']\nstreams = ['*']\nconnectors = ['*']\n";
+/// All passwords begin so.
+const SECRET: &str = "s3cret";
+
+/// A folder with `plant.toml` and password files, and the nodes to which it is applied.
+struct Site {
+    folder: TempDir,
+    urls: String,
+}
+
+impl Site {
+    fn of(cluster: &Cluster) -> Site {
+        let urls = Vec::from_iter(
+            cluster
+                .nodes()
+                .iter()
+                .map(|it| it.http_address().to_string()),
+        );
+        let site = Site {
+            folder: tempfile::tempdir().expect("a folder"),
+            urls: urls.join(","),
+        };
+        site.write("password", &format!("{SECRET}\n"));
+        site
+    }
+
+    fn write(&self, name: &str, text: &str) -> String {
+        let path = self.folder.path().join(name);
+        fs::write(&path, text).expect("a file");
+        path.display().to_string()
+    }
+
+    async fn ctl(&self, line: &str) -> Ran {
+        let words = Vec::from_iter(["ctl"].into_iter().chain(line.split_whitespace()));
+        let ran = run_program(&words, &[("RAFTMQ_URL", &self.urls)]).await;
+        assert!(!format!("{ran:?}").contains(SECRET), "{line}: {ran:?}");
+        ran
+    }
+
+    async fn ok(&self, line: &str) -> String {
+        let ran = self.ctl(line).await;
+        assert_eq!(ran.code, Some(0), "{line}: {ran:?}");
+        ran.stdout
+    }
+
+    async fn try_apply(&self, text: &str, options: &str) -> Ran {
+        let file = self.write("plant.toml", text);
+        self.ctl(&format!("apply {file} --wait 30s {options}"))
+            .await
+    }
+
+    async fn apply(&self, text: &str, options: &str) -> String {
+        let ran = self.try_apply(text, options).await;
+        assert_eq!(ran.code, Some(0), "{text}: {ran:?}");
+        ran.stdout
+    }
+
+    async fn definitions(&self) -> String {
+        self.ok("definitions --users *").await
+    }
+
+    async fn assert_equals(&self, text: &str) {
+        let said = self.apply(text, "--dry-run --check").await;
+        assert_eq!(said, "The cluster equals the files.\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_builds_a_closed_cluster_and_further_runs_change_only_what_differs() {
+    let mut cluster = Setup::nodes(3)
+        .set("RAFTMQ_MQTT_REQUIRE_LOGIN", "true")
+        .build();
+    let Some(database) = Postgres::start(cluster.address().port(25_432)).await else {
+        return;
+    };
+    let site = Site::of(&cluster);
+    let of_database = site.write("db", Postgres::PASSWORD);
+    site.write("other", &format!("{SECRET}-2"));
+    let file = format!(
+        "[policy]\nrequire_login = true\n\
+         [roles.device]\nrules = [{{ action = 'publish', topic = 'dev/%u/#' }}]\nlimits.queue_bytes = '1MiB'\n\
+         [groups.fleet]\nroles = [{{ name = 'device', priority = -1 }}]\n\
+         [users.ann]\ngroups = ['fleet']\npassword_file = 'password'\n\
+         [users.bob]\nroles = ['device']\npassword_file = 'other'\n\
+         [streams.telemetry]\ntopics = ['dev/#']\nmax_bytes = '50MB'\n\
+         [connectors.readings]\nurl = 'postgres://raftmq@{}/plant'\nstream = 'telemetry'\n\
+         secrets.password.file = '{of_database}'\n",
+        database.address()
+    );
+    let (said, ()) = tokio::join!(site.apply(&file, ""), async { cluster.start_all() });
+    let added =
+        "stream telemetry,connector readings,role device,group fleet,user ann,user bob".split(',');
+    assert!(
+        said.starts_with(&String::from_iter(added.map(|it| format!("added {it}\n")))),
+        "{said}"
+    );
+    cluster.all_ready().await;
+    let ann = login(&cluster, "ann", SECRET).open().await;
+    let mut bob = login(&cluster, "bob", &format!("{SECRET}-2")).open().await;
+    assert_eq!(
+        ann.publish("dev/ann/t", 1, "21.5").await.expect("a PUBACK"),
+        0
+    );
+    connector_when(&cluster, 1, "readings", "a row", |row| row["sent"] == 1).await;
+    database
+        .shows("SELECT topic FROM readings", &["dev/ann/t"])
+        .await;
+
+    let audit = site.ok("accounts audit --json").await;
+    for _ in 0..10 {
+        assert_eq!(
+            site.apply(&file, "").await,
+            "The cluster equals the files.\n"
+        );
+    }
+    site.assert_equals(&site.definitions().await).await;
+    assert_eq!(site.ok("accounts audit --json").await, audit);
+
+    let file = file.replace("dev/%u/#", "dev/%u/+");
+    let drift = site.try_apply(&file, "--dry-run --check").await;
+    assert!(
+        drift.code == Some(3) && drift.stdout.contains("change role device\n    rules: - "),
+        "{drift:?}"
+    );
+    assert_eq!(site.ok("accounts audit --json").await, audit);
+    site.apply(&file, "").await;
+    assert_eq!(
+        bob.publish("dev/bob/t/x", 1, "1").await.expect("a PUBACK"),
+        0x87
+    );
+
+    site.write("other", &format!("{SECRET}-3"));
+    assert_eq!(
+        site.apply(&file, "").await,
+        "changed user bob\n    password: another one\nMade 1 change.\n"
+    );
+    bob.wait_closed(SOON).await;
+    site.write("password", &format!("{SECRET}-4"));
+    let file = file.replace("[users.ann]\n", "[users.ann]\nkeep_old_password = '1h'\n");
+    site.apply(&file, "").await;
+    site.assert_equals(&file).await;
+    assert_eq!(
+        ann.publish("dev/ann/t", 1, "22").await.expect("a PUBACK"),
+        0
+    );
+    assert!(is_admitted(login(&cluster, "ann", &format!("{SECRET}-4"))).await);
+
+    site.ok("accounts audit").await;
+    for log in cluster.nodes().iter().map(|node| node.log_text()) {
+        assert!(
+            !log.contains(SECRET) && !log.contains(Postgres::PASSWORD),
+            "{log}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_with_a_loss_or_a_mistake_is_refused_whole() {
+    let cluster = Cluster::start(1).await;
+    let (site, (server, url)) = (Site::of(&cluster), http_target(&cluster).await);
+    server.answer(503);
+    let user = "[users.ann]\npassword_file = 'password'\n";
+    let stream = "[streams.s]\ntopics = ['a']\nmax_bytes = '9MiB'\n";
+    let connector = format!("[connectors.c]\nurl = '{url}'\ntopics = ['a']\nmax_bytes = '8MiB'\n");
+    let file = format!("{OWNS_ALL}{user}{stream}{connector}");
+    let first = site.try_apply(&file, "").await;
+    assert!(
+        first.code == Some(0) && first.stderr.contains("connector c keeps trying"),
+        "{first:?}"
+    );
+    let publisher = cluster.connect(1, "writer").open().await;
+    for _ in 0..3 {
+        publisher
+            .publish("a", 1, vec![b'x'; 500_000])
+            .await
+            .expect("a PUBACK");
+    }
+    let before = site.definitions().await;
+    for (old, new, cause) in [
+        (user, "", "LOSES its sessions"),
+        (stream, "", "LOSES 3 messages"),
+        (&connector, "", "LOSES 3 unsent messages"),
+        ("9MiB", "1MiB", "LOSES the oldest"),
+        ("8MiB", "1MiB", "LOSES the oldest"),
+        (
+            user,
+            "[users.bob]\n",
+            "plant.toml:7: user bob: a new user needs",
+        ),
+        (
+            "[users.ann]\n",
+            "[users.ann]\nroles = ['nobody']\n",
+            "plant.toml:7: user ann: the role",
+        ),
+        (
+            "http://",
+            "http://ann:s3cret@",
+            "does not belong in this file",
+        ),
+        (
+            "max_bytes = '8MiB'",
+            "secrets.token = '(hidden)'",
+            "give its value",
+        ),
+    ] {
+        let ran = site
+            .try_apply(&(file.replace(old, new) + "[roles.new]"), "")
+            .await;
+        assert!(
+            ran.code == Some(1) && format!("{ran:?}").contains(cause),
+            "{cause}: {ran:?}"
+        );
+        assert_eq!(site.definitions().await, before);
+    }
+    site.ok(&format!("connector set c --set token={SECRET} --no-test"))
+        .await;
+    site.assert_equals(&site.definitions().await).await;
+    assert!(
+        site.apply(&file, "")
+            .await
+            .contains("secrets.token: \"(hidden)\" -> none")
+    );
+
+    site.ok("user add other --certificate").await;
+    site.apply(
+        &OWNS_ALL.replace("users = ['*']", "users = ['an*']"),
+        "--allow-loss",
+    )
+    .await;
+    let rest: Value =
+        serde_json::from_str(&site.ok("definitions --users * --json").await).expect("JSON");
+    assert_eq!(
+        json!([rest["users"], rest["streams"], rest["connectors"]]),
+        json!([{"other": {"by_certificate": true}}, null, null])
+    );
+}
+
+/// One object of each kind. The file owns everything.
+fn numbered(round: usize, url: &str) -> String {
+    format!(
+        "{OWNS_ALL}[streams.s{round}]\ntopics = ['a']\n[connectors.c{round}]\nurl = '{url}'\nstream = 's{round}'\n\
+         [roles.r{round}]\n[groups.g{round}]\nroles = ['r{round}']\n\
+         [users.u{round}]\ngroups = ['g{round}']\npassword_file = 'password'\n"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeat_completes_a_run_that_the_death_of_ctl_or_of_the_leader_has_cut() {
+    /// Five additions, and five removals.
+    const STEPS: usize = 10;
+    let mut cluster = Cluster::start(3).await;
+    let (site, (_server, url)) = (Site::of(&cluster), http_target(&cluster).await);
+    site.apply(&numbered(100, &url), "").await;
+    let expected = site.definitions().await;
+    let of_leader = (1..STEPS).filter(|step| is_long() || step % 4 == 1);
+    let cuts = (1..STEPS)
+        .map(|step| (step, "ctl"))
+        .chain(of_leader.map(|step| (step, "leader")));
+    for (round, (step, victim)) in (101..).zip(cuts) {
+        let (text, leader) = (numbered(round, &url), cluster.roles().await.leader);
+        let line = [
+            "ctl",
+            "apply",
+            &site.write("plant.toml", &text),
+            "--allow-loss",
+        ];
+        let mut command =
+            tokio::process::Command::from(program(&line, &[("RAFTMQ_URL", &site.urls)]));
+        let mut child = command
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("raftmq starts");
+        let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
+        for _ in 0..step {
+            while lines
+                .next_line()
+                .await
+                .expect("text")
+                .expect("a step")
+                .starts_with(' ')
+            {}
+        }
+        match victim {
+            "ctl" => child.start_kill().expect("a signal"),
+            _ => cluster.node_mut(leader).kill9(),
+        }
+        child.wait().await.expect("an end");
+        site.apply(&text, "--allow-loss").await;
+        if victim == "leader" {
+            cluster.node_mut(leader).start();
+            cluster.all_ready().await;
+        }
+        let renamed = ["s", "c", "r", "g", "u"]
+            .iter()
+            .fold(expected.clone(), |text, kind| {
+                text.replace(&format!("{kind}100"), &format!("{kind}{round}"))
+            });
+        assert_eq!(
+            site.definitions().await,
+            renamed,
+            "{victim} after step {step}"
+        );
+    }
+}
+
+/// Up to three of the names.
+fn some(seed: &mut Seed, names: &[&str]) -> Vec<String> {
+    let mut names = Vec::from_iter(names.iter().map(|it| (*it).to_owned()));
+    seed.shuffle(&mut names);
+    names.truncate(seed.below(4));
+    names
+}
+
+/// The fields that have been drawn.
+fn drawn(seed: &mut Seed, mut fields: Value, optional: Value) -> Value {
+    for (field, choices) in optional.as_object().expect("fields") {
+        if seed.percent(50) {
+            fields[field] = seed.pick(choices.as_array().expect("choices"));
+        }
+    }
+    fields
+}
+
+/// A set that owns everything, in JSON.
+fn any_set(seed: &mut Seed, url: &str) -> String {
+    let awkward = ["a", "b.c", "d \"e\"", "ä/%?"];
+    let (roles, groups) = (some(seed, &awkward), some(seed, &awkward));
+    let mut links = |names: &[String]| {
+        let ranked = names
+            .iter()
+            .map(|name| json!({"name": name, "priority": seed.below(3) as i32 - 1}));
+        json!([names, Vec::from_iter(ranked)])
+    };
+    let (to_roles, to_groups) = (links(&roles), links(&groups));
+    let rule =
+        |topic: &str, allow: bool| json!({"action": "publish", "topic": topic, "allow": allow});
+    let all = json!(["*"]);
+    let mut set = json!({"owns": {"roles": all, "groups": all, "users": all, "streams": all, "connectors": all}});
+    set["policy"] = drawn(
+        seed,
+        json!({}),
+        json!({
+            "require_login": [true, false],
+            "anonymous_group": [groups.first()],
+            "defaults": [{"publish": "allow"}, {"receive": "deny"}],
+        }),
+    );
+    for name in &roles {
+        set["roles"][name] = drawn(
+            seed,
+            json!({}),
+            json!({
+                "rules": [[rule("a/#", true), rule("a/b", false)], [rule("a/b", false), rule("a/#", true)]],
+                "limits": [{"connections": 2}, {"queue_bytes": "1.5MiB", "topic_prefix": "t/%u/"}, {}],
+                "allow_wildcards": [true, false],
+                "text_description": ["two\nlines \u{1b}[2J", ""],
+            }),
+        );
+    }
+    for name in &groups {
+        set["groups"][name] = drawn(seed, json!({}), json!({"roles": to_roles}));
+    }
+    for name in some(seed, &awkward) {
+        let optional =
+            json!({"roles": to_roles, "groups": to_groups, "disabled": [true], "client_id": ["x"]});
+        set["users"][name] = drawn(seed, json!({"by_certificate": true}), optional);
+    }
+    for name in some(seed, &["s", "t.1", "u"]) {
+        let topics = seed.pick(&[json!(["a", "b"]), json!(["c/#"])]);
+        let optional = json!({"max_age": ["90m", "none"], "max_bytes": ["2MB", 3 << 20], "when_full": ["refuse"]});
+        set["streams"][&name] = drawn(seed, json!({"topics": topics}), optional);
+        let source = match &*name {
+            "s" => json!({"url": url, "stream": name}),
+            _ => json!({"url": url, "topics": topics}),
+        };
+        let optional = json!({
+            "timeout": ["5s"],
+            "settings": [{"format": "lines"}, {"payload": "json"}],
+            "secrets": [{"token": {"variable": "PATH"}}],
+        });
+        if seed.percent(60) {
+            set["connectors"][&name] = drawn(seed, source, optional);
+        }
+    }
+    set.to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_result_of_a_set_does_not_depend_on_the_set_before() {
+    let (cluster, mut seed) = (Cluster::start(1).await, Seed::new());
+    let (site, (_server, url)) = (Site::of(&cluster), http_target(&cluster).await);
+    for _ in 0..rounds(100) {
+        let [first, second] = [(); 2].map(|()| any_set(&mut seed, &url));
+        site.apply(&format!("{OWNS_ALL}[policy]"), "--allow-loss")
+            .await;
+        site.apply(&second, "").await;
+        let alone = site.definitions().await;
+        site.apply(&first, "--allow-loss").await;
+        site.apply(&second, "--allow-loss").await;
+        assert_eq!(site.definitions().await, alone, "{first}\n{second}");
+        site.assert_equals(&second).await;
+        site.assert_equals(&format!("{OWNS_ALL}{alone}")).await;
+    }
+}
+
+mod long {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_run_beside_100_000_other_users_is_quick_and_removes_none() {
+        let cluster = Cluster::start(3).await;
+        let site = Site::of(&cluster);
+        let services = |numbers: std::ops::Range<u32>| {
+            let users = numbers.map(|it| format!("[users.svc-{it}]\npassword_file = 'password'\n"));
+            format!("[owns]\nusers = ['svc-*']\n{}", String::from_iter(users))
+        };
+        site.apply(&services(0..10), "").await;
+        let names = String::from_iter((0..100_000).map(|it| format!("sensor-{it}\n")));
+        site.ok(&format!(
+            "accounts import {} --certificate",
+            site.write("names", &names)
+        ))
+        .await;
+        let began = Instant::now();
+        site.apply(&services(1..11), "--allow-loss").await;
+        println!("the run took {:?}", began.elapsed());
+        assert!(began.elapsed() < Duration::from_secs(2));
+        assert!(site.ok("accounts status").await.contains(" 100010\n"));
+    }
+}
