@@ -16,6 +16,7 @@ eslint         apt     eslint
 faketime       apt     faketime
 git            apt     git
 haproxy        apt     haproxy
+ip             apt     iproute2
 iptables       apt     iptables
 jq             apt     jq
 kcat           apt     kcat
@@ -34,6 +35,7 @@ rpmbuild       apt     rpm
 shellcheck     apt     shellcheck
 ss             apt     iproute2
 tsc            apt     node-typescript
+unshare        apt     util-linux
 valgrind       apt     valgrind
 cargo-clippy   rustup  clippy
 cargo-fmt      rustup  rustfmt

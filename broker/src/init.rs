@@ -7,7 +7,7 @@ use rustls::pki_types::ServerName;
 use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder},
-    net::Ipv6Addr,
+    net::{IpAddr, Ipv6Addr, ToSocketAddrs},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
@@ -16,7 +16,7 @@ use std::{
 const NODE_KEY_MODE: u32 = 0o640;
 const FOLDER_MODE: u32 = 0o700;
 
-/// All settings apart from the peers, which come last.
+/// The words in braces are replaced.
 const SETTINGS: &str = r#"# Configuration of RaftMQ, the same on all nodes. node.env has the node's number and the token.
 # `raftmq config --print-default` shows every setting. After a change: systemctl restart raftmq
 
@@ -26,7 +26,9 @@ data_dir = "/var/lib/raftmq"
 [mqtt]
 # Closes the unencrypted port 1883.
 listen = false
-
+# Offline clients of MQTT 3.1 and 3.1.1 keep their sessions for as long as those of MQTT 5 can.
+session_expiry_default = "7d"
+{mqtt}
 [listener.tls]
 transport = "tls"
 addr = "0.0.0.0:8883"
@@ -36,7 +38,7 @@ tls_key = "/etc/raftmq/server.key"
 [http]
 tls_certificate = "/etc/raftmq/server.crt"
 tls_key = "/etc/raftmq/server.key"
-
+{http}
 [rpc]
 tls_ca = "/etc/raftmq/ca.crt"
 tls_certificate = "/etc/raftmq/node.crt"
@@ -47,15 +49,19 @@ tls_names = ["raftmq-node"]
 dir = "/etc/raftmq/plugins"
 
 [cluster]
+peers = {peers}
 "#;
+
+const HAPROXY: &str = include_str!("init/haproxy.cfg");
 
 const AFTER_CREATION: &str = "\
   <machine>/   copy its files to /etc/raftmq on that machine, and there: chgrp raftmq /etc/raftmq/*.key
   ctl.env      address, token and CA for raftmq ctl: load it into your shell with the command `.`
   ca.crt       devices and browsers must trust it
-  ca.key       keep it safe: only --renew needs it
+  ca.key       keep it safe: only --renew needs it";
 
-Then start the nodes. Anyone can connect until you run: raftmq ctl accounts require";
+const OPEN: &str = "warning: anyone can connect to these nodes until you run 'raftmq ctl accounts require'. With \
+    --require-login, they are closed from their first second.";
 
 const AFTER_RENEWAL: &str = "Copy the *.crt and *.key files of each machine to it. The nodes load them within seconds, without a restart.";
 
@@ -71,6 +77,12 @@ pub struct Request {
     /// Another name or address that clients connect to, such as the load balancer's. Can be repeated
     #[arg(long = "name", value_name = "HOST", value_parser = host)]
     names: Vec<String>,
+    /// Write haproxy.cfg for the load balancer at this IPv4 address, and let the nodes trust it. Can be repeated
+    #[arg(long = "load-balancer", value_name = "ADDRESS", value_parser = load_balancer)]
+    load_balancers: Vec<LoadBalancer>,
+    /// Require a login of every client from the first start
+    #[arg(long)]
+    require_login: bool,
     /// Days for which the certificates are valid: 1 to 10950
     #[arg(long, value_name = "N", default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=10_950))]
     days: u32,
@@ -96,6 +108,61 @@ fn machine(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// A load balancer: as it was named, and the addresses from which the nodes see it.
+#[derive(Clone, Debug)]
+struct LoadBalancer(String, Vec<IpAddr>);
+
+/// A name is looked up now, because the nodes trust only addresses.
+fn load_balancer(text: &str) -> Result<LoadBalancer, &'static str> {
+    let name = machine(text)?;
+    let found = (name.as_str(), 0).to_socket_addrs().into_iter().flatten();
+    let addresses = BTreeSet::from_iter(found.map(|it| it.ip()).filter(IpAddr::is_ipv4));
+    match addresses.is_empty() {
+        true => Err(
+            "the name has no IPv4 address here: give the address from which the nodes see the load balancer",
+        ),
+        false => Ok(LoadBalancer(name, addresses.into_iter().collect())),
+    }
+}
+
+impl Request {
+    fn settings(&self) -> String {
+        let (mut mqtt, mut http) = (String::new(), String::new());
+        if self.require_login {
+            mqtt += "require_login = true\n";
+        }
+        if !self.load_balancers.is_empty() {
+            let addresses = self.load_balancers.iter().flat_map(|it| &it.1);
+            http = format!(
+                "proxy_trusted = {:?}\n",
+                Vec::from_iter(addresses.map(|it| format!("{it}/32")))
+            );
+            mqtt += "# The load balancer names each client's address. Other clients can still connect directly.\n";
+            mqtt += &format!("proxy_protocol = \"v2\"\n{http}");
+        }
+        let peers = (1..)
+            .zip(&self.machines)
+            .map(|(id, host)| format!("{id}@{host}:5363"));
+        let peers = format!("{:?}", Vec::from_iter(peers));
+        SETTINGS
+            .replace("{mqtt}", &mqtt)
+            .replace("{http}", &http)
+            .replace("{peers}", &peers)
+    }
+
+    fn haproxy_cfg(&self) -> String {
+        [8883, 6060].iter().fold(HAPROXY.to_owned(), |text, port| {
+            let servers = (1..)
+                .zip(&self.machines)
+                .map(|(id, host)| format!("server node{id} {host}:{port}"));
+            text.replace(
+                &format!("{{servers {port}}}"),
+                &Vec::from_iter(servers).join("\n    "),
+            )
+        })
+    }
+}
+
 /// Writes the files, and returns the instructions for the operator.
 ///
 /// # Errors
@@ -108,12 +175,37 @@ pub fn run(request: &Request) -> Result<String, String> {
     if machines.iter().collect::<BTreeSet<_>>().len() < machines.len() {
         return Err("a machine is named twice: each node needs its own".to_owned());
     }
-    let (written, instructions) = match request.renew {
-        true => (renew(request), AFTER_RENEWAL),
-        false => (create(request), AFTER_CREATION),
-    };
-    written.map_err(|error| error.to_string())?;
-    Ok(format!("The files are in {out:?}.\n\n  {instructions}\n"))
+    if request
+        .load_balancers
+        .iter()
+        .any(|it| machines.contains(&it.0))
+    {
+        return Err(
+            "the load balancer needs a machine of its own, because it has the same ports as a node"
+                .to_owned(),
+        );
+    }
+    if request.renew {
+        renew(request).map_err(|error| error.to_string())?;
+        return Ok(format!("The files are in {out:?}.\n\n  {AFTER_RENEWAL}\n"));
+    }
+    create(request).map_err(|error| error.to_string())?;
+    let mut text = format!("The files are in {out:?}.\n\n  {AFTER_CREATION}\n");
+    if !request.load_balancers.is_empty() {
+        let addresses = request
+            .load_balancers
+            .iter()
+            .flat_map(|it| &it.1)
+            .map(IpAddr::to_string);
+        let addresses = Vec::from_iter(addresses).join(", ");
+        text += &format!(
+            "  haproxy.cfg  copy it to /etc/haproxy on the load balancer. The nodes trust {addresses}\n"
+        );
+    }
+    if !request.require_login {
+        eprintln!("{OPEN}\n");
+    }
+    Ok(text + "\nThen start the nodes.\n")
 }
 
 fn create(request: &Request) -> Result<(), Failure> {
@@ -124,13 +216,14 @@ fn create(request: &Request) -> Result<(), Failure> {
     }
     create_folder(out)?;
     let (authority, token) = (Authority::create(out)?, secret::generate());
-    let peers = (1..)
-        .zip(machines)
-        .map(|(id, host)| format!("\"{id}@{host}:5363\""));
-    let settings = format!(
-        "{SETTINGS}peers = [{}]\n",
-        peers.collect::<Vec<_>>().join(", ")
-    );
+    let settings = request.settings();
+    if !request.load_balancers.is_empty() {
+        write(
+            &out.join("haproxy.cfg"),
+            &request.haproxy_cfg(),
+            PUBLIC_MODE,
+        )?;
+    }
     let ca = fs::read_to_string(&authority.certificate).map_err(|error| unwritable(out, &error))?;
     for (id, host) in (1..).zip(machines) {
         let folder = out.join(host);
@@ -169,7 +262,10 @@ fn renew(request: &Request) -> Result<(), Failure> {
 }
 
 fn write_certificates(request: &Request, authority: &Authority) -> Result<(), Failure> {
-    let given = request.names.iter().chain(&request.machines).cloned();
+    let given = request.names.iter().chain(&request.machines);
+    let given = given
+        .chain(request.load_balancers.iter().map(|it| &it.0))
+        .cloned();
     let names = given.chain(["localhost", "127.0.0.1"].map(String::from));
     let nodes = authority.sign_for_nodes(request.days)?;
     let server = authority.sign_for_server(names.collect(), request.days)?;
@@ -205,6 +301,8 @@ mod tests {
             machines: machines.iter().map(|name| (*name).to_owned()).collect(),
             out: out.to_owned(),
             names: Vec::new(),
+            load_balancers: Vec::new(),
+            require_login: false,
             days: 10,
             renew: false,
         }
@@ -217,6 +315,18 @@ mod tests {
         for text in ["", "..", "a/b", "m1:5363", "m1,m2", "m\"1", "::1"] {
             assert!(machine(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn all_sessions_may_last_equally_long() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, request(Path::new(""), &["a"]).settings()).unwrap();
+        let sources = raftmq_config::Sources {
+            file: Some(file.path().to_owned()),
+            ..Default::default()
+        };
+        let mqtt = raftmq_config::read(&sources).unwrap().mqtt;
+        assert_eq!(mqtt.session_expiry_default, mqtt.max_session_expiry);
     }
 
     #[test]
