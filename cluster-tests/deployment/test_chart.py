@@ -17,6 +17,7 @@ EVERYTHING = {
     "mqtt": {
         "tlsSecret": "123",
         "plain": False,
+        "requireLogin": True,
         "extraPorts": [{"name": "quic", "port": 14567, "protocol": "UDP"}],
         "service": {"type": "LoadBalancer", "annotations": {"a": "true"}, "spec": {"externalTrafficPolicy": "Local"}},
     },
@@ -27,6 +28,10 @@ EVERYTHING = {
     "plugins": {"rmqtt-acl": AWKWARD_TEXT},
     "secrets": ["users.v1"],
     "env": [{"name": "TZ", "value": "UTC"}],
+    "definitions": {"roles": {"device": {}}},
+    "definitionsAllowLoss": True,
+    "jobAnnotations": {"a": "2"},
+    "jobLabels": {"sidecar.istio.io/inject": "false"},
     "persistence": {"storageClass": "fast"},
     "spread": "required",
     "nodeSelector": {"disk": "ssd"},
@@ -123,7 +128,7 @@ def variables(objects):
 
 
 def hooks(objects, event):
-    return {name for name, each in objects.items() if each["metadata"].get("annotations", {}).get("helm.sh/hook") == event}
+    return {name for name, each in objects.items() if event in each["metadata"].get("annotations", {}).get("helm.sh/hook", "")}
 
 
 def members_arguments(objects):
@@ -137,14 +142,44 @@ def test_replicas_change_the_list_of_peers_and_not_the_pods():
     assert five["ConfigMap/raftmq"]["data"]["peers"].split()[4] == "5@raftmq-5.raftmq-nodes.iot.svc.cluster.local:5363"
 
 
-def test_an_install_generates_certificates_and_upgrades_keep_all_generated_secrets():
-    first = render({"http": {"generateToken": True}}, cluster={})
+def test_an_install_generates_secrets_that_belong_to_no_revision():
+    generated = {"Secret/raftmq-node-certificates", "Secret/raftmq-api-token"}
+    first, other = (render({"http": {"generateToken": True}}, cluster={}) for _ in range(2))
     assert variables(first)["CLUSTER_MANAGE_MEMBERS"] == "true"
+    assert hooks(first, "pre-install") == generated and not generated & hooks(first, "pre-rollback")
+    assert all(first[name]["data"] != other[name]["data"] for name in generated)
     second = render({"replicas": 5}, cluster=installed(first))
-    other = render({"http": {"generateToken": True}}, cluster={})
-    for name in ["Secret/raftmq-node-certificates", "Secret/raftmq-api-token"]:
-        assert second[name]["data"] == first[name]["data"] != other[name]["data"]
-    assert "Secret/raftmq-api-token" not in render({"http": {"generateToken": False}}, cluster=installed(first))
+    assert not generated & second.keys()
+    assert variables(second).keys() == variables(first).keys()
+    assert "HTTP_BEARER_TOKEN" not in variables(render({"http": {"generateToken": False}}, cluster=installed(first)))
+
+
+def test_the_generated_secret_of_an_older_chart_stays_and_a_rollback_cannot_change_it(tmp_path):
+    older = render({"http": {"generateToken": True}})
+    objects = render({}, cluster=installed(older))
+    check_schemas(objects.values())
+    data = older["Secret/raftmq-api-token"]["data"]
+    assert objects["Secret/raftmq-api-token"]["data"] == data
+    assert "Job/raftmq-token" in hooks(objects, "pre-rollback")
+    *shell, script = objects["Job/raftmq-token"]["spec"]["template"]["spec"]["containers"][0]["command"]
+    for key, value in data.items():
+        (tmp_path / key).write_bytes(base64.b64decode(value))
+    run(*shell, script.replace("/secret/", f"{tmp_path}/"))
+    (tmp_path / "token").write_text("new")
+    with pytest.raises(Failed, match="old content"):
+        run(*shell, script.replace("/secret/", f"{tmp_path}/"))
+
+
+def test_definitions_need_a_token_restart_no_pod_and_reach_the_jobs():
+    with pytest.raises(Failed, match="needs a token"):
+        render({"definitions": "[roles.a]"})
+    objects, other = render(EVERYTHING), render(EVERYTHING | {"definitions": AWKWARD_TEXT})
+    assert objects["StatefulSet/raftmq"] == other["StatefulSet/raftmq"]
+    assert base64.b64decode(other["Secret/raftmq-definitions"]["data"]["definitions"]).decode() == AWKWARD_TEXT
+    assert all(hooks(objects, f"post-{event}") == {"Job/raftmq-apply"} for event in ["install", "upgrade", "rollback"])
+    job, pod = (objects[name]["spec"]["template"]["metadata"] for name in ["Job/raftmq-apply", "StatefulSet/raftmq"])
+    assert (job["annotations"]["a"], pod["annotations"]["a"]) == ("2", "1")
+    assert "sidecar.istio.io/inject" in job["labels"].keys() - pod["labels"].keys()
 
 
 def test_an_existing_release_and_helm_template_get_no_tls_unasked():
@@ -208,7 +243,8 @@ def test_the_hooks_fit_the_schemas_check_the_new_files_and_get_no_clients():
     assert base64.b64decode(objects["Secret/raftmq-new-config"]["data"]["raftmq.toml"]) == b"new"
     volumes = objects["Job/raftmq-settings"]["spec"]["template"]["spec"]["volumes"]
     assert {"name": "config", "secret": {"secretName": "raftmq-new-config"}} in volumes
-    for job in ["settings", "members", "rollback"]:
+    assert {"Job/raftmq-settings", "Secret/raftmq-new-definitions"} <= hooks(objects, "pre-rollback")
+    for job in ["settings", "members", "rollback", "apply"]:
         labels = objects[f"Job/raftmq-{job}"]["spec"]["template"]["metadata"]["labels"]
         assert not objects["Service/raftmq-nodes"]["spec"]["selector"].items() <= labels.items()
 
@@ -229,7 +265,7 @@ def test_claims_are_deleted_only_after_a_removal_that_has_to_succeed():
 
 
 def test_values_that_are_empty_or_absent_after_an_older_chart_work():
-    absent = dict.fromkeys(["affinity", "config", "env", "plugins", "podAnnotations", "resources", "secrets", "skipChecks"])
+    absent = dict.fromkeys(["affinity", "config", "definitions", "env", "jobAnnotations", "jobLabels", "plugins", "podAnnotations", "resources", "secrets", "skipChecks"])
     absent["cluster"] = dict.fromkeys(["manageMembers", "peersFile", "tlsRequired"])
     objects = render(absent, cluster=installed(render({}, cluster={})))
     assert {"CLUSTER_MANAGE_MEMBERS", "CLUSTER_PEERS_FILE"} <= variables(objects).keys()

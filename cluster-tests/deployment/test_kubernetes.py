@@ -72,6 +72,44 @@ def test_a_new_install_has_tls_a_token_and_budgets_and_upgrades_keep_them(releas
     assert len(release.claims()) == 3
 
 
+def test_definitions_follow_the_revisions_but_no_refused_setting_or_revoked_token_returns(release):
+    def roles():
+        return [role["name"] for role in json.loads(release.ctl("role", "list", "--json"))]
+
+    def token():
+        return release.get("secret/raftmq-api-token")["data"]["token"]
+
+    release.kubectl("create", "secret", "generic", "users", "--from-literal=ann=right")
+    definitions = {
+        "roles": {"device": {"rules": [{"action": "publish", "topic": "a"}]}},
+        "users": {"ann": {"roles": ["device"], "password_file": "/etc/raftmq/secrets/users/ann"}},
+        "streams": {"history": {"topics": ["a"], "max_bytes": 50_000_000}},
+        "owns": {"roles": ["*"]},
+    }
+    release.install("--set=http.generateToken=true,mqtt.requireLogin=true", values={"definitions": definitions, "secrets": ["users"]})
+    publish = ["mosquitto_pub", "-h", release.mqtt_address(), "-q", 1, "-t", "a", "-m", "first"]
+    release.await_value("", on_node, *publish, "-u", "ann", "-P", "right")
+    with pytest.raises(Failed, match="not authorised"):
+        on_node(*publish)
+    assert "first" in release.ctl("stream", "read", "history", "--from", "earliest")
+
+    before = release.pods()
+    assert "rule" in release.refusal("--set=definitions.roles.viewer.rule=1")
+    assert "max_qoss" in release.refusal("--set-string=config=mqtt.max_qoss = 1")
+    release.upgrade("--set=definitions.roles.viewer.text_name=Viewer")
+    assert roles() == ["device", "viewer"] and release.pods() == before
+    with pytest.raises(Failed, match="max_qoss"):
+        release.helm("rollback", "raftmq")
+    assert not release.get("configmap/raftmq")["data"]["raftmq.toml"]
+
+    revoked = token()
+    release.kubectl("patch", "secret", "raftmq-api-token", "--patch", json.dumps({"stringData": {"token": "n" * 43}}))
+    release.kubectl("rollout", "restart", "statefulset/raftmq")
+    release.await_members(3)
+    release.helm("rollback", "raftmq", 1)
+    assert roles() == ["device"] and token() != revoked
+
+
 def test_with_a_pod_down_an_upgrade_is_refused_and_a_restart_waits(release):
     release.install()
     with release.load():

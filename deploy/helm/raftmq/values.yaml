@@ -17,6 +17,8 @@ mqtt:
   tlsSecret: ""
   # Whether port 1883, without TLS, is reachable from outside the pod.
   plain: true
+  # Whether every client needs a login, from the first start on.
+  requireLogin: false
   # Ports of the listeners in `config`, such as {name: ws, port: 8083} or {name: quic, port: 14567, protocol: UDP}.
   extraPorts: []
   service:
@@ -66,6 +68,12 @@ secrets: []
 # Further environment variables, as in a pod.
 env: []
 
+# Roles, users, streams and connectors, as in a file of `raftmq ctl apply`: a map, or a text in TOML. A job applies them
+# after each install, upgrade and rollback. It needs a token, and has the `secrets` and `env` of the pods.
+definitions: {}
+# Whether that job may make changes that lose sessions or messages.
+definitionsAllowLoss: false
+
 # The volume of each pod. Kubernetes refuses later changes of these values.
 persistence:
   size: 10Gi
@@ -92,6 +100,9 @@ topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+# For the pods of the jobs alone, for example to keep out the sidecar of a service mesh, with which a job never ends.
+jobAnnotations: {}
+jobLabels: {}
 
 podSecurityContext:
   runAsNonRoot: true

@@ -12,7 +12,7 @@ readonly queue_bytes=$(($6 * 1024 * 1024))
 readonly drain_seconds=30
 
 stop() {
-    printf '%s\nThe upgrade has stopped before any pod has changed. For a repair, --set skipChecks=true skips all checks.\n' "$1"
+    printf '%s\nHelm has stopped before any pod has changed. For a repair, --set skipChecks=true skips all checks, or --no-hooks in a rollback.\n' "$1"
     exit 1
 }
 

@@ -53,6 +53,9 @@
 - {name: RAFTMQ_CLUSTER_MANAGE_MEMBERS, value: "true"}
 {{- end }}
 {{- end }}
+{{- if .Values.mqtt.requireLogin }}
+- {name: RAFTMQ_MQTT_REQUIRE_LOGIN, value: "true"}
+{{- end }}
 {{- if .Values.mqtt.tlsSecret }}
 - {name: RAFTMQ_LISTENER_MQTTS_TRANSPORT, value: tls}
 - {name: RAFTMQ_LISTENER_MQTTS_ADDR, value: "{{ .Values.bindAddress }}:8883"}

@@ -24,8 +24,8 @@ spec:
     metadata:
       labels:
         {{- $labels := dict "app.kubernetes.io/name" "raftmq-hook" "apps.kubernetes.io/pod-index" "1" }}
-        {{- merge $labels $values.podLabels | toYaml | nindent 8 }}
-      {{- with $values.podAnnotations }}
+        {{- merge $labels ($values.jobLabels | default dict) $values.podLabels | toYaml | nindent 8 }}
+      {{- with merge dict ($values.jobAnnotations | default dict) ($values.podAnnotations | default dict) }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}

@@ -21,10 +21,12 @@ values are absent, so each of them has its default in the templates, too.
 {{- $secret := dict "name" (first $choice) }}
 {{- if not $secret.name }}
 {{- $generated := print $name "-" (last $choice) }}
-{{- $data := (include "raftmq.find" (list $ "v1" "Secret" $generated) | fromJson).data }}
+{{- $found := include "raftmq.find" (list $ "v1" "Secret" $generated) | fromJson }}
+{{- $data := $found.data }}
+{{- $isHook := and $state.isLive (or (not $data) (dig "metadata" "annotations" "helm.sh/hook" "" $found)) }}
 {{- $wish := index $choice 1 }}
 {{- if ternary $wish (or $data (index $choice 2)) (kindIs "bool" $wish) }}
-{{- $secret = dict "name" $generated "isGenerated" true "data" $data }}
+{{- $secret = dict "name" $generated "isGenerated" true "data" $data "isHook" $isHook }}
 {{- end }}
 {{- end }}
 {{- $_ := set $state $purpose $secret }}

@@ -20,3 +20,8 @@
 {{- end }}
 {{- dict "volumes" $volumes "mounts" $mounts | toJson }}
 {{- end }}
+
+{{/* The value `definitions` as the text of a file. */}}
+{{- define "raftmq.definitions" -}}
+{{- with .Values.definitions }}{{ if kindIs "string" . }}{{ . }}{{ else }}{{ toPrettyJson . }}{{ end }}{{ end }}
+{{- end }}

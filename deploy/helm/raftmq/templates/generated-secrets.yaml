@@ -1,40 +1,45 @@
+{{- /*
+A hook creates each generated secret once. So it belongs to no revision, and no rollback brings back a revoked content.
+Helm would delete a secret that leaves its revisions, so that of an older chart stays in them, guarded by a job.
+*/}}
 {{- $state := include "raftmq.state" . | fromJson }}
-{{- with $state.certificates }}
-{{- if .isGenerated }}
+{{- range $purpose := list "certificates" "token" }}
+{{- $secret := get $state $purpose }}
+{{- if and $secret.isGenerated (not (and $secret.isHook $secret.data)) }}
 ---
-# For TLS between the nodes. The certificate names no pod, so it also fits later ones. Upgrades keep the content.
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ .name }}
+  name: {{ $secret.name }}
   {{- include "raftmq.metadata" $ | nindent 2 }}
+  {{- if $secret.isHook }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation
+  {{- end }}
 data:
-  {{- with .data }}
-  {{- toYaml . | nindent 2 }}
+  {{- if $secret.data }}
+  {{- toYaml $secret.data | nindent 2 }}
+  {{- else if eq $purpose "token" }}
+  token: {{ randAlphaNum 43 | b64enc }}
+  read-only-token: {{ randAlphaNum 43 | b64enc }}
   {{- else }}
+  {{- /* The certificate names no pod, so it also fits later ones. */}}
   {{- $authority := genCA "RaftMQ cluster CA" 36500 }}
   {{- $node := genSignedCert "raftmq-node" nil (list "raftmq-node") 3650 $authority }}
   ca.crt: {{ b64enc $authority.Cert }}
   tls.crt: {{ b64enc $node.Cert }}
   tls.key: {{ b64enc $node.Key }}
   {{- end }}
-{{- end }}
-{{- end }}
-{{- with $state.token }}
-{{- if .isGenerated }}
+{{- if $secret.data }}
 ---
-# For the HTTP API. Upgrades keep the content.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: {{ .name }}
-  {{- include "raftmq.metadata" $ | nindent 2 }}
-data:
-  {{- with .data }}
-  {{- toYaml . | nindent 2 }}
-  {{- else }}
-  token: {{ randAlphaNum 43 | b64enc }}
-  read-only-token: {{ randAlphaNum 43 | b64enc }}
-  {{- end }}
+{{- $content := "" }}
+{{- range $secret.data }}{{ $content = print $content (b64dec .) }}{{ end }}
+{{- $why := printf "The secret %s has changed, and this rollback would bring back its old content. Upgrade with the values of the revision instead: helm get values" $secret.name }}
+{{- $script := printf "cat /secret/* | sha256sum | grep -q %s || { echo '%s'; exit 1; }" (sha256sum $content) $why }}
+{{- include "raftmq.job" (dict "root" $ "name" (replace "certificates" "tls" $purpose) "hook" "pre-rollback" "weight" 0 "command" (list "sh" "-c" $script) "env" list
+  "volumes" (list (dict "name" "secret" "secret" (dict "secretName" $secret.name "optional" true)))
+  "mounts" (list (dict "name" "secret" "mountPath" "/secret" "readOnly" true))) }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -5,22 +5,22 @@
 {{- $present := int $state.running.replicas }}
 {{- $shrinks := lt $wanted $present }}
 {{- $jobs := list }}
+{{- $queues := (include "raftmq.budgets" . | fromJson).queueMebibytes | default 0 | int }}
 
 {{- /* To reach the API, the job needs the token and the certificate of the running pods. */}}
 {{- if and .Release.IsUpgrade $present (or $state.isChecked $shrinks) }}
 {{- $pod := $state.running.template.spec }}
 {{- $container := first $pod.containers }}
 {{- $surplus := ternary "remove" "refuse" (or $state.managesMembers (not $state.isChecked)) }}
-{{- $queues := (include "raftmq.budgets" . | fromJson).queueMebibytes | default 0 | int }}
 {{- $arguments := list $surplus (ternary "stop" "warn" (and $state.isChecked $shrinks)) (ternary $queues 0 $state.isChecked) }}
 {{- $jobs = append $jobs (dict "name" "members" "hook" "pre-upgrade" "arguments" $arguments
   "env" $container.env "volumes" $pod.volumes "mounts" $container.volumeMounts) }}
 {{- end }}
 
 {{- /* Helm stores this job with the revision, and runs it before a rollback to it. */}}
-{{- if and $state.isLive (lt $wanted 5) }}
+{{- if $state.isLive }}
 {{- $files := include "raftmq.files" (list . $state) | fromJson }}
-{{- $jobs = append $jobs (dict "name" "rollback" "hook" "pre-rollback" "arguments" (list "remove" "warn" 0)
+{{- $jobs = append $jobs (dict "name" "rollback" "hook" "pre-rollback" "arguments" (list "remove" "warn" $queues)
   "env" (include "raftmq.environment" (list . $state) | fromYamlArray) "volumes" $files.volumes "mounts" $files.mounts) }}
 {{- end }}
 

@@ -1,10 +1,13 @@
-{{- /* Before an upgrade, the new image checks copies of the new files. The files of the pods have not changed yet. */}}
+{{- /* Before an upgrade, the new image checks copies of the new files. The files of the pods have not changed yet.
+Helm also keeps a refused upgrade as a revision, so the check runs again before a rollback to it. */}}
 {{- $state := include "raftmq.state" . | fromJson }}
 {{- if $state.isChecked }}
 {{- $name := include "raftmq.name" . }}
 {{- $plugins := dict }}
 {{- range $plugin, $text := .Values.plugins }}{{ $_ := set $plugins (print $plugin ".toml") $text }}{{ end }}
 {{- $copies := dict "config" (dict "raftmq.toml" (.Values.config | default "") "peers" (include "raftmq.peers" (list . .Release.Namespace))) "plugins" $plugins }}
+
+{{- $check := "raftmq check" }}
 
 {{- /* Secrets that this upgrade generates do not exist yet. */}}
 {{- range $purpose := list "certificates" "token" }}
@@ -18,6 +21,13 @@
 {{- $volumes = append $volumes (ternary $copy . (hasKey $copies .name)) }}
 {{- end }}
 
+{{- with include "raftmq.definitions" . }}
+{{- $_ := set $copies "definitions" (dict "definitions" .) }}
+{{- $volumes = append $volumes (dict "name" "definitions" "secret" (dict "secretName" (print $name "-new-definitions"))) }}
+{{- $_ := set $files "mounts" (append $files.mounts (dict "name" "definitions" "mountPath" "/etc/raftmq/definitions" "readOnly" true)) }}
+{{- $check = print $check " && raftmq ctl apply --syntax-only /etc/raftmq/definitions/definitions" }}
+{{- end }}
+
 {{- range $volume, $texts := $copies }}
 ---
 apiVersion: v1
@@ -26,7 +36,7 @@ metadata:
   name: {{ $name }}-new-{{ $volume }}
   {{- include "raftmq.metadata" $ | nindent 2 }}
   annotations:
-    helm.sh/hook: pre-upgrade
+    helm.sh/hook: pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
 {{- with $texts }}
 data:
@@ -36,7 +46,7 @@ data:
 {{- end }}
 {{- end }}
 ---
-{{- $script := "raftmq check || { echo 'The upgrade has stopped before any change, because a node would not start with these settings.'; exit 1; }" }}
-{{- include "raftmq.job" (dict "root" . "name" "settings" "hook" "pre-upgrade" "weight" 1 "command" (list "sh" "-c" $script)
+{{- $script := print $check " || { echo 'Helm has stopped before any change, because these values have a mistake.'; exit 1; }" }}
+{{- include "raftmq.job" (dict "root" . "name" "settings" "hook" "pre-upgrade,pre-rollback" "weight" 1 "command" (list "sh" "-c" $script)
   "env" (include "raftmq.environment" (list . $state) | fromYamlArray) "volumes" $volumes "mounts" $files.mounts) }}
 {{- end }}
