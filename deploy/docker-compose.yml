@@ -21,6 +21,8 @@ x-node: &node
     # RAFTMQ_LISTENER_WEB_ADDR: 0.0.0.0:8083
     # An empty variable is a setting that is not given.
     RAFTMQ_LOG_FILTER: ${RAFTMQ_LOG_FILTER:-}
+    RAFTMQ_MQTT_REQUIRE_LOGIN: ${RAFTMQ_MQTT_REQUIRE_LOGIN:-}
+    RAFTMQ_HTTP_BEARER_TOKEN: ${RAFTMQ_HTTP_BEARER_TOKEN:-}
   # Ready is more than alive: the node takes part in the cluster, holds its lease and has caught up. The
   # settings are those above, so this holds with TLS and a token, too.
   healthcheck: &health

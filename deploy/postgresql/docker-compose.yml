@@ -1,12 +1,14 @@
-# Three RaftMQ nodes and PostgreSQL on one machine. README.md beside this file has the commands.
+# Three RaftMQ nodes, HAProxy and PostgreSQL on one machine. README.md beside this file has the commands.
 #
-# The token and the password have defaults that anybody can read here, so all ports are on the loopback address. Set
-# RAFTMQ_TOKEN and DB_PASSWORD before the first start for anything but a trial.
+# The token and the passwords have defaults that anybody can read here, so all ports are on the loopback address. Set
+# RAFTMQ_TOKEN, DB_PASSWORD and BOILER_PASSWORD before the first start for anything but a trial.
 
 x-node: &node
   image: ${RAFTMQ_IMAGE:-raftmq:local}
   environment:
     RAFTMQ_CLUSTER_PEERS: 1@raftmq1:5363,2@raftmq2:5363,3@raftmq3:5363
+    RAFTMQ_MQTT_REQUIRE_LOGIN: "true"
+    RAFTMQ_MQTT_PROXY_PROTOCOL: v2
     # Connectors need a token. `raftmq ctl` reads the second variable.
     RAFTMQ_HTTP_BEARER_TOKEN: ${RAFTMQ_TOKEN:-token-for-a-trial-only}
     RAFTMQ_TOKEN: ${RAFTMQ_TOKEN:-token-for-a-trial-only}
@@ -29,7 +31,6 @@ services:
       args:
         CARGO_PROFILE: ${CARGO_PROFILE:-release}
     command: ["run", "--id", "1"]
-    ports: ["127.0.0.1:${MQTT_PORT:-1883}:1883", "127.0.0.1:${HTTP_PORT:-6060}:6060"]
     volumes: ["raftmq1:/var/lib/raftmq"]
 
   raftmq2:
@@ -41,6 +42,34 @@ services:
     <<: *node
     command: ["run", "--id", "3"]
     volumes: ["raftmq3:/var/lib/raftmq"]
+
+  # Makes the cluster equal to plant.toml, and ends.
+  definitions:
+    <<: *node
+    environment:
+      RAFTMQ_URL: raftmq1,raftmq2,raftmq3
+      RAFTMQ_TOKEN: ${RAFTMQ_TOKEN:-token-for-a-trial-only}
+      BOILER_PASSWORD: ${BOILER_PASSWORD:-password-for-a-trial-only}
+    command: ["ctl", "apply", "/plant.toml", "--wait", "2m"]
+    volumes: ["./plant.toml:/plant.toml:ro"]
+    healthcheck: {disable: true}
+    restart: "no"
+    depends_on:
+      raftmq1: {condition: service_started}
+      raftmq2: {condition: service_started}
+      raftmq3: {condition: service_started}
+      db: {condition: service_started}
+
+  haproxy:
+    image: haproxy:2.6-bookworm
+    environment:
+      HAPROXY_FOLLOW_DNS: "1"
+    ports: ["127.0.0.1:${MQTT_PORT:-1883}:1883", "127.0.0.1:${HTTP_PORT:-6060}:6060"]
+    volumes: ["../haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+    restart: unless-stopped
+    stop_signal: SIGTERM
+    depends_on:
+      definitions: {condition: service_completed_successfully}
 
   db:
     image: postgres:15-bookworm
