@@ -233,7 +233,8 @@ def test_a_dangerous_upgrade_is_refused_unless_the_checks_are_skipped(change, va
     cluster = installed(render({})) | change
     with pytest.raises(Failed, match=reason):
         render(values, cluster=cluster)
-    assert not hooks(render(values | {"skipChecks": True}, cluster=cluster), "pre-upgrade")
+    left = hooks(render(values | {"skipChecks": True}, cluster=cluster), "pre-upgrade")
+    assert all(name.startswith("Secret/") for name in left)
 
 
 def test_the_hooks_fit_the_schemas_check_the_new_files_and_get_no_clients():

@@ -42,7 +42,7 @@ const COMMON: &str = "Options of all 'raftmq ctl' commands";
     raftmq ctl --url http://node2:6060 nodes"
 )]
 pub(super) struct CtlArgs {
-    /// HTTP API of any node, or of several with commas between them; also RAFTMQ_URL [default: the node that the RAFTMQ_ variables or /etc/raftmq describe, else http://127.0.0.1:6060]
+    /// HTTP API of any node, or of several with commas between them; also RAFTMQ_URL [default: the node that the RAFTMQ_ variables describe, else http://127.0.0.1:6060]
     #[arg(long, value_name = "URL", global = true, help_heading = COMMON)]
     url: Option<String>,
     /// Token of the HTTP API (http.bearer_token, or from 'token add'). Better: RAFTMQ_TOKEN, which other users of the machine cannot see
@@ -51,7 +51,7 @@ pub(super) struct CtlArgs {
     /// PEM file with the CA of an https:// node; also RAFTMQ_CA [default: the CAs that this machine trusts]
     #[arg(long, value_name = "FILE", global = true, help_heading = COMMON)]
     ca: Option<PathBuf>,
-    /// Ask the node with this configuration file, with its token. It stands before the command
+    /// Ask the node with this configuration file, with its token. It stands before the command [default: /etc/raftmq/raftmq.toml, if it can be read]
     #[arg(short = 'f', long = "file", value_name = "FILE", conflicts_with_all = ["url", "ca"])]
     configuration: Option<PathBuf>,
     /// Print the JSON of the server, with all details

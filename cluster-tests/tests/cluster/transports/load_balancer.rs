@@ -177,7 +177,8 @@ fn headers() -> [Vec<u8>; 2] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_names_the_setting_if_a_header_comes_unexpected() {
-    let certificate = Authority::new("ca").sign("server", "server", &["localhost"], 1);
+    let authority = Authority::new("ca");
+    let certificate = authority.sign("server", "server", &["localhost"], 1);
     let [text, binary] = headers();
     for (is_encrypted, header) in [(false, &text), (false, &binary), (true, &binary)] {
         let mut cluster = Setup::nodes(1).build();

@@ -70,7 +70,11 @@ fn names(line: &str) -> Vec<String> {
                 .filter(|word| word.starts_with('-'));
             flags.map(|flag| format!("{flag}{value}")).collect()
         }
-        false => vec![declared.to_owned()],
+        // An argument that has become optional can still be given.
+        false => vec![
+            declared.to_owned(),
+            declared.replace('[', "<").replace(']', ">"),
+        ],
     }
 }
 

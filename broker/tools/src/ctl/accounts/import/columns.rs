@@ -79,6 +79,11 @@ impl From<String> for Mistake {
     }
 }
 
+fn are_of_other_format(rows: &[Row]) -> bool {
+    let is_foreign = |row: &&Row| cells::is_of_other_format(row.cells.as_slice());
+    rows.iter().filter(is_foreign).count() * 2 > rows.len()
+}
+
 impl Layout {
     fn find(
         rows: &[Row],
@@ -111,8 +116,8 @@ impl Layout {
                 None => Layout::without_header(rows, file, catalog),
             };
         };
-        if row.filled().any(|(_, it)| it.starts_with('<')) {
-            return Err((row.line, UNKNOWN_FORMAT.to_owned()));
+        if row.filled().count() == 1 && are_of_other_format(rows) {
+            return Err((0, UNKNOWN_FORMAT.to_owned()));
         }
         if row.filled().all(|(_, cell)| is_common_word(cell)) {
             let why = "this line is read as the header. If it is a user, give --columns name";
@@ -213,9 +218,8 @@ impl Layout {
             return Ok(Layout::default());
         };
         let has_password = |row: &Row| row.cells.as_slice().matches(':').count() == 1;
-        let is_foreign = |row: &&Row| cells::is_of_other_format(row.cells.as_slice());
         let at = match first.filled().collect::<Vec<_>>()[..] {
-            _ if rows.iter().filter(is_foreign).count() * 2 > rows.len() => {
+            _ if are_of_other_format(rows) => {
                 return Err((0, UNKNOWN_FORMAT.to_owned()));
             }
             _ if rows.iter().filter(|row| has_password(row)).count() * 2 > rows.len() => {
