@@ -361,7 +361,7 @@ async fn examine(api: &Api) -> Evidence {
         nodes,
         tables,
         queues,
-        logins: Logins::of(&api),
+        logins: Logins::of(api),
         streams: Streams::of(api),
     }
 }

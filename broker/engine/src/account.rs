@@ -4,10 +4,15 @@
 //! superuser, the first matching rule of a role, a default of "deny". A default of "allow" leaves it to the plugins' rules.
 
 mod news;
+mod receivers;
 
+use crate::{
+    control_topics::{CONTROL_TOPIC, RESPONSE_TOPIC, is_control},
+    engine::Engine,
+};
 pub(crate) use news::{AccountChanges, AccountNews};
+pub(crate) use receivers::{has_restricted_roles, permitted};
 
-use crate::engine::Engine;
 use raftmq_mqtt::topic;
 use raftmq_net::{connect_request::is_reserved, listener::Listener};
 use raftmq_plugin_api::{Access, Judgement};
@@ -17,17 +22,6 @@ use raftmq_store::table::{
     accounts::{Accounts, Decision, Login, Names, Permissions, Request},
 };
 use std::sync::Arc;
-
-/// The topic of the commands of mosquitto's dynamic security.
-pub(crate) const CONTROL_TOPIC: &str = "$CONTROL/dynamic-security/v1";
-/// The topic of their answers.
-pub(crate) const RESPONSE_TOPIC: &str = "$CONTROL/dynamic-security/v1/response";
-
-/// Whether only an explicit rule of a role opens this topic name.
-#[inline]
-pub(crate) fn is_control(name: &str) -> bool {
-    name == CONTROL_TOPIC || name == RESPONSE_TOPIC
-}
 
 /// Whether the request can reach a [control topic](is_control).
 #[inline]

@@ -1,7 +1,7 @@
 //! Runs the HTTP API's publish, subscribe and unsubscribe requests on the responsible shard.
 
 use crate::{
-    account::is_control,
+    control_topics::is_control,
     engine::Engine,
     scheduler,
     shard::{

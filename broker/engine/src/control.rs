@@ -1,6 +1,6 @@
 //! Passes the requests on mosquitto's control topic to the part of the node that executes them.
 
-use crate::{account::RESPONSE_TOPIC, admin, engine::Engine};
+use crate::{admin, control_topics::RESPONSE_TOPIC, engine::Engine};
 use raftmq_mqtt::{
     codec::QoS,
     publication::{Origin, Publication},

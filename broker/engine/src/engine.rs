@@ -6,7 +6,7 @@ use crate::{
     cluster_port::ClusterPort,
     disk_watch::DiskWatch,
     drain::Draining,
-    events::{EventSink, Order},
+    events::{EventSink, LossTally, Order, Watch},
     ids::ShardId,
     link::{self, Links},
     metrics::{
@@ -23,12 +23,13 @@ use raftmq_net::{
 use raftmq_plugin_api::{ExtensionsCell, PasswordChecker};
 use raftmq_proto::{v1, versions::WITH_USER_GUARDS};
 use raftmq_store::{Lease, ProposeError, Store, table::Outcome};
+use raftmq_telemetry::counters::LossReason;
 use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -262,6 +263,24 @@ impl Engine {
                 let _ = applied.await;
             }
         }
+    }
+
+    /// Reports messages that were dropped outside of the shards to the counters, the log and the doctor.
+    pub fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64) {
+        self.counters.add_dropped(reason, messages);
+        let mut tally = LossTally::default();
+        tally.add(client_id, reason, messages);
+        self.events.losses.add(&tally.take(), Instant::now());
+    }
+
+    /// Watches a valid topic filter. Every message that is published after this returns is copied or counted.
+    pub async fn watch(&self, filter: String) -> Watch {
+        let watch = Watch::new(filter, self.mailboxes.len());
+        let shards = self.mailboxes.iter().zip(watch.taps.clone());
+        let added =
+            shards.map(|(mailbox, tap)| mailbox.ask(move |shard| shard.reporter().add_tap(tap)));
+        futures::future::join_all(added).await;
+        watch
     }
 
     /// The mailbox of the shard that owns a client identifier.

@@ -12,8 +12,8 @@
 mod account;
 pub mod admin;
 mod clock;
-mod cluster_port;
 pub mod control;
+mod control_topics;
 mod delayed;
 mod disk_watch;
 mod drain;
@@ -29,21 +29,26 @@ mod queues;
 mod quic;
 mod router;
 mod runner;
-mod scheduler;
 mod shard;
+mod stored;
 pub mod streams;
 mod strikes;
 mod table_observer;
+mod trace;
 pub mod upgrade;
+mod visit_budget;
+
+use raftmq_cluster_port as cluster_port;
+use raftmq_scheduler as scheduler;
 
 pub use account::{Account, AccountHolder};
-pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier};
+pub use cluster_port::{ClusterPort, NODE_NAME, NodeVerifier, endpoint};
 pub use drain::Step as DrainStep;
 pub use engine::Engine;
-pub use events::{Terms, Trace, Watch, Watched, count_loss};
+pub use events::{Terms, Watch, Watched};
 pub use fatal::{end_at_panic, permanent, survive_panics};
 pub use ids::shard_of;
-pub use link::{LinkStatus, endpoint};
+pub use link::LinkStatus;
 pub use queues::{
     PurgeError, await_broadcasts,
     backlog::{BacklogScan, PIECES_PER_SECOND},
@@ -51,7 +56,9 @@ pub use queues::{
 };
 pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain, explain_among};
 pub use runner::{OpenError, Parts, Runner, store_config};
+pub use shard::connect::stream_login::{LoginError, StreamLogin, StreamRights};
 pub use shard::{
     Consumer, DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState,
     SubscribeRefusal,
 };
+pub use trace::Trace;

@@ -293,7 +293,7 @@ impl TableObserver {
     /// Every node delivers a will to its own subscribers when it applies the entry, so the cluster
     /// as a whole publishes it exactly once (guarantee G5). Persistent sessions get it from the table's outbox.
     fn deliver_will(&self, will: &DueWill, index: u64) {
-        let Some(publication) = crate::shard::publication_of(&will.message, Origin::Will) else {
+        let Some(publication) = crate::stored::publication_of(&will.message, Origin::Will) else {
             return;
         };
         let me = self.node_id.into();

@@ -4,8 +4,8 @@ use super::budget_watch::{self, BudgetWatch};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use raftmq_api::node::{Arrivals, Backlog};
+use raftmq_engine::Engine;
 use raftmq_engine::{BacklogScan, PIECES_PER_SECOND};
-use raftmq_engine::{Engine, count_loss};
 use raftmq_telemetry::clock::steady_ms;
 use raftmq_telemetry::counters::{LossReason, Metric, Stat, Stats};
 use std::{
@@ -120,7 +120,8 @@ impl Sampler {
         let count = links.iter().map(|link| link.given_up()).sum();
         let reported = self.given_up.fetch_max(count, Relaxed);
         if count > reported {
-            count_loss(&self.engine, "", LossReason::NodeDown, count - reported);
+            self.engine
+                .count_loss("", LossReason::NodeDown, count - reported);
         }
     }
 

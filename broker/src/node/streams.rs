@@ -9,10 +9,7 @@ use raftmq_api::{
         StreamFault, StreamRefusal, StreamStorage, StreamsView, UserLogin, UserRights,
     },
 };
-use raftmq_engine::{
-    Engine,
-    streams::{LoginError, StreamError, StreamLogin, StreamRights},
-};
+use raftmq_engine::{Engine, LoginError, StreamLogin, StreamRights, streams::StreamError};
 use raftmq_mqtt::stream_filter::{PREFIX, Start, StreamFilter};
 use raftmq_proto::v1;
 use raftmq_store::{

@@ -6,7 +6,7 @@ use raftmq_api::{
     NodeError,
     node::{MessageFeed, MessagesReply, PublishProperties, WatchedMessage},
 };
-use raftmq_engine::{Engine, Watch, Watched};
+use raftmq_engine::{Engine, Watched};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
@@ -26,7 +26,7 @@ pub(super) async fn feed(
             "{WATCHERS_MAX} pages or commands watch the messages already; close one of them"
         ))
     })?;
-    let watch = Watch::open(engine, filter).await;
+    let watch = engine.watch(filter).await;
     let batches = stream::unfold((watch, place), async |(watch, place)| {
         tokio::time::sleep(PAUSE).await;
         let (messages, skipped) = watch.take();

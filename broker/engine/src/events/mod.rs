@@ -16,15 +16,11 @@ mod losses;
 mod trace;
 mod watch;
 
-use crate::engine::Engine;
 use listener::{Ledger, Listener};
 use parking_lot::Mutex;
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_telemetry::clock::wall_clock_ms;
-use raftmq_telemetry::{
-    counters::LossReason,
-    event::{Budget, Event, EventClient, EventFilter, EventKind},
-};
+use raftmq_telemetry::event::{Budget, Event, EventClient, EventFilter, EventKind};
 use std::{
     sync::{
         Arc,
@@ -39,8 +35,7 @@ pub(crate) use client_log::{ClientLog, RefusedClient};
 pub use drops::DropTally;
 pub use listener::EventStream;
 pub(crate) use losses::{LossTally, Losses};
-pub use trace::Trace;
-pub(crate) use trace::shown_payload;
+pub(crate) use trace::{ROUTED, Stepper, shown_payload};
 pub(crate) use watch::Tap;
 pub use watch::{Watch, Watched};
 
@@ -65,14 +60,6 @@ pub struct Terms {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{LISTENERS_MAX} listen to this node's events already")]
 pub struct TooManyListeners;
-
-/// Reports messages that were dropped outside of the shards to the counters, the log and the doctor.
-pub fn count_loss(engine: &Engine, client_id: &str, reason: LossReason, messages: u64) {
-    engine.counters.add_dropped(reason, messages);
-    let mut tally = LossTally::default();
-    tally.add(client_id, reason, messages);
-    engine.events.losses.add(&tally.take(), Instant::now());
-}
 
 /// Distributes this node's events to its listeners.
 #[derive(Default)]

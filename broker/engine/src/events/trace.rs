@@ -3,28 +3,21 @@
 //! The packets come from `shard/connection/trace`, and the steps from the notices for plugins. So a node without a trace
 //! pays one load for each read, and nothing for each message.
 
-use super::{EventSink, EventStream, Terms, TooManyListeners};
-use crate::{
-    account::is_control,
-    engine::Engine,
-    router::{DryRun, explain},
-};
-use futures::future::{BoxFuture, join_all};
+use super::EventSink;
+use crate::control_topics::is_control;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use raftmq_plugin_api::{Interest, Notice, NoticeKind, NoticeListener, What};
-use raftmq_store::streams::connector_of;
+use raftmq_plugin_api::{ExtensionsCell, Interest, Notice, NoticeKind, NoticeListener, What};
 use raftmq_telemetry::{
     clock::wall_clock_ms,
     counters::LossReason,
-    event::{Event, EventClient, EventKind, Told, TraceStep},
+    event::{Event, EventClient, EventKind, TraceStep},
 };
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// A step has this much of a payload.
 const PAYLOAD_BYTES_MAX: usize = 256;
-/// The step `routed` names this many receivers of each kind.
-const NAMED_MAX: usize = 10;
-const ROUTED: &str = "routed";
+pub(crate) const ROUTED: &str = "routed";
 
 /// Keeps two changes of the traces from setting their listeners in the wrong order.
 static CHANGING: Mutex<()> = Mutex::new(());
@@ -63,16 +56,16 @@ impl EventSink {
 }
 
 /// Turns notices into steps.
-struct Stepper {
+pub(crate) struct Stepper {
     events: Arc<EventSink>,
     interest: Interest,
 }
 
 impl Stepper {
     /// Asks for the notices that the present traces need.
-    fn renew(engine: &Engine) {
+    pub(crate) fn renew(events: &Arc<EventSink>, extensions: &ExtensionsCell) {
         let (_changing, mut interest) = (CHANGING.lock(), Interest::default());
-        let listeners = engine.events.listeners.lock();
+        let listeners = events.listeners.lock();
         for trace in listeners.all.iter().filter(|it| it.filter.is_trace()) {
             let kinds = NoticeKind::ALL.into_iter();
             for kind in kinds.filter(|it| *it >= NoticeKind::MessagePublish) {
@@ -80,12 +73,9 @@ impl Stepper {
             }
         }
         drop(listeners);
-        let (events, is_needed) = (
-            engine.events.clone(),
-            interest.has(NoticeKind::MessagePublish),
-        );
+        let (events, is_needed) = (events.clone(), interest.has(NoticeKind::MessagePublish));
         let stepper: Arc<dyn NoticeListener> = Arc::new(Stepper { events, interest });
-        engine.extensions.set_guest(is_needed.then_some(stepper));
+        extensions.set_guest(is_needed.then_some(stepper));
     }
 
     fn step(&self, notice: &Notice) -> Option<()> {
@@ -152,98 +142,5 @@ impl NoticeListener for Stepper {
 
     fn flushed(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
-    }
-}
-
-/// One trace on this node. Dropping it ends the trace.
-pub struct Trace {
-    engine: Arc<Engine>,
-    /// `None` only while it is dropped.
-    events: Option<EventStream>,
-}
-
-impl Trace {
-    /// Returns when all shards report to it.
-    ///
-    /// # Errors
-    /// There are too many listeners.
-    pub async fn begin(engine: &Arc<Engine>, terms: Terms) -> Result<Trace, TooManyListeners> {
-        let client_id = terms.filter.client_id.clone();
-        let events = Some(engine.events.subscribe(terms)?);
-        let trace = Trace {
-            engine: engine.clone(),
-            events,
-        };
-        Stepper::renew(engine);
-        let begun = engine.mailboxes.iter().map(|mailbox| {
-            let client_id = client_id.clone();
-            mailbox.ask(move |shard| shard.begin_trace(client_id.as_deref()))
-        });
-        join_all(begun).await;
-        Ok(trace)
-    }
-
-    /// Waits for the next events. `None`: the trace has ended.
-    pub async fn next(&mut self) -> Option<Told> {
-        let mut told = self.events.as_mut()?.next().await?;
-        if let Told::Event(event) = &mut told
-            && matches!(&event.kind, EventKind::Traced(it) if it.step == ROUTED)
-            && let Event {
-                kind: EventKind::Traced(step),
-                client,
-                ..
-            } = Arc::make_mut(event)
-        {
-            step.detail = self.receivers(step.topic.as_deref()?, &client.client_id);
-        }
-        Some(told)
-    }
-
-    /// The receivers of a topic as the table has them now, a moment after the message.
-    fn receivers(&self, topic: &str, publisher: &str) -> String {
-        let run = DryRun {
-            node: self.engine.node_id.into(),
-            topic,
-            publisher,
-            turn: 0,
-            strategy: self.engine.extensions.current().share_strategy,
-            limit: NAMED_MAX,
-        };
-        let table = self.engine.store.table().read();
-        let found = explain(&table, &run);
-        let (mut streams, mut connectors) = (Vec::new(), Vec::new());
-        for id in table.streams_matching(topic) {
-            let name = table.stream_by_id(id).map(|it| &*it.name);
-            streams.extend(name.filter(|name| connector_of(name).is_none()));
-            connectors.extend(
-                table
-                    .connectors_reading(id)
-                    .chain(name.and_then(connector_of)),
-            );
-        }
-        connectors.dedup();
-        let sessions = Vec::from_iter(found.subscribers.iter().map(|it| &*it.subscriber.client_id));
-        let groups = Vec::from_iter(found.groups.iter().map(|it| &*it.share));
-        let lists = [
-            ("sessions", sessions),
-            ("groups", groups),
-            ("streams", streams),
-            ("connectors", connectors),
-        ];
-        let lists = lists.iter().filter(|(_, names)| !names.is_empty());
-        let mut parts =
-            Vec::from_iter(lists.map(|(kind, names)| format!("{kind} {}", names.join(", "))));
-        parts.extend(found.more.then(|| "further subscribers".to_owned()));
-        match parts.is_empty() {
-            true => "no subscriber, stream or connector has this topic".to_owned(),
-            false => format!("to {}", parts.join("; ")),
-        }
-    }
-}
-
-impl Drop for Trace {
-    fn drop(&mut self) {
-        self.events = None;
-        Stepper::renew(&self.engine);
     }
 }

@@ -9,8 +9,6 @@
 //! | more | replaces the latest one of its topic, so that each topic keeps its last value and its exact count |
 //! | all | is only counted, if its topic is not in the sample |
 
-use crate::engine::Engine;
-use futures::future::join_all;
 use parking_lot::Mutex;
 use raftmq_mqtt::{publication::Publication, topic};
 use std::{
@@ -176,16 +174,6 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Watches a valid topic filter. Every message that is published after this returns is copied or counted.
-    pub async fn open(engine: &Engine, filter: String) -> Watch {
-        let watch = Watch::new(filter, engine.mailboxes.len());
-        let shards = engine.mailboxes.iter().zip(watch.taps.clone());
-        let added =
-            shards.map(|(mailbox, tap)| mailbox.ask(move |shard| shard.reporter().add_tap(tap)));
-        join_all(added).await;
-        watch
-    }
-
     pub(crate) fn new(filter: String, shards: usize) -> Watch {
         let shared = Arc::new(Shared {
             filter,

@@ -8,7 +8,8 @@ use crate::{
     engine::Engine,
     ids::{ShardId, shard_of},
     router::{CacheOwner, ShardSet, TopicCache},
-    shard::event_loop::{mailbox::Mail, visit::Budget},
+    shard::event_loop::mailbox::Mail,
+    visit_budget::Budget,
 };
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin, Publication};

@@ -33,10 +33,7 @@ mod vitals;
 pub use outbox::{Chunk, Link};
 pub use progress::BatchGate;
 pub use receiver::LinkService;
-pub use registry::{
-    CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkList, Links, STREAM_WINDOW,
-    endpoint, follow_members,
-};
+pub use registry::{LinkList, Links, follow_members};
 pub use requests::hear_out;
 pub use vitals::LinkStatus;
 

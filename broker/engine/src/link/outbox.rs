@@ -3,10 +3,8 @@
 use super::{transmitter::Transmitter, vitals::Vitals};
 use crate::{
     ids::ShardId,
-    shard::event_loop::{
-        mailbox::{Mail, Mailbox},
-        visit::Budget,
-    },
+    shard::event_loop::mailbox::{Mail, Mailbox},
+    visit_budget::Budget,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;

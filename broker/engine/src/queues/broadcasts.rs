@@ -1,8 +1,7 @@
 //! The task that names the receivers of broadcasts, one slice in each record. Only the leader of the queues works. The
 //! position is part of the state, so a new leader continues there, and two leaders do no harm.
 
-use super::publication_in;
-use crate::{engine::Engine, router::BroadcastSlice, shard::readers};
+use crate::{account::permitted, engine::Engine, router::BroadcastSlice, stored::publication_in};
 use raftmq_store::{
     Store, Urgency,
     queues::{Message, Queues, Record, Records},
@@ -81,7 +80,7 @@ impl Step {
             engine.extensions.current(),
         );
         let found = slice.subscribers.len();
-        slice.subscribers = readers(engine, &extensions, topic, slice.subscribers);
+        slice.subscribers = permitted(engine, &extensions, topic, slice.subscribers);
         let withheld = (found - slice.subscribers.len()) as u64;
         engine.counters.add(
             raftmq_telemetry::counters::Metric::MessagesWithheld,

@@ -1,7 +1,6 @@
 //! Searches a queue for messages that access rules deny. A search takes turns with the other tasks of its shard.
 
-use super::publication_in;
-use crate::{engine::Engine, scheduler};
+use crate::{engine::Engine, scheduler, stored::publication_in};
 use raftmq_store::{
     RecordsLost, Urgency,
     queues::{Claim, Delivery, Queues, Record, Records, SessionId, Stage},

@@ -4,12 +4,12 @@
 use super::{
     broadcasts::Step,
     heirs::{Fitness, Heirs},
-    publication_in,
 };
 use crate::{
     engine::Engine,
     ids::{publisher_key, topic_key},
-    shard::{event_loop::mailbox::Mail, publication_of},
+    shard::event_loop::mailbox::Mail,
+    stored::{publication_in, publication_of},
 };
 use raftmq_mqtt::publication::{Origin, Publication};
 use raftmq_net::listener::Listener;

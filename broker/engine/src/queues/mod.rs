@@ -49,8 +49,6 @@ pub use purge::{PurgeError, purge};
 pub(crate) use quotas::quota_record;
 
 use crate::engine::Engine;
-use raftmq_mqtt::publication::Publication;
-use raftmq_store::queues::Message;
 use std::sync::Arc;
 
 /// Starts to observe the queues, and spawns the tasks for the leader's duties.
@@ -71,14 +69,4 @@ pub fn start(engine: &Arc<Engine>) {
         &engine.stopping,
         duties,
     ));
-}
-
-/// The publication of a queued message. Only nodes write frames, so a damaged one is a bug.
-pub(crate) fn publication_in(message: &Message) -> Option<Publication<'_>> {
-    let parsed = Publication::parse(&message.frame).inspect_err(log_damaged);
-    parsed.ok().map(|(publication, _)| publication)
-}
-
-pub(crate) fn log_damaged(error: &raftmq_mqtt::publication::FrameError) {
-    tracing::error!(%error, "a queued message is damaged, and is lost: a bug in raftmq");
 }

@@ -2,11 +2,8 @@
 
 use super::{Duties, gauges::OfflineWatch};
 use crate::{
-    engine::Engine,
-    events::EventSink,
-    ids::shard_of,
-    shard::event_loop::{mailbox::Mailbox, visit::Budget},
-    streams::interests::Interests,
+    engine::Engine, events::EventSink, ids::shard_of, shard::event_loop::mailbox::Mailbox,
+    streams::interests::Interests, visit_budget::Budget,
 };
 use raftmq_plugin_api::{ExtensionsView, NoticeKind};
 use raftmq_store::{

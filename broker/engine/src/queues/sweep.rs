@@ -6,9 +6,9 @@
 
 use super::{
     heirs::{Fitness, Heirs},
-    publication_in,
     walk::Walk,
 };
+use crate::stored::publication_in;
 use raftmq_mqtt::publication::Publication;
 use raftmq_net::listener::Listener;
 use raftmq_store::{

@@ -311,7 +311,7 @@ mod tests {
             PendingSubscriptions,
             testing::{Cluster, RESOLVER, message, subscription},
         },
-        shard::publication_of,
+        stored::publication_of,
     };
     use raftmq_mqtt::publication::Origin;
 

@@ -3,11 +3,11 @@
 use super::{Runner, cluster_threads::ClusterThreads};
 use crate::{
     account::AccountNews,
-    cluster_port::ClusterPort,
+    cluster_port::{ClusterPort, endpoint},
     disk_watch::DiskWatch,
     drain::Draining,
     engine::Engine,
-    link::{self, Links},
+    link::Links,
     metrics::{
         counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
     },
@@ -195,7 +195,7 @@ fn links(
         .filter(|peer| peer.id != config.node.id);
     let mut configured = BTreeMap::new();
     for peer in others {
-        let address = link::endpoint(&peer.address);
+        let address = endpoint(&peer.address);
         address.map_err(|error| OpenError::Peer(format!("{peer}: {error}")))?;
         configured.insert(peer.id, peer.address.clone());
     }

@@ -2,10 +2,9 @@
 
 use super::Runner;
 use crate::{
+    cluster_port::{CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW},
     fatal::permanent,
-    link::{
-        CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LinkService, STREAM_WINDOW,
-    },
+    link::LinkService,
 };
 use tokio::{net::TcpListener, task::JoinHandle};
 use tonic::{service::Routes, transport::Server};

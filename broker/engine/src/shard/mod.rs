@@ -79,11 +79,9 @@ pub use admin::{
     live_sessions::{DrainLoad, LiveSession, SubscribeRefusal},
 };
 pub(crate) use connect::{handshake::AcceptedSocket, hear_out::serve_hear_out};
-pub(crate) use deliver::retained::publication_of;
 pub use event_loop::threads::{ListenSockets, ShardThreads, start};
 pub use policy::retain_limits::NotRetained;
 pub(crate) use policy::retain_limits::{Candidate, fits_table, has_room_to_delay, may_retain};
-pub(crate) use publish::audience::readers;
 pub use publish::pending_acks::PublishOutcome;
 pub(crate) use report::dead_node_clients::{LostClient, report_lost_clients};
 

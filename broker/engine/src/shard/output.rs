@@ -5,15 +5,13 @@ mod answers;
 
 use super::{
     connection::state::Connection,
-    event_loop::{
-        mailbox::Mailbox,
-        visit::{Budget, PlaceInTurn},
-    },
+    event_loop::{mailbox::Mailbox, visit::PlaceInTurn},
     sessions::{SessionKey, Sessions},
 };
 use crate::{
     ids::ShardId,
     link::{Chunk, Link, LinkList, Links},
+    visit_budget::Budget,
 };
 use answers::Answers;
 use raftmq_mqtt::{codec::QoS, publication::Publication};

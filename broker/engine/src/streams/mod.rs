@@ -22,7 +22,6 @@ mod operations;
 mod readers;
 pub(crate) mod storage;
 
-pub use crate::shard::connect::stream_login::{LoginError, StreamLogin, StreamRights};
 pub use counts::StreamCounts;
 pub(crate) use counts::Uncaptured;
 pub use error::StreamError;

@@ -2,7 +2,7 @@
 
 use crate::node::{local::LocalNode, unread};
 use futures::future::BoxFuture;
-use raftmq_engine::{Engine, PublishOutcome, admin, count_loss};
+use raftmq_engine::{Engine, PublishOutcome, admin};
 use raftmq_mqtt::{
     publication::{Expiry, Origin, Publication},
     topic,
@@ -201,7 +201,7 @@ impl Host for NodeHost {
 
     fn count_loss(&self, client_id: &str, reason: LossReason, messages: u64) {
         if let Some(engine) = self.engine() {
-            count_loss(&engine, client_id, reason, messages);
+            engine.count_loss(client_id, reason, messages);
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     router::testing::{Cluster, message},
-    shard::publication_of,
+    stored::publication_of,
 };
 use raftmq_mqtt::publication::Origin;
 use raftmq_store::queues::{Options, Path, Source, Target};

@@ -8,7 +8,7 @@ use super::{
     bans, table_login,
 };
 use crate::{
-    account::is_control,
+    control_topics::is_control,
     engine::Engine,
     shard::policy::{
         access::ClientIdentity,

@@ -308,7 +308,7 @@ impl Reading<'_> {
 
     /// An expired message is not sent, so a run of them needs only one commit.
     fn has_expired(&self, delivery: &queues::Delivery) -> bool {
-        let expiry = crate::queues::publication_in(self.queues.message(delivery))
+        let expiry = crate::stored::publication_in(self.queues.message(delivery))
             .and_then(|message| message.expiry);
         expiry.is_some_and(|expiry| expiry.remaining_seconds(self.now_ms).is_none())
     }
@@ -357,7 +357,7 @@ impl Reading<'_> {
             qos_of(delivery),
         );
         let stored = Stored::shared(message.frame.detached(), message.at_ms);
-        let Ok(stored) = stored.inspect_err(crate::queues::log_damaged) else {
+        let Ok(stored) = stored.inspect_err(crate::stored::log_damaged) else {
             self.cursor
                 .skip(self.key, delivery.number, qos, self.records);
             return None;

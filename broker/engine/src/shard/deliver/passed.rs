@@ -2,10 +2,7 @@
 //! subscriptions with QoS 0. Every node gets all of them, and finds its own receivers.
 
 use super::{Deliverer, absent::Present, subscriber::passed_to};
-use crate::{
-    queues::{Passed, publication_in},
-    shard::sessions::SessionKey,
-};
+use crate::{queues::Passed, shard::sessions::SessionKey, stored::publication_in};
 use raftmq_mqtt::publication::{self, Publication};
 use raftmq_store::{
     queues::{Path, Target},

@@ -16,10 +16,11 @@ use crate::{
         records::{RecordBuffer, Wait},
         sessions::{SessionEntry, SessionKey},
     },
+    stored::publication_of,
 };
 use raftmq_mqtt::{
     codec::{QoS, SubscriptionIdentifier},
-    publication::{Expiry, Origin, Publication, Stored},
+    publication::{Origin, Publication, Stored},
     session::Waiting,
 };
 use raftmq_proto::v1;
@@ -470,24 +471,6 @@ pub(in crate::shard) fn note_missed(entry: &mut SessionEntry, topic: &str) {
 fn is_subscribing(entry: &SessionEntry) -> bool {
     let connection = entry.connection.as_deref();
     connection.is_some_and(|connection| connection.requests > 0)
-}
-
-/// Borrows a message of the table as a publication.
-pub(crate) fn publication_of(message: &v1::Message, origin: Origin) -> Option<Publication<'_>> {
-    Some(Publication {
-        topic: &message.topic,
-        payload: &message.payload,
-        properties: &message.properties,
-        qos: QoS::from_number(message.qos.min(2) as u8)?,
-        retain: message.retain,
-        expiry: message.expiry_seconds.map(|seconds| Expiry {
-            seconds,
-            received_at_ms: message.received_at_ms,
-        }),
-        origin,
-        publisher: &message.client_id,
-        target: None,
-    })
 }
 
 #[cfg(test)]

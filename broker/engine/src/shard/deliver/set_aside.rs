@@ -10,11 +10,11 @@
 
 use super::Deliverer;
 use crate::{
-    queues::publication_in,
     shard::{
         connection::state::Connection,
         sessions::{SessionEntry, SessionKey},
     },
+    stored::publication_in,
     strikes::Subscriber,
 };
 use raftmq_mqtt::{codec::QoS, publication::Publication, questionable};

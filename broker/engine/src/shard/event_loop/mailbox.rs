@@ -5,10 +5,7 @@
 //! Control mail (connections, table events, queries) has no limit here, because each source has its own (accepted
 //! sockets, proposals in flight, API requests).
 
-use super::{
-    table_events::SessionEvent,
-    visit::{Budget, Door},
-};
+use super::{table_events::SessionEvent, visit::Door};
 use crate::{
     link::BatchGate,
     scheduler,
@@ -16,6 +13,7 @@ use crate::{
         Shard, ShardRef, Turn,
         connect::handshake::{self, AcceptedSocket, HandedOver},
     },
+    visit_budget::Budget,
 };
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;

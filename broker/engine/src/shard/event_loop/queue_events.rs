@@ -1,7 +1,7 @@
 //! Handles the outcomes of the shard's own records, and the effects of all records on its sessions.
 
 use crate::{
-    queues::{Lost, News, publication_in},
+    queues::{Lost, News},
     scheduler,
     shard::{
         Shard, ShardRef,
@@ -9,6 +9,7 @@ use crate::{
         records::{RecordSender, Wait},
         report::{reasons, tail::named},
     },
+    stored::publication_in,
 };
 use raftmq_mqtt::budget::Part;
 use raftmq_mqtt::codec::ReasonCode;

@@ -1,7 +1,10 @@
 //! Applies the roles and the plugins' rules to a client: permissions to publish, subscribe and retain, and topic rewriting.
 
 use super::{Policy, login::LoginCheck, retain_limits::NotRetained};
-use crate::account::{Account, concerns_control, is_control, request_of};
+use crate::{
+    account::{Account, concerns_control, request_of},
+    control_topics::is_control,
+};
 use raftmq_mqtt::{
     codec::{PayloadFormat, Publish, QoS, ReasonCode, Version},
     topic::SharedFilter,

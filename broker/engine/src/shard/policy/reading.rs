@@ -10,9 +10,7 @@
 
 use super::rights::{Denied, Rights};
 use crate::{
-    account::{Account, RESPONSE_TOPIC},
-    engine::Engine,
-    shard::sessions::SessionEntry,
+    account::Account, control_topics::RESPONSE_TOPIC, engine::Engine, shard::sessions::SessionEntry,
 };
 use raftmq_mqtt::topic::sparkplug;
 use raftmq_plugin_api::{Extensions, LoginStamp, ReadFilter};

@@ -2,7 +2,7 @@
 //! memory for each subscriber.
 
 use crate::{
-    account::Account,
+    account::{Account, has_restricted_roles, permitted},
     engine::Engine,
     ids::{ShardId, shard_of},
     router::{
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 use raftmq_plugin_api::Extensions;
-use raftmq_store::table::{FilterId, ListCounts, NodeId, Table, accounts::Request};
+use raftmq_store::table::{FilterId, ListCounts, NodeId, Table};
 use std::{
     cell::Cell,
     sync::{Arc, OnceLock},
@@ -238,7 +238,7 @@ impl Audience {
             &self.everybody,
             (engine, extensions, topic),
             |all, absent| {
-                let (found, all) = (all.len(), readers(engine, extensions, topic, all));
+                let (found, all) = (all.len(), permitted(engine, extensions, topic, all));
                 Addressees {
                     withheld: (found - all.len()) as u32,
                     absent,
@@ -260,7 +260,7 @@ impl Audience {
                 all.into_iter().partition(Addressee::is_queued);
             let has_queues = self.size == Size::Broadcast || !subscribers.is_empty();
             let found = subscribers.len();
-            let subscribers = readers(engine, extensions, topic, subscribers);
+            let subscribers = permitted(engine, extensions, topic, subscribers);
             let lanes = match (absent, &self.absent) {
                 (0, None) => self.lanes_of(engine, &others),
                 _ => self.lanes.clone(),
@@ -326,48 +326,4 @@ impl Audience {
             links: links.map(|(_, link)| *link).collect(),
         }
     }
-}
-
-/// Whether the roles of a subscriber with a queue deny some deliveries.
-fn has_restricted_roles(table: &Table, subscribers: &[Addressee]) -> bool {
-    let mut queued = subscribers.iter().filter(|one| one.is_queued());
-    !table.accounts().is_empty()
-        && queued.any(|one| Account::restricts_session(table, &one.client_id))
-}
-
-/// Leaves out the persistent sessions that certainly may not read the topic, so that it takes no room in their queues.
-/// A new claim or a change of the plugins or accounts evicts the cached result.
-pub(crate) fn readers(
-    engine: &Engine,
-    extensions: &Extensions,
-    topic: &str,
-    mut subscribers: Vec<Addressee>,
-) -> Vec<Addressee> {
-    let rules = extensions.access.as_ref();
-    let rules = rules.filter(|rules| rules.restricts_reading());
-    let table = engine.store.table().read();
-    if rules.is_none() && !has_restricted_roles(&table, &subscribers) {
-        return subscribers;
-    }
-    subscribers.retain(|subscriber| {
-        let session = table.session(&subscriber.client_id);
-        session
-            .filter(|_| subscriber.is_queued())
-            .is_none_or(|session| {
-                let account = Account::of_session(engine, &table, session);
-                if let Some(is_allowed) = account.and_then(|it| it.verdict(Request::Receive(topic)))
-                {
-                    return is_allowed;
-                }
-                let Some(rules) = rules else {
-                    return true;
-                };
-                let client = session.attributes();
-                // A re-authentication can make a superuser, which the table does not learn.
-                let may_be_promoted =
-                    client.protocol_version == 5 && !extensions.methods.is_empty();
-                may_be_promoted || !rules.withholds(&session.client_id, &client, topic)
-            })
-    });
-    subscribers
 }

@@ -5,11 +5,11 @@
 
 use super::{
     Publishing,
-    audience::readers,
     pending_acks::{AckId, Condition},
     route::Route,
 };
 use crate::{
+    account::permitted,
     ids::topic_key,
     router::queued_addressees_of,
     shard::{Shard, ShardRef, sessions::SessionKey},
@@ -93,7 +93,7 @@ impl Publishing<'_> {
         full.any(|(session, queue)| {
             let found =
                 queued_addressees_of(&engine.store.table().read(), topic, queue.client_id());
-            let readers = readers(engine, self.extensions, topic, found);
+            let readers = permitted(engine, self.extensions, topic, found);
             readers.iter().any(|one| one.recipient.session == session)
         })
     }

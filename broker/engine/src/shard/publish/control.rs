@@ -7,8 +7,8 @@ use super::{
     pending_acks::{Condition, ReplyTo},
 };
 use crate::{
-    account::CONTROL_TOPIC,
     control::{Acknowledge, ControlOutcome, ControlRequest},
+    control_topics::CONTROL_TOPIC,
     engine::Engine,
     shard::{event_loop::mailbox::Mail, policy::access::PublishDecision, sessions::SessionKey},
 };

@@ -7,8 +7,9 @@ use super::{
     parked::Gate,
     pending_acks::{AckId, Condition, ReplyTo},
 };
-use crate::shard::{
-    deliver::retained::publication_of, proposals::Continuation, sessions::SessionKey,
+use crate::{
+    shard::{proposals::Continuation, sessions::SessionKey},
+    stored::publication_of,
 };
 use raftmq_mqtt::{
     codec::{Publish, QoS, ReasonCode, Version},

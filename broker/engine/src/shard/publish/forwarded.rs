@@ -5,9 +5,10 @@ use crate::{
     metrics::counters,
     shard::{
         Shard,
-        deliver::{Deliverer, borrow_deliverer, retained::publication_of},
-        event_loop::visit::Budget,
+        deliver::{Deliverer, borrow_deliverer},
     },
+    stored::publication_of,
+    visit_budget::Budget,
 };
 use raftmq_mqtt::{
     codec::QoS,

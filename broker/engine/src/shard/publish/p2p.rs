@@ -5,11 +5,12 @@
 //! to ask the rules for subscriptions. No stream captures such a message, and it is never retained.
 
 use super::{
-    Publishing, audience::readers, packet::NotPublished, packet_id::PacketIdUse,
-    pending_acks::ReplyTo, pledged_route::PledgedRoute, route::Route,
+    Publishing, packet::NotPublished, packet_id::PacketIdUse, pending_acks::ReplyTo,
+    pledged_route::PledgedRoute, route::Route,
 };
 use crate::{
-    account::is_control,
+    account::permitted,
+    control_topics::is_control,
     router::{Addressee, GroupMember, Recipient},
     shard::{policy::access::PublishDecision, sessions::SessionKey},
 };
@@ -143,7 +144,7 @@ impl Publishing<'_> {
         });
         drop(table);
         let may_receive = |member: &GroupMember| {
-            !readers(
+            !permitted(
                 self.engine,
                 self.extensions,
                 topic,

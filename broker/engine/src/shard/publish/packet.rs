@@ -1,7 +1,7 @@
 //! Checks a client's PUBLISH, and turns it into a publication.
 
 use super::{Publishing, packet_id::PacketIdUse, pending_acks::ReplyTo};
-use crate::account::is_control;
+use crate::control_topics::is_control;
 use crate::shard::{
     policy::{access::PublishDecision, retain_limits::retain_available},
     report::denials::Denied,

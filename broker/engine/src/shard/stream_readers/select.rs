@@ -2,11 +2,11 @@
 
 use super::{Feeder, state::Skipping, task::Task};
 use crate::{
-    queues::log_damaged,
     shard::{
         deliver::{Deliverer, set_aside::Screened},
         report::denials::Denied,
     },
+    stored::log_damaged,
     strikes::Subscriber,
 };
 use raftmq_mqtt::{

@@ -5,12 +5,10 @@ use crate::{
     scheduler,
     shard::{
         Turn,
-        event_loop::{
-            mailbox::Mail,
-            visit::{Budget, PlaceInTurn},
-        },
+        event_loop::{mailbox::Mail, visit::PlaceInTurn},
         testing::publication,
     },
+    visit_budget::Budget,
 };
 use raftmq_config::ByteCount;
 use raftmq_mqtt::{codec::QoS, publication::Publication};

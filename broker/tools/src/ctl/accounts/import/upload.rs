@@ -88,7 +88,8 @@ fn warn_of_unusable(catalog: &Catalog, checked: &Checked) {
         };
         has(&user.roles, &checked.roles) || has(&user.groups, &checked.groups)
     };
-    let cases: [(&dyn Fn(&User) -> bool, &str); 3] = [
+    type Case<'a> = (&'a dyn Fn(&User) -> bool, &'a str);
+    let cases: [Case<'_>; 3] = [
         (
             &|it| it.roles.is_empty() && it.groups.is_empty() && !it.superuser,
             "no role, so only the defaults of 'raftmq ctl accounts status' apply. See --role",

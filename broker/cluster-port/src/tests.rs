@@ -101,7 +101,7 @@ async fn link(config: &Config, address: &str) -> String {
 
 async fn request(config: &Config, address: &str) -> String {
     let dialer = ClusterPort::new(config).unwrap().dialer();
-    let mut client = RaftClient::new(dialer.channel(crate::link::endpoint(address).unwrap()));
+    let mut client = RaftClient::new(dialer.channel(crate::endpoint(address).unwrap()));
     let status = client.hello(HelloRequest::default()).await.unwrap_err();
     match status.code() {
         Code::Unimplemented => REACHED.to_owned(),

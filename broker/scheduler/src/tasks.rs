@@ -23,7 +23,7 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 }
 
 /// Like [`spawn`], for a frequent task that limits the work of each poll itself. That saves the cost of tokio's budget.
-pub(crate) fn spawn_bounded(task: impl Future<Output = ()> + Send + 'static) {
+pub fn spawn_bounded(task: impl Future<Output = ()> + Send + 'static) {
     add(Ready::New(Box::pin(task), Polls::Bounded));
 }
 
@@ -37,7 +37,7 @@ fn add(task: Ready) {
 }
 
 /// Wakes a task after the sockets were polled. It runs behind the tasks that this poll has woken.
-pub(crate) fn wake_after_poll(task: &Waker) {
+pub fn wake_after_poll(task: &Waker) {
     CURRENT.with_borrow(|current| match current {
         Some(tasks) => tasks.pool.add_yielded(task.clone()),
         None => task.wake_by_ref(),
@@ -68,7 +68,7 @@ pub fn yield_now() -> impl Future<Output = ()> {
 
 /// The tasks of one shard, as other threads see them.
 #[derive(Clone)]
-pub(crate) struct Tasks {
+pub struct Tasks {
     pub(super) pool: Arc<Shared>,
     pub(super) shard: usize,
 }
@@ -81,11 +81,13 @@ impl Tasks {
     }
 
     /// Whether a thread runs the tasks. It says so before the first one begins.
+    #[inline]
     pub fn are_running(&self) -> bool {
         self.pool.is_running[self.shard].load(Ordering::Acquire)
     }
 
     /// Whether a task waits for a thread.
+    #[inline]
     pub fn are_ready(&self) -> bool {
         self.pool.schedule.lock().has_ready(self.shard)
     }

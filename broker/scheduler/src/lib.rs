@@ -14,6 +14,11 @@
 //! | `pool` | the loop of the threads |
 //! | `tasks` | the futures of one shard, and their wakers |
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests run on the real machine")
+)]
+
 mod pool;
 mod schedule;
 mod spare_core;
@@ -21,6 +26,6 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use pool::Pool;
-pub(crate) use spare_core::processor_times;
-pub(crate) use tasks::{Tasks, give_way, spawn, spawn_bounded, wake_after_poll, yield_now};
+pub use pool::Pool;
+pub use spare_core::{ProcessorTimes, processor_times};
+pub use tasks::{Tasks, give_way, spawn, spawn_bounded, wake_after_poll, yield_now};

@@ -6,13 +6,20 @@
 //! | `credentials` | this node's files, and their reload |
 //! | `accept`, `dial` | the two ends of the handshake |
 //! | `connection`, `link_stream` | the stream that results, for gRPC or for a link |
+//! | `http2` | its windows and pings |
 //! | `memory` | both ends in a simulation |
 //! | `remote_peers` | the warning about plain traffic between machines |
+
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests run on the real machine")
+)]
 
 mod accept;
 mod connection;
 mod credentials;
 mod dial;
+mod http2;
 mod layered_dialer;
 mod link_stream;
 mod memory;
@@ -22,7 +29,7 @@ mod verifier;
 #[cfg(test)]
 mod tests;
 
-use crate::cluster_port::layered_dialer::DialError;
+use crate::layered_dialer::DialError;
 use credentials::Credentials;
 use raftmq_config::{Config, Peer};
 use raftmq_platform::net::Network;
@@ -34,6 +41,9 @@ use tokio::{net::TcpListener, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{self, server::Router};
 
+pub use http2::{
+    CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW, endpoint,
+};
 pub use link_stream::{LINK_PREFACE, LinkReader, LinkStream, LinkWriter};
 pub use verifier::{NODE_NAME, NodeVerifier};
 

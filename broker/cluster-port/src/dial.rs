@@ -6,7 +6,7 @@ use super::{
     credentials::{Credentials, tls_error},
     link_stream::LinkStream,
 };
-use crate::cluster_port::layered_dialer::{DialError, TcpTarget, layered_dialer};
+use crate::layered_dialer::{DialError, TcpTarget, layered_dialer};
 use raftmq_store::Dialer;
 use rustls::pki_types::ServerName;
 use std::{

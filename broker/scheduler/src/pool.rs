@@ -24,7 +24,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 const WATCH_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A few shards. Call [`Pool::work`] on one thread for each. Dropping the pool drops their tasks.
-pub(crate) struct Pool {
+pub struct Pool {
     shards: Vec<(Tasks, Mutex<Futures>)>,
     shared: Arc<Shared>,
     spare_core: Mutex<SpareCore>,
@@ -99,6 +99,7 @@ impl Pool {
         })
     }
 
+    /// The tasks of a shard, by its index in this pool.
     pub fn tasks(&self, shard: usize) -> &Tasks {
         &self.shards[shard].0
     }

@@ -15,7 +15,7 @@ const SPARE_MIN: f64 = 0.6;
 
 /// A reading of the counters of processor time.
 #[derive(Clone, Copy)]
-pub(crate) struct ProcessorTimes {
+pub struct ProcessorTimes {
     /// The idle time of all cores of the machine, if it is known.
     machine_idle: Option<Duration>,
     /// The time that this process has used.
@@ -71,7 +71,7 @@ impl SpareCore {
     clippy::disallowed_methods,
     reason = "a simulation has no second thread"
 )]
-pub(crate) fn processor_times() -> Option<ProcessorTimes> {
+pub fn processor_times() -> Option<ProcessorTimes> {
     static CORES: LazyLock<u32> = LazyLock::new(|| {
         std::thread::available_parallelism().map_or(u32::MAX, |cores| cores.get() as u32)
     });
