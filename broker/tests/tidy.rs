@@ -6,6 +6,8 @@
 mod architecture;
 #[path = "tidy/crate_order.rs"]
 mod crate_order;
+#[path = "tidy/floors.rs"]
+mod floors;
 #[path = "tidy/formats.rs"]
 mod formats;
 #[path = "tidy/links.rs"]
@@ -83,7 +85,7 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     // Routing reads only from memory and never waits.
     (
         "broker/engine/src/router",
-        &["tokio", "tonic", "crate::engine", "crate::link", ".await"],
+        &["tokio", "tonic", "crate::link", ".await"],
     ),
 ];
 

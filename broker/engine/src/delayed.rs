@@ -45,7 +45,7 @@ async fn publish_all(engine: &Arc<Engine>) {
     loop {
         publishing.begin(engine);
         tokio::select! {
-            () = engine.delayed_due.notified() => {}
+            () = engine.observed.delayed_due.notified() => {}
             Some(done) = publishing.running.next() => publishing.ended(&done),
             () = tokio::time::sleep(LOOK_INTERVAL) => {}
         }
@@ -164,7 +164,7 @@ async fn end(engine: &Engine, ids: &[u64]) -> Vec<bool> {
                 ids: ids.to_vec(),
             })),
         };
-        match engine.propose(op).await {
+        match engine.proposer.propose(op).await {
             Ok(Outcome::DelayedEnded { was_its_own }) => return was_its_own,
             other => tracing::debug!(?other, "delayed messages are still in the table"),
         }

@@ -2,39 +2,31 @@
 //! then only read.
 
 use crate::{
-    account::AccountNews,
     cluster_port::ClusterPort,
     disk_watch::DiskWatch,
     drain::Draining,
-    events::{EventSink, LossTally, Order, Watch},
+    entrance::Entrance,
+    events::{EventSink, LossTally, Watch},
     ids::ShardId,
     link::{self, Links},
-    metrics::{
-        counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
-    },
-    moves::Moves,
+    metrics::{counters::Counters, gauges::Gauges, not_retained::NotRetainedLog},
+    proposer::Proposer,
+    protocol::Protocol,
     router::{PendingSubscriptions, Resolver},
     shard::event_loop::mailbox::Mailbox,
+    table_observer::Observed,
 };
 use raftmq_mqtt::budget::{Budget, Part};
-use raftmq_net::{
-    connection_limit::ConnectionLimit, engine_settings::EngineSettings, listener::Listener,
-};
-use raftmq_plugin_api::{ExtensionsCell, PasswordChecker};
-use raftmq_proto::{v1, versions::WITH_USER_GUARDS};
-use raftmq_store::{Lease, ProposeError, Store, table::Outcome};
+use raftmq_net::{engine_settings::EngineSettings, listener::Listener};
+use raftmq_plugin_api::ExtensionsCell;
+use raftmq_proto::versions::WITH_USER_GUARDS;
+use raftmq_store::{Lease, Store};
 use raftmq_telemetry::counters::LossReason;
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::{Duration, Instant},
+    sync::{Arc, atomic::Ordering},
+    time::Instant,
 };
-use tokio::sync::{Notify, Semaphore, watch};
-
-/// How long a command waits for a proposal permit.
-const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
+use tokio::sync::watch;
 
 /// One node's MQTT engine.
 pub struct Engine {
@@ -45,9 +37,19 @@ pub struct Engine {
     /// The node's memory, and how much of it each part holds.
     pub budget: Budget,
     /// Plain TCP or TLS between the nodes.
-    pub cluster_port: ClusterPort,
+    pub cluster_port: Arc<ClusterPort>,
     /// The replicated table.
     pub store: Store,
+    /// Proposes commands to it.
+    pub proposer: Proposer,
+    /// What its events have changed on this node.
+    pub observed: Observed,
+    /// The steps of the protocol that the cluster uses.
+    pub(crate) protocol: Arc<Protocol>,
+    /// Limits and checks for new connections.
+    pub entrance: Entrance,
+    /// Readers, counts and the index of the streams.
+    pub streaming: crate::streams::Streaming,
     /// Subscriptions of this node's clients that are not in the table yet.
     pub(crate) pending: PendingSubscriptions,
     /// Whether this node may serve.
@@ -66,64 +68,22 @@ pub struct Engine {
     pub events: Arc<EventSink>,
     /// Current and peak values.
     pub gauges: Gauges,
-    /// Limits the number of connections.
-    pub admission: ConnectionLimit,
-    /// Decide when a TLS handshake begins.
-    pub gates: raftmq_net::listener::gate::Gates,
-    /// Limits the memory of connections.
-    pub(crate) connection_memory: raftmq_net::connection_memory::ConnectionMemory,
-    /// The message rates that the connections of a user share.
-    pub(crate) user_rates: raftmq_net::listener::user_rate::UserRates,
     /// The MQTT listeners, the one at `mqtt.addr` first.
     pub listeners: Vec<Arc<Listener>>,
     /// Executes the requests on mosquitto's control topic. The node sets it when it starts.
     pub control: std::sync::OnceLock<Box<dyn crate::control::ControlService>>,
-    /// The index of `rmqtt-message-storage`.
-    pub(crate) storage: crate::streams::storage::Storage,
     /// Whether an operator is draining this node.
     pub draining: Draining,
     /// Set when the node begins to stop: nothing new is accepted.
     pub stopping: watch::Receiver<bool>,
     /// Set when everything has been sent: the shards end.
     pub ended: watch::Receiver<bool>,
-    /// Permits for CONNECTs that wait until this node serves.
-    pub(crate) held_connects: Semaphore,
     /// Counts messages that could not be retained.
     pub not_retained: NotRetainedLog,
-    /// Counts messages that streams did not take.
-    pub(crate) uncaptured: crate::streams::Uncaptured,
-    /// Permits for commands in flight, as many as the store accepts at once.
-    pub(crate) proposals: Semaphore,
-    /// The memory of the clients' commands that the table has not decided yet.
-    pub(crate) commands: Arc<raftmq_mqtt::budget::Account>,
-    /// The total number of proposal permits.
-    pub(crate) proposals_max: usize,
-    /// Client identifiers that are taken over from connected clients.
-    pub takeovers: Arc<Takeovers>,
-    /// The clients that have moved from one node to another.
-    pub(crate) moves: Arc<Moves>,
     /// The connections that messages have ended.
     pub(crate) strikes: Arc<crate::strikes::Strikes>,
-    /// Shared by the readers of streams.
-    pub(crate) readers: crate::streams::Readers,
-    /// The groups of streams that a member has joined lately.
-    pub joined_groups: crate::streams::JoinedGroups,
-    /// Set for good when the cluster uses a protocol in which commands and records name the publisher's connection.
-    pub(crate) names_publishers: AtomicBool,
-    /// Whether all nodes know [`Source::Holder`](raftmq_store::queues::Source::Holder).
-    pub(crate) names_holders: AtomicBool,
-    /// Set for good when the cluster uses the commands and records of `versions::WITH_BUDGETS`.
-    pub(crate) uses_budgets: AtomicBool,
-    /// Counts the node's lives in the cluster.
-    pub(crate) lives: Arc<AtomicU64>,
-    /// Notified when delayed messages are due.
-    pub(crate) delayed_due: Arc<Notify>,
     /// The extensions of the loaded plugins.
     pub extensions: Arc<ExtensionsCell>,
-    /// Verifies the passwords of the table's users, apart from generated ones.
-    pub(crate) password_checker: Option<Arc<dyn PasswordChecker>>,
-    /// For each shard, the changes of the accounts that it has not applied yet.
-    pub(crate) account_news: Arc<[AccountNews]>,
 }
 
 impl Engine {
@@ -164,7 +124,7 @@ impl Engine {
         let links = self.links.list();
         let links = links.iter().map(|link| link.held_bytes());
         let mailboxes = self.mailboxes.iter().map(|mailbox| mailbox.waiting_bytes());
-        let waiting = self.commands.used_bytes() + self.store.queues().waiting_bytes();
+        let waiting = self.proposer.memory.used_bytes() + self.store.queues().waiting_bytes();
         let bytes = waiting + links.chain(mailboxes).sum::<usize>() as u64;
         self.budget.of(Part::Replication).set_used(bytes);
     }
@@ -177,7 +137,7 @@ impl Engine {
     /// Whether the accounts have changed since this shard last applied them to its clients.
     #[inline(always)]
     pub(crate) fn has_account_news(&self, shard: ShardId) -> bool {
-        self.account_news[shard.index()].is_pending()
+        self.observed.account_news[shard.index()].is_pending()
     }
 
     /// Identifier of the cluster; empty before the node belongs to one.
@@ -185,75 +145,24 @@ impl Engine {
         self.store.identity().cluster_id.unwrap_or_default()
     }
 
-    /// Identifies this node's cluster and protocol versions in link requests.
-    pub fn link_origin(&self) -> Option<v1::LinkOrigin> {
-        Some(v1::LinkOrigin {
-            cluster_id: self.cluster_id(),
-            speaker: Some(self.store.peer_versions().own()),
+    /// The parts that the links may use.
+    pub(crate) fn link_host(&self) -> Arc<link::Host> {
+        Arc::new(link::Host {
+            node_id: self.node_id,
+            store: self.store.clone(),
+            budget: self.budget.clone(),
+            cluster_port: self.cluster_port.clone(),
+            links: self.links.clone(),
+            moves: self.observed.moves.clone(),
+            protocol: self.protocol.clone(),
+            stopping: self.stopping.clone(),
+            ended: self.ended.clone(),
         })
     }
 
     /// The number of the node's current life. A new life begins after the cluster has declared the node down.
     pub fn life(&self) -> u64 {
-        self.lives.load(Ordering::Acquire)
-    }
-
-    /// Proposes a command, waiting for a permit if too many are in flight. Permits are granted in call order, so a
-    /// client's commands keep their order.
-    ///
-    /// # Errors
-    /// The store's errors, or `Overloaded` if no permit is available in time.
-    pub async fn propose(&self, op: v1::Op) -> Result<Outcome, ProposeError> {
-        let permit = tokio::time::timeout(PERMIT_TIMEOUT, self.proposals.acquire()).await;
-        let Ok(Ok(_permit)) = permit else {
-            return Err(ProposeError::Overloaded);
-        };
-        let order = Order::of(&op);
-        let outcome = self.store.propose(op).await;
-        if let (Some(order), Ok(outcome)) = (order, &outcome) {
-            order.log(outcome);
-        }
-        outcome
-    }
-
-    /// Proposes several commands of clients, as [`Engine::propose`] does with one. Calls that share `order` keep it: a
-    /// later one could otherwise take spare permits before an earlier one has woken.
-    pub async fn propose_all(
-        &self,
-        mut ops: Vec<v1::Op>,
-        order: &tokio::sync::Mutex<()>,
-    ) -> Vec<Result<Outcome, ProposeError>> {
-        let mut outcomes = Vec::with_capacity(ops.len());
-        loop {
-            let later = ops.split_off(ops.len().min(self.proposals_max));
-            let some = std::mem::replace(&mut ops, later);
-            let Ok(count @ 1..) = u32::try_from(some.len()) else {
-                return outcomes;
-            };
-            let permit = async { (order.lock().await, self.proposals.acquire_many(count).await) };
-            let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
-            let Ok((turn, Ok(_permit))) = permit else {
-                let refused = some.iter().map(|_| Err(ProposeError::Overloaded));
-                outcomes.extend(refused);
-                continue;
-            };
-            let proposed = self.store.propose_all(some);
-            drop(turn);
-            outcomes.extend(proposed.outcomes().await);
-        }
-    }
-
-    /// Asks another node to process the remaining packets on the old connection of a client that has connected here.
-    ///
-    /// # Errors
-    /// The node is unknown or does not answer.
-    pub async fn hear_out(
-        &self,
-        node: u64,
-        request: v1::HearOutRequest,
-    ) -> Result<v1::HearOutReply, tonic::Status> {
-        let place = self.links.place_of(node);
-        link::hear_out(self, &self.links.list()[place], request).await
+        self.observed.lives.load(Ordering::Acquire)
     }
 
     /// Waits until all records that the shards have staged for the queues are applied or lost.

@@ -28,8 +28,9 @@ pub fn connect(engine: &Engine, client: &LocalClient<'_>) -> io::Result<UnixStre
     let settings = engine.settings.clone();
     let settings = settings.for_bridge(client.queue_messages_max, client.queues_qos_0);
     let listener = Arc::new(Listener::internal(client.listener, settings));
-    let tickets = engine.admission.enter();
-    let tickets = tickets.and_then(|ticket| listener.enter(ticket, &engine.connection_memory));
+    let tickets = engine.entrance.admission.enter();
+    let tickets =
+        tickets.and_then(|ticket| listener.enter(ticket, &engine.entrance.connection_memory));
     let tickets = tickets.ok_or_else(|| io::Error::other("mqtt.max_connections is reached"))?;
     let arrive = move || {
         Ok(AcceptedSocket {
@@ -49,11 +50,12 @@ pub fn connect(engine: &Engine, client: &LocalClient<'_>) -> io::Result<UnixStre
 pub fn accept(engine: &Engine, listener: usize, shard: usize, stream: MemoryStream) {
     let listener = engine.listeners[listener].clone();
     let ticket = engine
+        .entrance
         .admission
         .enter()
         .filter(|_| !*engine.stopping.borrow());
     if let Some(tickets) =
-        ticket.and_then(|ticket| listener.enter(ticket, &engine.connection_memory))
+        ticket.and_then(|ticket| listener.enter(ticket, &engine.entrance.connection_memory))
     {
         let accepted = AcceptedSocket {
             transport: Transport::Memory(stream.0),

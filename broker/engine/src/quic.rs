@@ -74,7 +74,11 @@ fn run(engine: &Arc<Engine>, sockets: Vec<(usize, UdpSocket)>) -> io::Result<()>
         .build()?;
     runtime.block_on(async {
         let mut ended = engine.ended.clone();
-        let is_small = engine.connection_memory.kernel_unsent_bytes().is_some();
+        let is_small = engine
+            .entrance
+            .connection_memory
+            .kernel_unsent_bytes()
+            .is_some();
         let window_bytes = if is_small {
             SMALL_WINDOW_BYTES
         } else {
@@ -184,8 +188,9 @@ async fn accept(engine: Arc<Engine>, endpoint: Endpoint, listener: Arc<Listener>
             counters.add(Metric::ListenerConnectionsDelayed, 1);
             tokio::time::sleep(wait).await;
         }
-        let node = engine.admission.enter();
-        let Some(tickets) = node.and_then(|node| listener.enter(node, &engine.connection_memory))
+        let node = engine.entrance.admission.enter();
+        let Some(tickets) =
+            node.and_then(|node| listener.enter(node, &engine.entrance.connection_memory))
         else {
             counters.add(Metric::ListenerConnectionsRefused, 1);
             incoming.refuse();
@@ -211,7 +216,7 @@ async fn converse(
     let deadline = engine.settings.connect_timeout;
     // QUIC does not show before the handshake that a client has gone. One that is still there repeats its first packet,
     // and so joins the queue again.
-    let Ok(turn) = tokio::time::timeout(deadline, engine.gates.quic.turn()).await else {
+    let Ok(turn) = tokio::time::timeout(deadline, engine.entrance.gates.quic.turn()).await else {
         return incoming.ignore();
     };
     let connecting = incoming.accept();
@@ -297,7 +302,7 @@ async fn carry(
     mut receiving: RecvStream,
 ) -> io::Result<()> {
     let (ours, theirs) = UnixStream::pair()?;
-    if let Some(bytes) = engine.connection_memory.kernel_unsent_bytes() {
+    if let Some(bytes) = engine.entrance.connection_memory.kernel_unsent_bytes() {
         limit_unsent_locally(&ours, bytes);
     }
     let theirs = theirs.into_std()?;

@@ -34,26 +34,33 @@ use std::sync::{
 };
 use tokio::sync::Notify;
 
+/// The state that the observer writes, and that the rest of the engine reads.
+#[derive(Clone)]
+pub struct Observed {
+    /// Client identifiers that are taken over from connected clients.
+    pub takeovers: Arc<Takeovers>,
+    /// The clients that have moved from one node to another.
+    pub(crate) moves: Arc<Moves>,
+    /// Counts the node's lives in the cluster.
+    pub(crate) lives: Arc<AtomicU64>,
+    /// Notified when delayed messages are due.
+    pub(crate) delayed_due: Arc<Notify>,
+    /// For each shard, the changes of the accounts that it has not applied yet.
+    pub(crate) account_news: Arc<[AccountNews]>,
+}
+
 /// Receives the events of the replicated table.
 pub struct TableObserver {
+    /// Shared with the engine.
+    pub observed: Observed,
     /// This node.
     pub node_id: u64,
     /// The mailbox of each shard.
     pub mailboxes: Vec<Arc<Mailbox>>,
-    /// Tells each shard of changed accounts.
-    pub(crate) account_news: Arc<[AccountNews]>,
-    /// Counts the node's lives; see `Engine::life`.
-    pub lives: Arc<AtomicU64>,
-    /// Counts session takeovers from connected clients.
-    pub takeovers: Arc<Takeovers>,
-    /// Told of every claim, and of every end of a session.
-    pub moves: Arc<Moves>,
     /// Notified when another node goes down.
     pub links: Arc<crate::link::Links>,
     /// Counts table events, once for the whole cluster.
     pub counters: Arc<ShardCounters>,
-    /// Notified when delayed messages are due.
-    pub delayed_due: Arc<Notify>,
     /// Told of changes that the queues must follow.
     pub queue_duties: Arc<crate::queues::Duties>,
     /// Updated with the sizes of the table.
@@ -125,7 +132,7 @@ impl Observer for TableObserver {
     }
 
     fn lost_life(&mut self) {
-        self.lives.fetch_add(1, Ordering::AcqRel);
+        self.observed.lives.fetch_add(1, Ordering::AcqRel);
         for mailbox in &self.mailboxes {
             mailbox.put(Mail::LostLife);
         }
@@ -134,7 +141,7 @@ impl Observer for TableObserver {
 
 impl TableObserver {
     fn accounts_changed(&self, concerned: &Concerned, phase: Phase) {
-        for (news, mailbox) in self.account_news.iter().zip(&self.mailboxes) {
+        for (news, mailbox) in self.observed.account_news.iter().zip(&self.mailboxes) {
             news.add(concerned, phase);
             if news.is_pending() {
                 mailbox.put(Mail::EndTurn);
@@ -145,7 +152,7 @@ impl TableObserver {
     /// The mail follows the events of the entry. So a shard has closed the connections of the moved clients before its
     /// batches name this index.
     fn follow_moves(&self, index: u64, events: &[TableEvent]) {
-        if self.links.count() > 0 && self.moves.follow(index, events) {
+        if self.links.count() > 0 && self.observed.moves.follow(index, events) {
             for mailbox in &self.mailboxes {
                 mailbox.put(Mail::Moved { index });
             }
@@ -159,7 +166,7 @@ impl TableObserver {
             ..
         } = event
         {
-            self.takeovers.count(client_id);
+            self.observed.takeovers.count(client_id);
         }
     }
 
@@ -234,7 +241,7 @@ impl TableObserver {
                 self.session(client_id, (*epoch).into(), SessionChange::SentAway);
             }
             TableEvent::WillDue(will) => self.deliver_will(will, index),
-            TableEvent::DelayedDue => self.delayed_due.notify_one(),
+            TableEvent::DelayedDue => self.observed.delayed_due.notify_one(),
             TableEvent::NodeDown { node, .. } => self.node_down((*node).into(), index),
             TableEvent::Counted { by, what } if u64::from(*by) == self.node_id => {
                 self.count(what, lost);

@@ -269,7 +269,7 @@ impl Administrator {
             if engine.store.use_protocol(protocol).await.is_err() {
                 return false;
             }
-            match engine.propose(v1::Op { kind }).await {
+            match engine.proposer.propose(v1::Op { kind }).await {
                 Ok(Outcome::AccountsChanged) => true,
                 Ok(Outcome::AccountsRefused {
                     change: 0,

@@ -332,7 +332,8 @@ impl Cluster {
             drain,
         }));
         if let Some(process) = self.any_ready() {
-            process.begin(|engine| async move { _ = engine.propose(v1::Op { kind }).await });
+            process
+                .begin(|engine| async move { _ = engine.proposer.propose(v1::Op { kind }).await });
         }
     }
 
@@ -361,7 +362,8 @@ impl Cluster {
         };
         for _ in 0..self.setup.snapshot_log_bytes as usize * 2 / FLOOD_BYTES + 12 {
             let kind = Some(v1::op::Kind::SetRetained(set.clone()));
-            process.begin(|engine| async move { _ = engine.propose(v1::Op { kind }).await });
+            process
+                .begin(|engine| async move { _ = engine.proposer.propose(v1::Op { kind }).await });
         }
     }
 

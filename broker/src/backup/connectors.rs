@@ -90,7 +90,7 @@ async fn set(
         connector,
         version,
     }));
-    match engine.propose(v1::Op { kind }).await? {
+    match engine.proposer.propose(v1::Op { kind }).await? {
         Outcome::ConnectorSet { .. } => engine.streams().record_definitions().await,
         Outcome::Refused(raftmq_store::table::Refusal::TooMany) => Err(StreamError::Full(
             "there are too many connectors".to_owned(),

@@ -55,7 +55,7 @@ impl TableDirectory {
         let audit = change.audit.clone().unwrap_or_default();
         let is_only_entry = change.changes.is_empty();
         let kind = Some(v1::op::Kind::ChangeAccounts(change));
-        match self.0.propose(v1::Op { kind }).await {
+        match self.0.proposer.propose(v1::Op { kind }).await {
             Ok(Outcome::AccountsChanged) if is_only_entry => Ok(()),
             Ok(Outcome::AccountsChanged) => {
                 let (by, from, action) = (

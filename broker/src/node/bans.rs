@@ -15,7 +15,7 @@ pub(super) fn with_times(ban: Ban, convert: fn(u64) -> u64) -> Ban {
 }
 
 pub(super) async fn set(engine: &Engine, ban: Ban) -> Result<(), BanRefusal> {
-    match engine.propose(ban.order()).await {
+    match engine.proposer.propose(ban.order()).await {
         Ok(Outcome::BanSet) => Ok(()),
         Ok(Outcome::Refused(Refusal::Malformed)) => Err(BanRefusal::Malformed),
         Ok(Outcome::Refused(Refusal::TooMany)) => Err(BanRefusal::TooMany),
@@ -35,7 +35,7 @@ pub(super) async fn lift(
     let op = v1::Op {
         kind: Some(v1::op::Kind::LiftBan(v1::LiftBan { of, who })),
     };
-    match engine.propose(op).await {
+    match engine.proposer.propose(op).await {
         Ok(Outcome::BanLifted { existed }) => Ok(existed),
         Ok(other) => Err(ReplicationError(format!("{other:?}"))),
         Err(error) => Err(ReplicationError(error.to_string())),

@@ -92,6 +92,7 @@ pub(super) async fn delete_delayed(
     upgraded.map_err(CleanupError::Refused)?;
     let kind = Some(v1::op::Kind::DeleteDelayed(v1::DeleteDelayed { ids }));
     match engine
+        .proposer
         .propose(v1::Op { kind })
         .await
         .map_err(not_replicated)?

@@ -80,7 +80,7 @@ pub(super) async fn set(
     let op = v1::Op {
         kind: Some(v1::op::Kind::SetDrain(v1::SetDrain { node_id, drain })),
     };
-    match engine.propose(op).await {
+    match engine.proposer.propose(op).await {
         Ok(Outcome::DrainSet) => Ok(()),
         Ok(Outcome::Refused(Refusal::UnknownNode)) => Err(DrainRefusal::UnknownNode),
         Ok(Outcome::Refused(Refusal::NoOtherNode)) => Err(DrainRefusal::NoOtherNode),

@@ -89,8 +89,8 @@ impl LocalNode {
             settings: posture.shared_settings.clone().into_iter().collect(),
             takeovers: takeover_counts(engine),
             losses: client_losses(engine),
-            connections: engine.admission.open() as u64,
-            connections_max: engine.admission.open_max() as u64,
+            connections: engine.entrance.admission.open() as u64,
+            connections_max: engine.entrance.admission.open_max() as u64,
             http_address: http.address.to_string(),
             http_has_token: has_tokens || http.token.is_some(),
             heartbeat_ms: millis(posture.heartbeat),
@@ -273,7 +273,7 @@ async fn mostly_denied(engine: &Engine) -> Vec<raftmq_proto::v1::ClientDenial> {
 }
 
 fn takeover_counts(engine: &Engine) -> Vec<TakeoverCount> {
-    let worst = engine.takeovers.worst(TAKEOVERS_TOLD).into_iter();
+    let worst = engine.observed.takeovers.worst(TAKEOVERS_TOLD).into_iter();
     worst
         .map(|(client_id, count)| TakeoverCount {
             client_id: client_id.to_string(),

@@ -41,12 +41,16 @@ pub(super) async fn change(
 ) -> Result<Vec<bool>, CleanupError> {
     let (kind, mut answers) = command(engine, client_id, &change)?;
     let op = v1::Op { kind: Some(kind) };
-    let outcome = engine.propose(op).await.map_err(|error| match error {
-        ProposeError::TableFull | ProposeError::TooLarge { .. } => {
-            CleanupError::Refused(error.to_string())
-        }
-        other => not_replicated(other),
-    });
+    let outcome = engine
+        .proposer
+        .propose(op)
+        .await
+        .map_err(|error| match error {
+            ProposeError::TableFull | ProposeError::TooLarge { .. } => {
+                CleanupError::Refused(error.to_string())
+            }
+            other => not_replicated(other),
+        });
     let decided = match outcome? {
         Outcome::Subscribed { each } => {
             let is_made =

@@ -221,7 +221,7 @@ impl ReplicatedView for TableView {
             kind: Some(v1::op::Kind::EndSession(end)),
         };
         Box::pin(async move {
-            let ended = self.engine.propose(op).await;
+            let ended = self.engine.proposer.propose(op).await;
             ended
                 .map(drop)
                 .map_err(|error| ReplicationError(error.to_string()))
@@ -327,7 +327,7 @@ impl ReplicatedView for TableView {
             kind: Some(v1::op::Kind::EndSession(end)),
         };
         Box::pin(async move {
-            match self.engine.propose(op).await {
+            match self.engine.proposer.propose(op).await {
                 Ok(outcome) => Ok(matches!(outcome, Outcome::Ended(_))),
                 Err(error) => Err(ReplicationError(error.to_string())),
             }
@@ -369,7 +369,7 @@ impl ReplicatedView for TableView {
     fn delete_retained(&self, topic: &str) -> BoxFuture<'_, Result<(), ReplicationError>> {
         let op = retained::deletion(topic, raftmq_telemetry::clock::steady_ms());
         Box::pin(async move {
-            match self.engine.propose(op).await {
+            match self.engine.proposer.propose(op).await {
                 Ok(Outcome::Retained) => Ok(()),
                 Ok(other) => Err(ReplicationError(format!("{other:?}"))),
                 Err(error) => Err(ReplicationError(error.to_string())),

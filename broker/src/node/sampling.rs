@@ -90,7 +90,7 @@ impl Sampler {
 
     /// The clients that are on their way into the node.
     pub fn arrivals(&self) -> Arrivals {
-        let handshakes = self.engine.gates.counts();
+        let handshakes = self.engine.entrance.gates.counts();
         Arrivals {
             handshakes_waiting: handshakes.waiting,
             handshakes_begun: handshakes.begun,

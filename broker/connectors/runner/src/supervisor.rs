@@ -396,7 +396,7 @@ impl Supervisor {
             kind: Some(v1::op::Kind::ClaimConnector(claim)),
         };
         self.proposals.push(Box::pin(async move {
-            if let Err(error) = engine.propose(op).await {
+            if let Err(error) = engine.proposer.propose(op).await {
                 tracing::debug!(id, %error, "the claim of a connector was not decided");
             }
             id

@@ -3,8 +3,7 @@
 //! [`ClusterLog::look`] compares the current state with the last logged one. A change is logged only after it has
 //! lasted for a moment, so an election or a quick reconnect logs nothing.
 
-use super::receiver::SENDER_NOT_UP;
-use crate::engine::Engine;
+use super::{Host, receiver::SENDER_NOT_UP};
 use raftmq_store::Readiness;
 use std::{
     collections::BTreeMap,
@@ -109,20 +108,17 @@ impl ClusterLog {
         }
     }
 
-    /// Samples the engine and logs the changes.
-    pub fn follow(&mut self, engine: &Engine) {
+    /// Samples the node and logs the changes.
+    pub fn follow(&mut self, host: &Host) {
         // Until the cluster is formed, `formation` logs the progress. A stopping node closes all links on purpose.
         // The members refuse a removed node, which has logged its removal.
-        if engine.store.members().is_empty()
-            || *engine.stopping.borrow()
-            || engine.store.is_removed()
-        {
+        if host.store.members().is_empty() || *host.stopping.borrow() || host.store.is_removed() {
             return;
         }
         let now = Instant::now();
-        let sight = sight(engine);
+        let sight = sight(host);
         for line in self.look(&sight, now) {
-            write(engine, line, &sight);
+            write(host, line, &sight);
         }
     }
 
@@ -192,9 +188,9 @@ impl Peer {
     }
 }
 
-fn sight(engine: &Engine) -> Sight {
-    let table = engine.store.table().read();
-    let links = engine.links.at_work();
+fn sight(host: &Host) -> Sight {
+    let table = host.store.table().read();
+    let links = host.links.at_work();
     let peers = links.iter().map(|link| PeerSight {
         node: link.peer(),
         answers: link.is_up() || link.trouble() == SENDER_NOT_UP,
@@ -202,16 +198,16 @@ fn sight(engine: &Engine) -> Sight {
         is_unresolved: !link.is_up() && link.trouble() == raftmq_store::NAME_UNRESOLVED,
     });
     Sight {
-        serves: engine.lease.is_held(),
+        serves: host.store.lease().is_held(),
         peers: peers.collect(),
     }
 }
 
-fn write(engine: &Engine, line: Line, sight: &Sight) {
+fn write(host: &Host, line: Line, sight: &Sight) {
     let trouble_of = |node| {
-        let address = engine.store.members().remove(&node).unwrap_or_default();
+        let address = host.store.members().remove(&node).unwrap_or_default();
         // A link has no trouble until its first attempt has ended.
-        let trouble = engine.links.find(node).map(|link| link.trouble());
+        let trouble = host.links.find(node).map(|link| link.trouble());
         let trouble = trouble.filter(|trouble| !trouble.is_empty());
         (
             address,
@@ -224,7 +220,7 @@ fn write(engine: &Engine, line: Line, sight: &Sight) {
             after_seconds = after.as_secs(),
             "ready: this node serves clients again"
         ),
-        Line::Unavailable => write_unavailable(engine, sight),
+        Line::Unavailable => write_unavailable(host, sight),
         Line::Silent { node } => {
             let (address, reason) = trouble_of(node);
             tracing::warn!(address, reason, "node {node} does not answer");
@@ -243,11 +239,11 @@ fn write(engine: &Engine, line: Line, sight: &Sight) {
     }
 }
 
-fn write_unavailable(engine: &Engine, sight: &Sight) {
+fn write_unavailable(host: &Host, sight: &Sight) {
     let answering = 1 + sight.peers.iter().filter(|peer| peer.answers).count();
     let members = 1 + sight.peers.len();
     let needed = members / 2 + 1;
-    let versions = engine.store.peer_versions();
+    let versions = host.store.peer_versions();
     let mut peers = sight.peers.iter();
     let obstacle = peers.find_map(|peer| versions.obstacle(peer.node));
     if answering < needed
@@ -271,7 +267,7 @@ fn write_unavailable(engine: &Engine, sight: &Sight) {
         );
         return;
     }
-    if let Readiness::NotReady(reason) = engine.store.readiness() {
+    if let Readiness::NotReady(reason) = host.store.readiness() {
         tracing::warn!(reason, "this node does not serve clients");
     }
 }

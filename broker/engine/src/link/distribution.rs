@@ -3,22 +3,23 @@
 //! The messages of a client that has moved to another node meanwhile are dropped. They could otherwise follow the
 //! messages of its next connection (G6).
 
-use super::progress::{BatchGate, Progress};
+use super::{
+    Host,
+    progress::{BatchGate, Progress},
+};
 use crate::{
-    engine::Engine,
     ids::{ShardId, shard_of},
-    router::{CacheOwner, ShardSet, TopicCache},
-    shard::event_loop::mailbox::Mail,
+    router::{CacheOwner, Resolver, ShardSet, TopicCache},
     visit_budget::Budget,
 };
 use raftmq_mqtt::budget::Part;
-use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin, Publication};
+use raftmq_mqtt::publication::{FrameError, FrameSeries, Origin};
 use raftmq_proto::v1;
 use std::sync::{Arc, atomic::Ordering};
 
 /// The distribution of one stream.
 pub(super) struct Distribution {
-    engine: Arc<Engine>,
+    host: Arc<Host>,
     progress: Arc<Progress>,
     topics: TopicCache<ShardSet>,
     /// The frames for each shard. Empty between two calls.
@@ -28,14 +29,14 @@ pub(super) struct Distribution {
 }
 
 impl Distribution {
-    pub fn new(engine: Arc<Engine>, progress: Arc<Progress>) -> Distribution {
-        let table = engine.store.table().clone();
+    pub fn new(host: Arc<Host>, progress: Arc<Progress>) -> Distribution {
+        let table = host.store.table().clone();
         // A cluster usually grows to three nodes.
-        let owner = CacheOwner::Link(engine.store.members().len().max(3) - 1);
+        let owner = CacheOwner::Link(host.store.members().len().max(3) - 1);
         Distribution {
-            topics: TopicCache::new(table, engine.budget.of(Part::Caches), owner),
-            parts: vec![Vec::new(); engine.mailboxes.len()],
-            engine,
+            topics: TopicCache::new(table, host.budget.of(Part::Caches), owner),
+            parts: vec![Vec::new(); host.links.inboxes.len()],
+            host,
             progress,
             up_at: None,
         }
@@ -54,8 +55,8 @@ impl Distribution {
             let timely;
             // An older node claims a session without waiting for the links, so even timely messages would seem late.
             let may_be_late = batch.owned_at > 0
-                && self.engine.moves.has_any_after(batch.owned_at)
-                && self.engine.names_publishers.load(Ordering::Relaxed);
+                && self.host.moves.has_any_after(batch.owned_at)
+                && self.host.protocol.names_publishers();
             let frames = match may_be_late {
                 true => {
                     timely = self.drop_late(batch)?;
@@ -72,9 +73,9 @@ impl Distribution {
         }
         let gate = BatchGate::new(&self.progress, first.seq..=last.seq, count);
         let (routed_at, mut budget) = (self.routed_at(first), Budget::default());
-        for (mailbox, frames) in self.engine.mailboxes.iter().zip(&mut self.parts) {
+        for (inbox, frames) in self.host.links.inboxes.iter().zip(&mut self.parts) {
             if !frames.is_empty() {
-                mailbox.deliver(frames, routed_at, Some(&gate), &mut budget);
+                inbox.deliver(frames, routed_at, Some(&gate), &mut budget);
             }
         }
         Ok(())
@@ -84,7 +85,7 @@ impl Distribution {
     /// With 0 they are older than every session, so no offline one keeps their QoS 0 messages a second time.
     fn routed_at(&mut self, batch: &v1::LinkBatch) -> u64 {
         if self.up_at.is_none() {
-            self.up_at = self.engine.store.queues().life_began_at();
+            self.up_at = self.host.store.queues().life_began_at();
         }
         match self.up_at.is_some_and(|up_at| up_at <= batch.routed_at) {
             true => batch.routed_at,
@@ -102,9 +103,7 @@ impl Distribution {
             let frame = &rest[..rest.len() - behind.len()];
             rest = behind;
             let moved_at = match publication.origin {
-                Origin::Client | Origin::Bridge => {
-                    self.engine.moves.moved_at(publication.publisher)
-                }
+                Origin::Client | Origin::Bridge => self.host.moves.moved_at(publication.publisher),
                 _ => 0,
             };
             if moved_at > batch.owned_at {
@@ -117,20 +116,15 @@ impl Distribution {
             }
         }
         if !late.is_empty() {
-            self.engine.mailboxes[0].put(Mail::Run(Box::new(move |shard| {
-                let mut rest = &late[..];
-                while let Ok((publication, behind)) = Publication::parse(rest) {
-                    shard.lock().deliverer().lose_late(&publication);
-                    rest = behind;
-                }
-            })));
+            self.host.links.inboxes[0].lose_late(late);
         }
         Ok(timely)
     }
 
     /// Appends each frame to the parts of its shards. All frames have `total_bytes`.
     fn sort(&mut self, mut rest: &[u8], total_bytes: usize) -> Result<(), FrameError> {
-        let (shards, resolver) = (self.parts.len(), self.engine.resolver());
+        let (node, shards) = (self.host.node_id.into(), self.parts.len());
+        let resolver = Resolver { node, shards };
         let mut series = FrameSeries::default();
         let mut append = |shard: ShardId, frame: &[u8]| {
             let part = &mut self.parts[shard.index()];

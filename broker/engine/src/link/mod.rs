@@ -13,37 +13,34 @@
 //! | [`receiver`] | the streams from peers |
 //! | [`distribution`] | from batches into the shards |
 //! | [`progress`] | which batches of a peer have arrived, and when they are acknowledged |
-//! | [`requests`] | requests to a peer |
-//! | [`registry`] | the set of links |
+//! | [`registry`] | the set of links, and requests to a peer |
+//! | [`host`] | what the links need from their node |
 //! | [`vitals`] | the health of a link |
 //! | [`cluster_log`] | logs which nodes answer, and whether this one serves |
 
 mod cluster_log;
 mod distribution;
 mod framing;
+mod host;
 mod outbox;
 mod progress;
 mod receiver;
 mod registry;
-mod requests;
 mod sender;
 mod transmitter;
 mod vitals;
 
+pub(crate) use host::{Host, Inbox, Inboxes};
 pub use outbox::{Chunk, Link};
 pub use progress::BatchGate;
 pub use receiver::LinkService;
-pub use registry::{LinkList, Links, follow_members};
-pub use requests::hear_out;
+pub(crate) use registry::follow_members;
+pub use registry::{LinkList, Links};
 pub use vitals::LinkStatus;
 
 /// Takes a batch as if a peer had sent it.
 #[cfg(test)]
-pub(crate) fn receive(
-    engine: std::sync::Arc<crate::engine::Engine>,
-    batch: raftmq_proto::v1::LinkBatch,
-) {
-    let mut distribution =
-        distribution::Distribution::new(engine, progress::Progress::new().into());
+pub(crate) fn receive(host: std::sync::Arc<Host>, batch: raftmq_proto::v1::LinkBatch) {
+    let mut distribution = distribution::Distribution::new(host, progress::Progress::new().into());
     distribution.distribute(&[batch]).expect("intact frames");
 }

@@ -1,21 +1,14 @@
 //! The sending end of a link, as the shards see it.
 
-use super::{transmitter::Transmitter, vitals::Vitals};
-use crate::{
-    ids::ShardId,
-    shard::event_loop::mailbox::{Mail, Mailbox},
-    visit_budget::Budget,
-};
+use super::{Inboxes, transmitter::Transmitter, vitals::Vitals};
+use crate::{ids::ShardId, visit_budget::Budget};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_proto::v1;
 use raftmq_store::PeerChannel;
 use std::{
     collections::VecDeque,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     time::{Duration, Instant},
 };
 use tokio::sync::Notify;
@@ -105,12 +98,12 @@ pub struct Link {
     sent: Vec<AtomicU64>,
     /// Publications that were dropped because the peer went down.
     given_up: AtomicU64,
-    mailboxes: Vec<Arc<Mailbox>>,
+    inboxes: Inboxes,
 }
 
 impl Link {
     /// A link to `peer` that holds at most about `window_bytes`.
-    pub fn new(peer: u64, window_bytes: usize, mailboxes: Vec<Arc<Mailbox>>) -> Link {
+    pub(crate) fn new(peer: u64, window_bytes: usize, inboxes: Inboxes) -> Link {
         Link {
             peer,
             way: Mutex::default(),
@@ -122,11 +115,11 @@ impl Link {
             transmitter: Mutex::default(),
             wake: Notify::new(),
             vitals: Vitals::default(),
-            sent: mailboxes.iter().map(|_| AtomicU64::new(0)).collect(),
-            acknowledged: mailboxes.iter().map(|_| AtomicU64::new(0)).collect(),
-            awaited: mailboxes.iter().map(|_| AtomicU64::new(0)).collect(),
+            sent: inboxes.iter().map(|_| AtomicU64::new(0)).collect(),
+            acknowledged: inboxes.iter().map(|_| AtomicU64::new(0)).collect(),
+            awaited: inboxes.iter().map(|_| AtomicU64::new(0)).collect(),
             given_up: AtomicU64::new(0),
-            mailboxes,
+            inboxes,
         }
     }
 
@@ -349,7 +342,7 @@ impl Link {
             }
         }
         let mut budget = Budget::default();
-        for (index, mailbox) in self.mailboxes.iter().enumerate() {
+        for (index, inbox) in self.inboxes.iter().enumerate() {
             // A shard's positions ascend.
             let Some(last) = moved.iter().rfind(|(shard, _)| shard.index() == index) else {
                 continue;
@@ -357,7 +350,7 @@ impl Link {
             let is_awaited = self.is_awaited_by(last.0);
             let count = self.advance(&[*last]);
             if is_awaited {
-                mailbox.confirm(count as usize, &mut budget);
+                inbox.confirm(count as usize, &mut budget);
             }
         }
         latest.map(|sent_at| sent_at.elapsed())
@@ -398,9 +391,9 @@ impl Link {
     }
 
     fn tell(&self, moved: &[(ShardId, u64)]) {
-        for (index, mailbox) in self.mailboxes.iter().enumerate() {
+        for (index, inbox) in self.inboxes.iter().enumerate() {
             if moved.iter().any(|(shard, _)| shard.index() == index) {
-                mailbox.put(Mail::LinksAcknowledged);
+                inbox.release_publishers();
             }
         }
     }

@@ -1,16 +1,13 @@
 //! The streams from peers: checks the sender, reads its batches in order, and sends acknowledgements back.
 
 use super::{
+    Host,
     distribution::Distribution,
     framing::{self, BATCH_BYTES_MAX, Incoming},
     progress::Progress,
 };
-use crate::{
-    cluster_port::{LINK_PREFACE, LinkReader, LinkStream, LinkWriter},
-    engine::Engine,
-    shard::serve_hear_out,
-};
-use futures::StreamExt;
+use crate::cluster_port::{LINK_PREFACE, LinkReader, LinkStream, LinkWriter};
+use futures::{StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
 use raftmq_mqtt::publication::FRAME_VERSION;
 use raftmq_proto::v1::{self, link_reply, link_server};
@@ -35,10 +32,15 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(1);
 /// How long a new connection may take to send its hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Lets the shard of a client process the remaining packets of its old connection.
+pub(crate) type HearOut =
+    Arc<dyn Fn(v1::HearOutRequest) -> BoxFuture<'static, v1::HearOutReply> + Send + Sync>;
+
 /// Accepts links from peers.
 #[derive(Clone)]
 pub struct LinkService {
-    engine: Arc<Engine>,
+    host: Arc<Host>,
+    hear_out: HearOut,
     /// The receive progress for each peer's current process.
     progress: Arc<Mutex<HashMap<Numbering, Arc<Progress>>>>,
 }
@@ -47,9 +49,9 @@ impl LinkService {
     /// Checks that the caller belongs to this cluster and uses a protocol version that this node supports.
     fn admit(&self, origin: Option<&v1::LinkOrigin>, from: u64) -> Result<(), Status> {
         let speaker = origin.and_then(|origin| origin.speaker.as_ref());
-        let versions = self.engine.store.peer_versions();
+        let versions = self.host.store.peer_versions();
         versions.admit(speaker, from)?;
-        let cluster_id = self.engine.cluster_id();
+        let cluster_id = self.host.store.identity().cluster_id.unwrap_or_default();
         if cluster_id.is_empty() {
             // In a new cluster this passes within milliseconds, so the sender must try again soon.
             return Err(Status::unavailable(
@@ -67,10 +69,11 @@ impl LinkService {
         Ok(())
     }
 
-    /// Creates the service for this engine's peers.
-    pub fn new(engine: Arc<Engine>) -> LinkService {
+    /// Creates the service for this node's peers.
+    pub(crate) fn new(host: Arc<Host>, hear_out: HearOut) -> LinkService {
         LinkService {
-            engine,
+            host,
+            hear_out,
             progress: Arc::default(),
         }
     }
@@ -82,7 +85,7 @@ impl LinkService {
 
     /// Serves a peer's connection without HTTP/2 in a new task.
     pub fn accept(&self, stream: LinkStream) {
-        let (service, mut ended) = (self.clone(), self.engine.ended.clone());
+        let (service, mut ended) = (self.clone(), self.host.ended.clone());
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -128,7 +131,7 @@ impl LinkService {
         };
         let welcome = v1::LinkWelcome {
             last_seq,
-            speaker: Some(self.engine.store.peer_versions().own()),
+            speaker: Some(self.host.store.peer_versions().own()),
         };
         let sender = (hello.from_node_id, hello.from_incarnation);
         // Reading a backlog can use up the task's share of the runtime, and must not hold back the acknowledgements.
@@ -142,7 +145,7 @@ impl LinkService {
 
     fn check(&self, hello: &v1::LinkHello) -> Result<(), Status> {
         self.admit(hello.origin.as_ref(), hello.from_node_id)?;
-        if hello.to_node_id != self.engine.node_id {
+        if hello.to_node_id != self.host.node_id {
             return Err(Status::failed_precondition("this is another node"));
         }
         if hello.frame_version != FRAME_VERSION {
@@ -155,7 +158,7 @@ impl LinkService {
 
     /// An incarnation that the cluster has declared down may not forward messages.
     fn check_alive(&self, (node, incarnation): Sender) -> Result<(), Status> {
-        let table = self.engine.store.table().read();
+        let table = self.host.store.table().read();
         let alive = table.is_up(node.into(), incarnation.into());
         if alive {
             Ok(())
@@ -179,7 +182,7 @@ impl LinkService {
         progress: &Arc<Progress>,
         mut incoming: Incoming<LinkReader>,
     ) -> io::Result<Infallible> {
-        let mut distribution = Distribution::new(self.engine.clone(), progress.clone());
+        let mut distribution = Distribution::new(self.host.clone(), progress.clone());
         let mut batches: Vec<v1::LinkBatch> = Vec::new();
         incoming.bytes_max = BATCH_BYTES_MAX;
         loop {
@@ -208,7 +211,7 @@ impl LinkService {
     /// Waits until the table has applied `routed_at`. The sender may have seen a subscription before this node
     /// has.
     async fn catch_up(&self, routed_at: u64) {
-        while self.engine.store.table().read().applied_index() < routed_at {
+        while self.host.store.table().read().applied_index() < routed_at {
             tokio::time::sleep(CATCH_UP_POLL).await;
         }
     }
@@ -222,7 +225,7 @@ impl link_server::Link for LinkService {
     ) -> Result<Response<v1::HearOutReply>, Status> {
         let request = request.into_inner();
         self.admit(request.origin.as_ref(), UNNAMED)?;
-        Ok(Response::new(serve_hear_out(&self.engine, request).await))
+        Ok(Response::new((self.hear_out)(request).await))
     }
 }
 

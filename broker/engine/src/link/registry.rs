@@ -3,10 +3,11 @@
 //! A link's index never changes, because the shards keep their counters by it. Every member gets a link, at the latest
 //! on first use. The link to a removed member keeps its index and stays idle, in case the node returns.
 
-use super::{Link, cluster_log::ClusterLog, sender};
-use crate::{cluster_port::endpoint, engine::Engine, shard::event_loop::mailbox::Mailbox};
+use super::{Host, Inboxes, Link, cluster_log::ClusterLog, host::origin, sender};
+use crate::cluster_port::endpoint;
 use parking_lot::RwLock;
-use raftmq_store::PeerChannel;
+use raftmq_proto::v1::{self, link_client::LinkClient};
+use raftmq_store::{PeerChannel, Store};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -16,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::runtime::Handle;
-use tonic::transport::Channel;
+use tonic::{Status, transport::Channel};
 
 /// Polling interval for the membership.
 const MEMBERS_POLL: Duration = Duration::from_millis(200);
@@ -30,25 +31,25 @@ pub struct Links {
     /// The length of the list, readable without the lock.
     count: AtomicUsize,
     window_bytes: usize,
-    mailboxes: Vec<Arc<Mailbox>>,
+    pub(super) inboxes: Inboxes,
     /// The configured peer addresses, used until the cluster has a membership.
     configured: BTreeMap<u64, String>,
-    /// The runtime and engine for the links' tasks. Set by `run`.
-    tasks: OnceLock<(Handle, Weak<Engine>)>,
+    /// The runtime and host for the links' tasks. Set by `run`.
+    tasks: OnceLock<(Handle, Weak<Host>)>,
 }
 
 impl Links {
     /// Creates a link to each configured peer. Each link holds at most about `window_bytes`.
-    pub fn new(
+    pub(crate) fn new(
         configured: BTreeMap<u64, String>,
         window_bytes: usize,
-        mailboxes: Vec<Arc<Mailbox>>,
+        inboxes: Inboxes,
     ) -> Links {
         let links = Links {
             list: RwLock::default(),
             count: AtomicUsize::new(0),
             window_bytes,
-            mailboxes,
+            inboxes,
             configured,
             tasks: OnceLock::new(),
         };
@@ -59,10 +60,10 @@ impl Links {
     }
 
     /// Starts the streams of all current and future links.
-    pub fn run(&self, engine: &Arc<Engine>, runtime: &Handle) {
+    pub(crate) fn run(&self, host: &Arc<Host>, runtime: &Handle) {
         // Hold the lock, so that a link created meanwhile is not left unstarted.
         let list = self.list.write();
-        let tasks = (runtime.clone(), Arc::downgrade(engine));
+        let tasks = (runtime.clone(), Arc::downgrade(host));
         if self.tasks.set(tasks).is_ok() {
             list.iter().for_each(|link| self.start(link));
         }
@@ -95,7 +96,7 @@ impl Links {
         if let Some(place) = place(&list) {
             return place;
         }
-        let link = Link::new(node, self.window_bytes, self.mailboxes.clone());
+        let link = Link::new(node, self.window_bytes, self.inboxes.clone());
         let link = Arc::new(link);
         self.start(&link);
         Arc::make_mut(&mut *list).push(link);
@@ -110,57 +111,78 @@ impl Links {
     }
 
     /// The channel for requests to the peer's current address, or `None` if the peer is not a member.
-    pub fn channel(&self, engine: &Engine, link: &Link) -> Option<Channel> {
-        let members = engine.store.members();
+    pub fn channel(&self, link: &Link) -> Option<Channel> {
+        let (runtime, host) = self.tasks.get()?;
+        let host = host.upgrade()?;
+        let members = host.store.members();
         let known = match members.is_empty() {
             true => self.configured.get(&link.peer()),
             false => members.get(&link.peer()),
         };
         link.set_rests(known.is_none());
-        let (runtime, _) = self.tasks.get()?;
         // The connection belongs to the node, not to the shard that happens to need it first.
         let _entered = runtime.enter();
         link.channel_to(known?, |address| {
-            let dialer = engine.cluster_port.dialer();
+            let dialer = host.cluster_port.dialer();
             Ok(PeerChannel::new(dialer, endpoint(address)?))
         })
     }
 
+    /// Asks another node to process the remaining packets of a client that has reconnected here. Returns when they have
+    /// taken effect, or with `is_busy`.
+    pub(crate) async fn hear_out(
+        &self,
+        store: &Store,
+        node: u64,
+        client_id: &str,
+    ) -> Result<v1::HearOutReply, Status> {
+        let place = self.place_of(node);
+        let Some(channel) = self.channel(&self.list()[place]) else {
+            return Err(Status::not_found("the node is not a member of the cluster"));
+        };
+        let request = v1::HearOutRequest {
+            origin: origin(store),
+            client_id: client_id.to_owned(),
+        };
+        let reply = LinkClient::new(channel).hear_out(request).await;
+        reply.map(tonic::Response::into_inner)
+    }
+
     /// Like [`Links::channel`], but returns the address.
-    pub(super) fn follow_address(&self, engine: &Engine, link: &Link) -> Option<String> {
-        self.channel(engine, link).map(|_| link.address())
+    pub(super) fn follow_address(&self, link: &Link) -> Option<String> {
+        self.channel(link).map(|_| link.address())
     }
 
     fn start(&self, link: &Arc<Link>) {
-        if let Some((runtime, engine)) = self.tasks.get()
-            && let Some(engine) = engine.upgrade()
+        if let Some((runtime, host)) = self.tasks.get()
+            && let Some(host) = host.upgrade()
         {
-            runtime.spawn(sender::run(engine, Arc::clone(link)));
+            runtime.spawn(sender::run(host, Arc::clone(link)));
         }
     }
 }
 
 /// Keeps a link to every member and logs changes of the cluster's state, until the node stops.
-pub async fn follow_members(engine: Arc<Engine>) {
-    let mut ended = engine.ended.clone();
+pub(crate) async fn follow_members(host: Arc<Host>) {
+    let mut ended = host.ended.clone();
     let mut log = ClusterLog::new(Instant::now());
     while !*ended.borrow_and_update() {
-        log.follow(&engine);
-        let members = engine.store.members();
-        let others = members.keys().filter(|id| **id != engine.node_id);
+        log.follow(&host);
+        let members = host.store.members();
+        let others = members.keys().filter(|id| **id != host.node_id);
         for other in others {
-            engine.links.place_of(*other);
+            host.links.place_of(*other);
         }
-        look_at_nodes(&engine);
+        look_at_nodes(&host);
         let _ = tokio::time::timeout(MEMBERS_POLL, ended.changed()).await;
     }
 }
 
 /// Records in each link whether the table shows both of its ends as up.
-fn look_at_nodes(engine: &Engine) {
-    let table = engine.store.table().read();
-    let own_is_up = table.is_node_up(engine.node_id.into());
-    for link in engine.links.at_work() {
+fn look_at_nodes(host: &Host) {
+    let table = host.store.table().read();
+    let own_is_up = table.is_node_up(host.node_id.into());
+    for link in host.links.at_work() {
         link.nodes_seen(own_is_up && table.is_node_up(link.peer().into()));
     }
 }
@@ -171,7 +193,7 @@ mod tests {
 
     #[test]
     fn each_node_has_one_link_with_a_permanent_index() {
-        let links = Links::new(BTreeMap::from([(7, "seven:1".into())]), 100, Vec::new());
+        let links = Links::new(BTreeMap::from([(7, "seven:1".into())]), 100, Arc::new([]));
         assert_eq!((links.place_of(7), links.place_of(3)), (0, 1));
         assert_eq!((links.place_of(7), links.count()), (0, 2));
         assert!(links.find(9).is_none(), "looking makes none");

@@ -1,13 +1,11 @@
 //! The stream to one peer: connects, identifies this node, resends batches that may be lost, then sends new ones.
 
 use super::{
-    Link,
+    Host, Link,
     framing::{self, Incoming},
+    host::origin,
 };
-use crate::{
-    cluster_port::{LINK_PREFACE, LinkReader, LinkStream},
-    engine::Engine,
-};
+use crate::cluster_port::{LINK_PREFACE, LinkReader, LinkStream};
 use raftmq_mqtt::publication::FRAME_VERSION;
 use raftmq_proto::v1::{self, link_reply};
 use raftmq_store::cause;
@@ -27,18 +25,18 @@ const WELCOME_TIMEOUT: Duration = Duration::from_secs(3);
 const CATCH_UP_POLL: Duration = Duration::from_millis(1);
 
 /// Keeps the stream to a peer going until the node ends.
-pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
-    let mut ended = engine.ended.clone();
+pub async fn run(host: Arc<Host>, link: Arc<Link>) {
+    let mut ended = host.ended.clone();
     let forever = async {
         loop {
-            give_up_if_down(&engine, &link);
-            let Some(address) = engine.links.follow_address(&engine, &link) else {
+            give_up_if_down(&host, &link);
+            let Some(address) = host.links.follow_address(&link) else {
                 tokio::time::sleep(REST).await;
                 continue;
             };
-            let status = stream(&engine, &link, &address).await;
+            let status = stream(&host, &link, &address).await;
             link.set_up(false);
-            let refusal = engine.store.peer_versions().refusal(link.peer(), &status);
+            let refusal = host.store.peer_versions().refusal(link.peer(), &status);
             link.set_trouble(refusal.unwrap_or_else(|| cause(&status)));
             let mut pause = RECONNECT_PAUSE;
             if status.code() == Code::FailedPrecondition {
@@ -56,9 +54,9 @@ pub async fn run(engine: Arc<Engine>, link: Arc<Link>) {
 
 /// Drops the pending publications if the peer is down or removed. Usually the observer does this, but
 /// installing a snapshot produces no events.
-fn give_up_if_down(engine: &Engine, link: &Link) {
+fn give_up_if_down(host: &Host, link: &Link) {
     let down_at = {
-        let table = engine.store.table().read();
+        let table = host.store.table().read();
         let is_up = table.is_node_up(link.peer().into());
         (!is_up).then(|| table.applied_index())
     };
@@ -68,15 +66,15 @@ fn give_up_if_down(engine: &Engine, link: &Link) {
 }
 
 /// Runs one stream, and returns the reason for its end. `cluster_log` reports it to the operator.
-async fn stream(engine: &Engine, link: &Link, address: &str) -> Status {
-    let opened = tokio::time::timeout(WELCOME_TIMEOUT, open(engine, link, address)).await;
+async fn stream(host: &Host, link: &Link, address: &str) -> Status {
+    let opened = tokio::time::timeout(WELCOME_TIMEOUT, open(host, link, address)).await;
     let (stream, welcome) = match opened {
         Ok(Ok(opened)) => opened,
         Ok(Err(status)) => return status,
         Err(_) => return Status::deadline_exceeded("no welcome in time"),
     };
     if let Some(speaker) = &welcome.speaker {
-        engine.store.peer_versions().note(speaker);
+        host.store.peer_versions().note(speaker);
     }
     tracing::debug!(peer = link.peer(), address, "the link is up");
     link.set_up(true);
@@ -84,7 +82,7 @@ async fn stream(engine: &Engine, link: &Link, address: &str) -> Status {
     let transmitting = link.transmit(stream.writer, welcome.last_seq);
     let error = tokio::select! {
         error = transmitting.run() => error,
-        error = read_acks(engine, link, stream.reader, welcome.last_seq) => error,
+        error = read_acks(host, link, stream.reader, welcome.last_seq) => error,
     };
     tracing::debug!(peer = link.peer(), %error, "the link is down");
     Status::unavailable(error.to_string())
@@ -92,22 +90,22 @@ async fn stream(engine: &Engine, link: &Link, address: &str) -> Status {
 
 /// Connects, and exchanges hello and welcome.
 async fn open(
-    engine: &Engine,
+    host: &Host,
     link: &Link,
     address: &str,
 ) -> Result<(LinkStream<Incoming<LinkReader>>, v1::LinkWelcome), Status> {
-    let identity = engine.store.identity();
+    let identity = host.store.identity();
     if identity.cluster_id.is_none() {
         return Err(Status::unavailable(
             "this node does not belong to a cluster yet",
         ));
     }
-    let port = &engine.cluster_port;
+    let port = &host.cluster_port;
     let dialed = port.dial_link(address).await;
     let LinkStream { reader, mut writer } = dialed.map_err(Status::from_error)?;
     let hello = v1::LinkHello {
-        origin: engine.link_origin(),
-        from_node_id: engine.node_id,
+        origin: origin(&host.store),
+        from_node_id: host.node_id,
         from_incarnation: identity.incarnation,
         to_node_id: link.peer(),
         frame_version: FRAME_VERSION,
@@ -139,7 +137,7 @@ async fn open(
 
 /// `come_before` is the last batch that an earlier stream has carried.
 async fn read_acks(
-    engine: &Engine,
+    host: &Host,
     link: &Link,
     mut replies: Incoming<LinkReader>,
     come_before: u64,
@@ -155,7 +153,7 @@ async fn read_acks(
         };
         if reply.dropped_for > closed_upto {
             closed_upto = reply.dropped_for;
-            Box::pin(until_closed(engine, closed_upto)).await;
+            Box::pin(until_closed(host, closed_upto)).await;
         }
         // For a batch of an earlier stream, the time would include the outage.
         if let Some(round_trip) = link.acknowledge(seq).filter(|_| seq > come_before) {
@@ -166,11 +164,11 @@ async fn read_acks(
 
 /// Waits until the shards have closed the connections that the table has ended up to the entry `index`. Their publishers
 /// would otherwise get acknowledgements for the messages that the peer has dropped.
-async fn until_closed(engine: &Engine, index: u64) {
-    while engine.store.status().applied_index < index {
+async fn until_closed(host: &Host, index: u64) {
+    while host.store.status().applied_index < index {
         tokio::time::sleep(CATCH_UP_POLL).await;
     }
-    for mailbox in &engine.mailboxes {
-        mailbox.ask(|_| ()).await;
+    for inbox in host.links.inboxes.iter() {
+        inbox.caught_up().await;
     }
 }

@@ -149,7 +149,13 @@ mod tests {
     use tokio::io::{DuplexStream, duplex};
 
     fn link() -> Link {
-        Link::new(2, 1 << 20, vec![Arc::default()])
+        Link::new(
+            2,
+            1 << 20,
+            Arc::new([Arc::new(
+                crate::shard::event_loop::mailbox::Mailbox::default(),
+            )]),
+        )
     }
 
     fn send(link: &Link, upto: u64, bytes: usize) {

@@ -165,7 +165,10 @@ pub(super) async fn run(engine: Arc<Engine>) {
     while !*engine.ended.borrow() {
         let _ = tokio::time::timeout(PAUSE, duties.wake.notified()).await;
         let (mut hints, earlier) = (std::mem::take(&mut *duties.hints.lock()), on_duty.take());
-        engine.uncaptured.follow(&engine.store.table().read());
+        engine
+            .streaming
+            .uncaptured
+            .follow(&engine.store.table().read());
         if !engine.store.queues().leads() || !engine.lease.is_held() {
             continue;
         }
@@ -229,7 +232,7 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
             .propose(records, Urgency::Awaited)
             .await?;
         forwarding::report_unwanted(engine, unwanted);
-        engine.uncaptured.add_dropped(&uncaptured);
+        engine.streaming.uncaptured.add_dropped(&uncaptured);
         engine.queue_duties.wake();
     }
     forwarding::forget_carried(engine);

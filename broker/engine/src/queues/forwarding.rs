@@ -2,13 +2,13 @@
 //! outbox, and the messages of a share group member that has ended or is full (§4.8.2).
 
 use super::{
+    Inbox,
     broadcasts::Step,
     heirs::{Fitness, Heirs},
 };
 use crate::{
     engine::Engine,
     ids::{publisher_key, topic_key},
-    shard::event_loop::mailbox::Mail,
     stored::{publication_in, publication_of},
 };
 use raftmq_mqtt::publication::{Origin, Publication};
@@ -179,11 +179,7 @@ pub(super) fn report_unwanted(engine: &Engine, unwanted: Vec<Message>) {
     if unwanted.is_empty() {
         return;
     }
-    engine.mailboxes[0].put(Mail::Run(Box::new(move |shard| {
-        for publication in unwanted.iter().filter_map(publication_in) {
-            shard.lock().deliverer().lose_unaddressed(&publication);
-        }
-    })));
+    engine.mailboxes[0].lose_unaddressed(unwanted);
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ pub(crate) fn queue_limits(
     limits: OutboundLimits,
     window: u16,
 ) -> QueueLimits {
-    let is_stated = engine.uses_budgets.load(Ordering::Relaxed);
+    let is_stated = engine.protocol.uses_budgets();
     QueueLimits {
         waiting_max: limits.queue_messages_max,
         window,
@@ -68,11 +68,14 @@ pub(crate) fn queue_limits(
     }
 }
 
-/// Sets [`Engine::uses_budgets`] as soon as the table allows it. Its task only polls, and a client of a new cluster can
+/// Sets `Protocol::uses_budgets` as soon as the table allows it. Its task only polls, and a client of a new cluster can
 /// be faster. The caller must not hold the table's lock.
 pub(crate) fn notice_protocol(engine: &Engine) -> bool {
     let is_used = engine.store.table().read().protocol_in_use() >= WITH_BUDGETS;
-    engine.uses_budgets.fetch_or(is_used, Ordering::Relaxed);
+    engine
+        .protocol
+        .uses_budgets
+        .fetch_or(is_used, Ordering::Relaxed);
     is_used
 }
 

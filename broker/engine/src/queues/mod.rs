@@ -44,7 +44,7 @@ pub use forwarding::carry_all;
 pub(crate) use forwarding::carry_places;
 pub use gauges::count_offline;
 pub(crate) use limits::{await_room, notice_protocol, queue_limits};
-pub(crate) use observer::{Lost, News, Passed};
+pub(crate) use observer::{Inbox, Lost, News, Passed};
 pub use purge::{PurgeError, purge};
 pub(crate) use quotas::quota_record;
 

@@ -2,8 +2,8 @@
 
 use super::{Duties, gauges::OfflineWatch};
 use crate::{
-    engine::Engine, events::EventSink, ids::shard_of, shard::event_loop::mailbox::Mailbox,
-    streams::interests::Interests, visit_budget::Budget,
+    engine::Engine, events::EventSink, ids::shard_of, streams::interests::Interests,
+    visit_budget::Budget,
 };
 use raftmq_plugin_api::{ExtensionsView, NoticeKind};
 use raftmq_store::{
@@ -16,6 +16,14 @@ use raftmq_telemetry::counters::LossReason;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
 use tokio::sync::Notify;
+
+/// A shard, as the queues reach it.
+pub(crate) trait Inbox: Send + Sync {
+    /// Passes on the effects of log entries. The queues must be unlocked.
+    fn notify(&self, news: Box<News>, budget: &mut Budget);
+    /// Reports messages of the table that have no receiver.
+    fn lose_unaddressed(&self, messages: Vec<Message>);
+}
 
 /// The effects of log entries for one shard.
 #[derive(Default)]
@@ -90,7 +98,7 @@ pub(super) struct Observer {
     interests: Arc<Interests>,
     offline: OfflineWatch,
     extensions: ExtensionsView,
-    mailboxes: Vec<Arc<Mailbox>>,
+    inboxes: Vec<Arc<dyn Inbox>>,
     news: Vec<Option<Box<News>>>,
     /// The sessions that `news` lists as sendable.
     listed: FxHashSet<SessionId>,
@@ -109,10 +117,10 @@ impl Observer {
             broadcast_begun,
             events: engine.events.clone(),
             strikes: engine.strikes.clone(),
-            interests: engine.readers.interests.clone(),
+            interests: engine.streaming.readers.interests.clone(),
             offline: OfflineWatch::new(engine),
             extensions: ExtensionsView::new(engine.extensions.clone()),
-            mailboxes: engine.mailboxes.clone(),
+            inboxes: engine.mailboxes.iter().map(|it| it.clone() as _).collect(),
             news: engine.mailboxes.iter().map(|_| None).collect(),
             listed: FxHashSet::default(),
             last_listed: None,
@@ -121,7 +129,7 @@ impl Observer {
     }
 
     fn news_for(&mut self, client_id: &str) -> &mut News {
-        self.news[shard_of(client_id, self.mailboxes.len()).index()].get_or_insert_default()
+        self.news[shard_of(client_id, self.inboxes.len()).index()].get_or_insert_default()
     }
 
     /// Every node applies a record, but only one reports it: the session's node, or the lowest that is up.
@@ -280,10 +288,10 @@ impl QueueObserver for Observer {
         self.listed.clear();
         (self.last_listed, self.up) = (None, None);
         let mut budget = Budget::default();
-        for (mailbox, news) in self.mailboxes.iter().zip(&mut self.news) {
+        for (inbox, news) in self.inboxes.iter().zip(&mut self.news) {
             if let Some(mut news) = news.take() {
                 news.detach_frames();
-                mailbox.notify(news, &mut budget);
+                inbox.notify(news, &mut budget);
             }
         }
     }

@@ -5,7 +5,6 @@ use raftmq_store::{
     Urgency,
     queues::{Record, Records},
 };
-use std::sync::atomic::Ordering;
 
 /// The most deliveries that one record removes, so that applying it takes a few milliseconds.
 const RECORD_DELIVERIES: usize = 8_192;
@@ -40,7 +39,7 @@ pub async fn purge(engine: &Engine, client_id: &str) -> Result<u64, PurgeError> 
     let log = engine.store.queues();
     let last = log.read().queue(session).map(|queue| queue.last_number());
     let last = last.ok_or(PurgeError::NoQueue)?;
-    if !engine.uses_budgets.load(Ordering::Relaxed) {
+    if !engine.protocol.uses_budgets() {
         return Err(PurgeError::NotUpgraded);
     }
     let (mut removed, mut upto) = (0, 0);

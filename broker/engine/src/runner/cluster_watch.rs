@@ -43,9 +43,12 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
     };
     let raising = async {
         raise_to(WITH_PUBLISHER_EPOCHS).await;
-        engine.names_publishers.store(true, Ordering::Relaxed);
+        engine
+            .protocol
+            .names_publishers
+            .store(true, Ordering::Relaxed);
         raise_to(WITH_BUDGETS).await;
-        engine.uses_budgets.store(true, Ordering::Relaxed);
+        engine.protocol.uses_budgets.store(true, Ordering::Relaxed);
         raise_to(WITH_USER_GUARDS).await;
         raise_to(WITH_ACCOUNTS).await;
         raise_to(WITH_STREAMS).await;
@@ -53,7 +56,7 @@ pub(super) async fn raise_protocol(engine: Arc<Engine>) {
         raise_to(WITH_SLICES).await;
         raise_to(WITH_MISSED_JOBS).await;
         raise_to(WITH_HOLDERS).await;
-        engine.names_holders.store(true, Ordering::Relaxed);
+        engine.protocol.names_holders.store(true, Ordering::Relaxed);
         raise_to(WITH_CALENDAR).await;
         let version = store.table().read().protocol_in_use();
         tracing::info!(

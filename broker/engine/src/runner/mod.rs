@@ -64,7 +64,8 @@ impl Runner {
         queues::start(engine);
         self.shards = Some(shard::start(engine, sockets)?);
         quic::start(engine, quic_sockets)?;
-        engine.links.run(engine, self.cluster.handle());
+        let host = engine.link_host();
+        engine.links.run(&host, self.cluster.handle());
         let permanent_tasks = [
             ("disk space", watch_disk(config, engine).boxed()),
             ("drains", drain::run(engine.clone()).boxed()),
@@ -73,7 +74,7 @@ impl Runner {
                 "leader changes",
                 cluster_watch::tell_leader(engine.clone()).boxed(),
             ),
-            ("links", link::follow_members(engine.clone()).boxed()),
+            ("links", link::follow_members(host).boxed()),
         ];
         let spawn = |(name, task)| tokio::spawn(permanent(name, &engine.stopping, task));
         self.tasks.extend(permanent_tasks.map(spawn));
@@ -93,7 +94,7 @@ impl Runner {
         while Instant::now() < end {
             let links_are_empty = self.engine.links.list();
             let links_are_empty = links_are_empty.iter().all(|link| link.held_bytes() == 0);
-            if links_are_empty && self.engine.admission.open() == 0 {
+            if links_are_empty && self.engine.entrance.admission.open() == 0 {
                 return;
             }
             tokio::time::sleep(DRAIN_POLL).await;

@@ -7,15 +7,15 @@ use crate::{
     disk_watch::DiskWatch,
     drain::Draining,
     engine::Engine,
+    entrance::Entrance,
     link::Links,
-    metrics::{
-        counters::Counters, gauges::Gauges, not_retained::NotRetainedLog, takeovers::Takeovers,
-    },
-    moves::Moves,
+    metrics::{counters::Counters, gauges::Gauges, not_retained::NotRetainedLog},
+    proposer::Proposer,
     queues::Duties,
     router::PendingSubscriptions,
     shard::{self, event_loop::mailbox::Mailbox},
-    table_observer::TableObserver,
+    streams::{Readers, Streaming},
+    table_observer::{Observed, TableObserver},
 };
 use raftmq_config::Config;
 use raftmq_mqtt::budget::{Account, Budget};
@@ -27,12 +27,8 @@ use raftmq_net::{
 };
 use raftmq_plugin_api::{ExtensionsCell, ExtensionsView, PasswordChecker};
 use raftmq_store::{Store, StoreConfig};
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, atomic::AtomicU64},
-};
-use tokio::sync::{Notify, Semaphore, watch};
+use std::{collections::BTreeMap, io, sync::Arc};
+use tokio::sync::{Semaphore, watch};
 
 /// The memory of waiting commands on a node with ample memory. Half of it is their encoding, which so stays below the
 /// store's `large_bytes_waiting`: clients are slowed, not refused.
@@ -91,25 +87,22 @@ impl Runner {
         tracing::info!(budget_mib = budget.total_bytes() >> 20, "memory");
         let mailboxes = Mailbox::for_shards(shards, &budget);
         let links = links(config, &mailboxes, &budget)?;
-        let lives = Arc::new(AtomicU64::new(0));
         let counters = Counters::new(mailboxes.len());
         let gauges = Gauges::default();
-        let takeovers = Arc::new(Takeovers::default());
-        let moves = Arc::new(Moves::default());
-        let delayed_due = Arc::new(Notify::new());
         let queue_duties = Arc::new(Duties::default());
-        let account_news: Arc<[AccountNews]> =
-            mailboxes.iter().map(|_| AccountNews::default()).collect();
+        let observed = Observed {
+            takeovers: Arc::default(),
+            moves: Arc::default(),
+            lives: Arc::default(),
+            delayed_due: Arc::default(),
+            account_news: mailboxes.iter().map(|_| AccountNews::default()).collect(),
+        };
         let observer = TableObserver {
-            account_news: account_news.clone(),
+            observed: observed.clone(),
             node_id: config.node.id,
             mailboxes: mailboxes.clone(),
-            lives: lives.clone(),
-            takeovers: takeovers.clone(),
-            moves: moves.clone(),
             links: links.clone(),
             counters: counters.table(),
-            delayed_due: delayed_due.clone(),
             queue_duties: queue_duties.clone(),
             gauges: gauges.clone(),
             extensions: ExtensionsView::new(extensions.clone()),
@@ -119,11 +112,30 @@ impl Runner {
         let engine = Arc::new(Engine {
             node_id: config.node.id,
             settings: EngineSettings::new(config),
-            commands: Arc::new(Account::new(budget.stage_bytes(COMMANDS_BYTES_MAX))),
-            connection_memory: ConnectionMemory::new(&budget, &listeners),
-            readers: crate::streams::Readers::new(&budget),
+            proposer: Proposer {
+                store: store.clone(),
+                permits: Semaphore::new(config.cluster.proposal_queue),
+                permits_max: config.cluster.proposal_queue,
+                memory: Arc::new(Account::new(budget.stage_bytes(COMMANDS_BYTES_MAX))),
+            },
+            observed,
+            protocol: Arc::default(),
+            entrance: Entrance {
+                admission: ConnectionLimit::new(connections_max(config)),
+                gates: Gates::new(shards),
+                connection_memory: ConnectionMemory::new(&budget, &listeners),
+                user_rates: Default::default(),
+                held_connects: Semaphore::new(shard::connect::wait_until_serving::HELD_MAX),
+                password_checker,
+            },
+            streaming: Streaming {
+                storage: Default::default(),
+                uncaptured: Default::default(),
+                readers: Readers::new(&budget),
+                joined_groups: Default::default(),
+            },
             budget,
-            cluster_port,
+            cluster_port: Arc::new(cluster_port),
             pending: PendingSubscriptions::default(),
             lease: store.lease(),
             draining: Draining::new(&store),
@@ -135,31 +147,13 @@ impl Runner {
             events: Arc::default(),
             gauges,
             listeners,
-            admission: ConnectionLimit::new(connections_max(config)),
-            gates: Gates::new(shards),
             control: Default::default(),
-            storage: Default::default(),
             stopping: stopping_seen,
             ended: ended_seen,
-            held_connects: Semaphore::new(shard::connect::wait_until_serving::HELD_MAX),
-            user_rates: Default::default(),
             not_retained: NotRetainedLog::default(),
-            uncaptured: Default::default(),
-            proposals: Semaphore::new(config.cluster.proposal_queue),
-            proposals_max: config.cluster.proposal_queue,
-            takeovers,
-            moves,
             strikes: Arc::default(),
-            joined_groups: crate::streams::JoinedGroups::default(),
-            names_publishers: false.into(),
-            names_holders: false.into(),
-            uses_budgets: false.into(),
-            lives,
-            delayed_due,
             queue_duties,
             extensions,
-            password_checker,
-            account_news,
         });
         Ok(Runner {
             engine,
@@ -202,5 +196,6 @@ fn links(
     let count = configured.len().max(1) as u64;
     let wanted = config.cluster.link_window.get() as u64;
     let window = (budget.stage_bytes(wanted * count) / count) as usize;
-    Ok(Arc::new(Links::new(configured, window, mailboxes.to_vec())))
+    let inboxes = mailboxes.iter().map(|it| it.clone() as _).collect();
+    Ok(Arc::new(Links::new(configured, window, inboxes)))
 }

@@ -5,7 +5,10 @@ use crate::{
     cluster_port::{CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW},
     fatal::permanent,
     link::LinkService,
+    shard::serve_hear_out,
 };
+use futures::FutureExt;
+use std::sync::Arc;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tonic::{service::Routes, transport::Server};
 
@@ -22,7 +25,12 @@ impl Runner {
     ) -> JoinHandle<()> {
         let rpc = rpc.into();
         let engine = &self.engine;
-        let links = LinkService::new(engine.clone());
+        let asked = engine.clone();
+        let hear_out = move |request| {
+            let engine = asked.clone();
+            async move { serve_hear_out(&engine, request).await }.boxed()
+        };
+        let links = LinkService::new(engine.link_host(), Arc::new(hear_out));
         let router = Server::builder()
             .tcp_nodelay(true)
             .max_frame_size(FRAME_BYTES_MAX)

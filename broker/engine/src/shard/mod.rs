@@ -252,7 +252,7 @@ impl Shard {
     #[cold]
     #[inline(never)]
     fn accounts_changed(&mut self) {
-        let changes = self.engine.account_news[self.id.index()].take();
+        let changes = self.engine.observed.account_news[self.id.index()].take();
         if self.subscriptions().follow_accounts(&changes) {
             self.routes.forget_all();
         }

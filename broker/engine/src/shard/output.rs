@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     ids::ShardId,
-    link::{Chunk, Link, LinkList, Links},
+    link::{Chunk, Inbox, Link, LinkList, Links},
     visit_budget::Budget,
 };
 use answers::Answers;

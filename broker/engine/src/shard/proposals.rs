@@ -129,7 +129,7 @@ impl Proposals {
             self.send(group, engine, me);
         }
         // A larger group would get its permits in several steps, and later commands could overtake its end.
-        if self.staged.ops.len() >= engine.proposals_max {
+        if self.staged.ops.len() >= engine.proposer.permits_max {
             self.submit_staged(engine, me);
         }
     }
@@ -142,7 +142,7 @@ impl Proposals {
     }
 
     fn send(&mut self, group: Group, engine: &Arc<Engine>, me: &Handle) {
-        let mut held = engine.commands.holding();
+        let mut held = engine.proposer.memory.holding();
         held.set(group.bytes);
         let decided = propose_group(engine.clone(), me.clone(), group, self.order.clone());
         scheduler::spawn(async move {
@@ -153,7 +153,7 @@ impl Proposals {
 
     /// Whether the commands of this node take all the memory that they may.
     pub fn is_congested(&self, engine: &Engine) -> bool {
-        !engine.commands.has_room_for(self.staged.bytes)
+        !engine.proposer.memory.has_room_for(self.staged.bytes)
     }
 
     /// The pledge of this turn's retained messages. Clients that subscribe later wait until the table has them.

@@ -37,6 +37,18 @@ use raftmq_store::{
     table::Table,
 };
 
+/// This node's own state of the streams. Their definitions and positions are replicated.
+pub struct Streaming {
+    /// The index of `rmqtt-message-storage`.
+    pub(crate) storage: storage::Storage,
+    /// Counts messages that streams did not take.
+    pub(crate) uncaptured: Uncaptured,
+    /// Shared by the readers of streams.
+    pub(crate) readers: Readers,
+    /// The groups of streams that a member has joined lately.
+    pub joined_groups: JoinedGroups,
+}
+
 /// The only topic filter of a stream whose import is not complete.
 pub const INCOMPLETE: &str = "$SYS/import-in-progress";
 

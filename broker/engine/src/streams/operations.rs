@@ -114,7 +114,7 @@ impl Streams {
                 is_new: false,
                 replaces: is_checked.then_some(read),
             });
-            match self.0.propose(v1::Op { kind: Some(kind) }).await? {
+            match self.0.proposer.propose(v1::Op { kind: Some(kind) }).await? {
                 Outcome::Refused(Refusal::StreamChanged) => {}
                 outcome => return self.defined(name, outcome, "changed").await,
             }
@@ -259,7 +259,7 @@ impl Streams {
             .map_or(1, |it| it.next());
         StreamCounts {
             captured: next - 1,
-            ..self.0.uncaptured.of(stream)
+            ..self.0.streaming.uncaptured.of(stream)
         }
     }
 
@@ -386,7 +386,7 @@ impl Streams {
         kind: v1::op::Kind,
         verb: &str,
     ) -> Result<StreamId, StreamError> {
-        let outcome = self.0.propose(v1::Op { kind: Some(kind) }).await?;
+        let outcome = self.0.proposer.propose(v1::Op { kind: Some(kind) }).await?;
         self.defined(name, outcome, verb).await
     }
 

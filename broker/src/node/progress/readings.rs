@@ -114,7 +114,7 @@ fn of_queue(engine: &Engine, client_id: &str, interval: Duration) -> Option<Read
 }
 
 fn of_groups(engine: &Engine) -> Vec<Reading> {
-    let (has_joined, mut readings) = (engine.joined_groups.take(), Vec::new());
+    let (has_joined, mut readings) = (engine.streaming.joined_groups.take(), Vec::new());
     let ids = Vec::from_iter(engine.store.queues().read().streams().map(|(id, _)| id));
     for id in ids {
         let queues = engine.store.queues().read();

@@ -161,7 +161,7 @@ impl Connectors {
     /// [`ConnectorError::Unavailable`].
     pub async fn claim(&self, claim: v1::ClaimConnector) -> Result<(), ConnectorError> {
         let kind = Some(Kind::ClaimConnector(claim));
-        match self.engine.propose(v1::Op { kind }).await? {
+        match self.engine.proposer.propose(v1::Op { kind }).await? {
             Outcome::Refused(_) => Err(overtaken()),
             _ => Ok(()),
         }
@@ -385,7 +385,12 @@ impl Connectors {
     async fn propose(&self, kind: Kind, connector: &v1::Connector) -> Result<bool, ConnectorError> {
         let name = connector.name.clone();
         Err(
-            match self.engine.propose(v1::Op { kind: Some(kind) }).await? {
+            match self
+                .engine
+                .proposer
+                .propose(v1::Op { kind: Some(kind) })
+                .await?
+            {
                 Outcome::ConnectorSet { .. } | Outcome::ConnectorDeleted => {
                     self.engine.streams().record_definitions().await?;
                     return Ok(true);

@@ -1,8 +1,15 @@
 use super::*;
 
+use crate::shard::event_loop::mailbox::{Mail, Mailbox};
+use std::sync::Arc;
+
+fn link_with_mailbox() -> (Link, Arc<Mailbox>) {
+    let mailbox = Arc::new(Mailbox::default());
+    (Link::new(2, 100, Arc::new([mailbox.clone()])), mailbox)
+}
+
 fn link() -> Link {
-    let mailboxes = vec![Arc::new(Mailbox::default())];
-    Link::new(2, 100, mailboxes)
+    link_with_mailbox().0
 }
 
 fn chunk(bytes: usize, upto: u64, routed_at: u64) -> Chunk {
@@ -126,13 +133,13 @@ async fn a_chunk_routed_before_the_peer_went_down_is_dropped_even_if_sent_later(
 
 #[tokio::test]
 async fn unacknowledged_chunks_for_a_down_peer_are_dropped_and_no_longer_awaited() {
-    let link = link();
+    let (link, mailbox) = link_with_mailbox();
     link.send(chunk(200, 1, 7));
     link.next_batch();
     link.send(chunk(200, 2, 7));
     link.peer_is_down(9);
     assert_eq!(link.held_bytes(), 0);
-    let mail = link.mailboxes[0].take().into_iter().next();
+    let mail = mailbox.take().into_iter().next();
     assert!(matches!(mail, Some(Mail::LinksAcknowledged)));
     assert_eq!(link.acknowledged(ShardId(0)).load(Ordering::Relaxed), 2);
     assert_eq!((link.under_way(), link.given_up()), (0, 2));
@@ -140,11 +147,11 @@ async fn unacknowledged_chunks_for_a_down_peer_are_dropped_and_no_longer_awaited
 
 #[tokio::test]
 async fn an_acknowledgement_wakes_only_a_shard_that_waits_for_it() {
-    let link = link();
+    let (link, mailbox) = link_with_mailbox();
     for (upto, awaited, mails) in [(1, 0, 0), (2, 2, 1), (3, 2, 0)] {
         link.await_upto(ShardId(0), awaited);
         link.send(chunk(1, upto, 7));
         link.acknowledge(link.next_batch().expect("a batch").seq);
-        assert_eq!(link.mailboxes[0].take().len(), mails, "{upto}");
+        assert_eq!(mailbox.take().len(), mails, "{upto}");
     }
 }

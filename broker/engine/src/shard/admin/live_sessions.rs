@@ -202,7 +202,7 @@ pub async fn unsubscribe(
         .subscriptions()
         .begin_unsubscribe(key, [filter.as_str()]);
     let (removal, op) = begun.ok_or(SubscribeRefusal::UnknownClient)?;
-    match engine.propose(op).await {
+    match engine.proposer.propose(op).await {
         Ok(Outcome::Unsubscribed { existed }) => {
             Shard::enter(&shard)
                 .subscriptions()

@@ -64,9 +64,9 @@ pub(super) async fn accept(
                         _ = stopping.wait_for(|stop| *stop) => return,
                     }
                 }
-                let node = engine.admission.enter();
+                let node = engine.entrance.admission.enter();
                 let Some(tickets) =
-                    node.and_then(|node| listener.enter(node, &engine.connection_memory))
+                    node.and_then(|node| listener.enter(node, &engine.entrance.connection_memory))
                 else {
                     engine.counters.add(Metric::ListenerConnectionsRefused, 1);
                     if let Some(left_out) = FULL.admit(Instant::now()) {

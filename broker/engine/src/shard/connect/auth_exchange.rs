@@ -47,7 +47,12 @@ pub(super) async fn authenticate(
         return Err(Refusal::new(ReasonCode::BadAuthenticationMethod, why));
     };
     let engine = shard.lock().engine.clone();
-    let exchange = exchange(request, &*method, connect_stream, &engine.connection_memory);
+    let exchange = exchange(
+        request,
+        &*method,
+        connect_stream,
+        &engine.entrance.connection_memory,
+    );
     match timeout(deadline, exchange).await {
         Ok(proven) => Ok(Outcome {
             method: method.name(),

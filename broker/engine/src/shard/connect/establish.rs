@@ -222,7 +222,7 @@ async fn win_session(
     } = connect_stream;
     let arrival = shard.lock().arrivals.number();
     // Enhanced authentication waits for the client, and a slow client must not hold back the handshakes of others.
-    let gate = engine.gates.of(listener.transport);
+    let gate = engine.entrance.gates.of(listener.transport);
     let login = gate
         .filter(|_| request.authentication_method.is_none())
         .map(|gate| gate.login());

@@ -153,7 +153,7 @@ pub(super) async fn await_connecting(
         ingress.tell_refused(known, why, None);
         return None;
     };
-    if let Some(bytes) = engine.connection_memory.kernel_unsent_bytes() {
+    if let Some(bytes) = engine.entrance.connection_memory.kernel_unsent_bytes() {
         transport.limit_unsent(bytes);
     }
     // TCP keepalive is not needed earlier, because `mqtt.connect_timeout` applies up to here.
@@ -194,9 +194,9 @@ impl Ingress<'_> {
         named: Named,
     ) -> Option<Received> {
         let admission = Admission {
-            gate: &self.engine.gates.tcp,
+            gate: &self.engine.entrance.gates.tcp,
             time_limit: self.time_limit,
-            memory: &self.engine.connection_memory,
+            memory: &self.engine.entrance.connection_memory,
         };
         let opened = match prelude::open(transport, known, self.listener, admission).await {
             Ok(opened) => opened,
@@ -302,7 +302,13 @@ impl Ingress<'_> {
         begun: &[u8],
         peer: SocketAddr,
     ) -> Option<Option<Reservation>> {
-        let why = match self.engine.connection_memory.reserve(packet_bytes).await {
+        let why = match self
+            .engine
+            .entrance
+            .connection_memory
+            .reserve(packet_bytes)
+            .await
+        {
             Ok(reserved) => return Some(reserved),
             Err(why) => why,
         };

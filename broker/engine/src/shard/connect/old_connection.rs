@@ -159,7 +159,7 @@ fn old_node(engine: &Engine, client_id: &str) -> Option<u64> {
             return Some(session.node.into());
         }
         Some(session) => (session.node, session.disconnected_at_ms),
-        None => engine.moves.last_end(client_id)?,
+        None => engine.observed.moves.last_end(client_id)?,
     };
     let has_just_ended = steady_ms().saturating_sub(ended_at_ms) < JUST_ENDED_MS;
     (has_just_ended && node.0 != engine.node_id && table.is_node_up(node)).then_some(node.0)
@@ -171,11 +171,7 @@ pub(super) async fn request_hear_out(
     node: u64,
     client_id: &str,
 ) -> v1::HearOutReply {
-    let request = v1::HearOutRequest {
-        origin: engine.link_origin(),
-        client_id: client_id.to_owned(),
-    };
-    let asking = engine.hear_out(node, request);
+    let asking = engine.links.hear_out(&engine.store, node, client_id);
     match tokio::time::timeout(OLD_CONNECTION_TIMEOUT, asking).await {
         Ok(Ok(reply)) => return reply,
         Ok(Err(error)) => {

@@ -123,7 +123,7 @@ async fn check_slowly(
     listener: &Listener,
     connect_stream: Option<ConnectStream<'_>>,
 ) -> Result<u64, Refusal> {
-    let checker = engine.password_checker.as_ref();
+    let checker = engine.entrance.password_checker.as_ref();
     let checker = checker.ok_or_else(|| refused_by_plugin(Denial::Unavailable))?;
     let credentials = Arc::new(credentials(request, LoginKind::Named, peer, listener));
     let checking = async {

@@ -37,6 +37,7 @@ impl TlsThreads {
         for of_shard in of_shards {
             let with_tls = of_shard.extract_if(.., |(place, _)| {
                 engine
+                    .entrance
                     .gates
                     .of(engine.listeners[*place].transport)
                     .is_some()
@@ -47,7 +48,7 @@ impl TlsThreads {
             return Ok(TlsThreads(None));
         }
         let runtime = Builder::new_multi_thread()
-            .worker_threads(engine.gates.tcp.threads())
+            .worker_threads(engine.entrance.gates.tcp.threads())
             .thread_name("handshakes")
             .on_thread_start(arrivals::give_way)
             .enable_all()

@@ -48,7 +48,7 @@ impl ServingWait {
         if let Some(refusal) = redirect(engine, version) {
             return Err(refusal);
         }
-        let Ok(_place) = engine.held_connects.try_acquire() else {
+        let Ok(_place) = engine.entrance.held_connects.try_acquire() else {
             return Err(Refusal::try_again(
                 "too many clients wait until this node accepts clients",
             ));

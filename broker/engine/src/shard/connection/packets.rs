@@ -195,7 +195,7 @@ impl Reader<'_> {
 
     /// Whether the node has reached its limit of proposals in flight, in number or in bytes.
     fn table_is_busy(&self) -> bool {
-        self.engine.proposals.available_permits() == 0
+        self.engine.proposer.permits.available_permits() == 0
             || self.publishing.proposals.is_congested(self.engine)
     }
 

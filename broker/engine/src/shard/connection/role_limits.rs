@@ -35,7 +35,7 @@ pub(in crate::shard) fn apply(entry: &mut SessionEntry, engine: &Engine, now: In
     let of_node = f64::from(per_second) * here as f64 / all as f64;
     match &mut connection.rate.get_or_insert_default().of_user {
         Some(rate) => rate.set(of_node, now),
-        none => *none = Some(engine.user_rates.join(&user, of_node, now)),
+        none => *none = Some(engine.entrance.user_rates.join(&user, of_node, now)),
     }
 }
 

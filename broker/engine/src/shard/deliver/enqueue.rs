@@ -19,7 +19,6 @@ use raftmq_mqtt::{
 use raftmq_net::connect_request::{DELETION_COPY, RAISED_MESSAGE, is_reserved};
 use raftmq_store::queues::{Claim, Options, Path, SessionId, Source, Target};
 use raftmq_telemetry::counters::LossReason;
-use std::sync::atomic::Ordering;
 
 /// The result of offering a message.
 pub(in crate::shard) enum Enqueued {
@@ -141,7 +140,7 @@ fn has_later_claim(engine: &Engine, claim: Claim) -> bool {
 
 /// The source of QoS 0 messages for this node's offline sessions whose claims are not later than `epoch_max`.
 pub(super) fn holder(epoch_max: u64, engine: &Engine) -> Source {
-    match engine.names_holders.load(Ordering::Relaxed) {
+    match engine.protocol.names_holders() {
         true => Source::Holder { epoch_max },
         false => Source::Unchecked,
     }

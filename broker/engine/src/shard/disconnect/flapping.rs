@@ -50,7 +50,7 @@ impl Disconnector<'_> {
         };
         let engine = self.engine.clone();
         scheduler::spawn(async move {
-            match engine.propose(ban.order()).await {
+            match engine.proposer.propose(ban.order()).await {
                 Ok(Outcome::BanSet) => {
                     let extensions = engine.extensions.current();
                     if let Some(detector) = &extensions.flapping {

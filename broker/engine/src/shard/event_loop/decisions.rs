@@ -21,7 +21,11 @@ pub(in crate::shard) async fn propose_group(
     group: Group,
     order: Arc<tokio::sync::Mutex<()>>,
 ) {
-    let mut outcomes = engine.propose_all(group.ops, &order).await.into_iter();
+    let mut outcomes = engine
+        .proposer
+        .propose_all(group.ops, &order)
+        .await
+        .into_iter();
     if let Some(client) = group.large_client {
         me.enter(|shard| shard.proposals.large_decided(&client));
     }

@@ -13,10 +13,13 @@ use crate::{
         Shard, ShardRef, Turn,
         connect::handshake::{self, AcceptedSocket, HandedOver},
     },
+    stored::publication_in,
     visit_budget::Budget,
 };
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use raftmq_mqtt::publication::Publication;
+use raftmq_store::queues::Message;
 use std::{
     sync::{
         Arc,
@@ -48,6 +51,10 @@ pub(crate) enum Mail {
     Moved { index: u64 },
     /// The replicated queues have applied records.
     Queues(Box<crate::queues::News>),
+    /// Publications back to back that arrived after their publisher had moved.
+    Late(Vec<u8>),
+    /// Messages of the table that have no receiver.
+    Unaddressed(Vec<Message>),
     /// The node's life in the cluster ended: all connections end.
     LostLife,
     /// Links have acknowledged publications.
@@ -206,6 +213,18 @@ fn open(shard: &ShardRef, mail: Mail) {
             Err(error) => tracing::debug!(%error, "connection lost on its way to a shard"),
         },
         Mail::Queues(news) => shard.lock().queues_changed(&news),
+        Mail::Late(frames) => {
+            let mut rest = &frames[..];
+            while let Ok((publication, behind)) = Publication::parse(rest) {
+                shard.lock().deliverer().lose_late(&publication);
+                rest = behind;
+            }
+        }
+        Mail::Unaddressed(messages) => {
+            for publication in messages.iter().filter_map(publication_in) {
+                shard.lock().deliverer().lose_unaddressed(&publication);
+            }
+        }
         Mail::Adopt(handed_over) => crate::shard::connect::establish::adopt(shard, *handed_over),
         Mail::Session(event) => shard.lock().session_event(event),
         Mail::Moved { index } => shard.lock().output.owns_clients_at(index),

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `threads` | starts and stops the threads |
 //! | `mailbox` | requests and messages from other threads |
+//! | `inbox` | the same for links and queues, which do not know the shard |
 //! | `visit` | other threads deliver messages while the shard is not running |
 //! | `timers` | keep alive, leases, paused input and other periodic work |
 //! | `lease` | holds back all output while the node has no lease |
@@ -15,8 +16,9 @@
 
 pub(super) mod decisions;
 mod flusher;
+mod inbox;
 mod lease;
-pub mod mailbox;
+pub(crate) mod mailbox;
 mod queue_events;
 mod shutdown;
 pub(crate) mod table_events;

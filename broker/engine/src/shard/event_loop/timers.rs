@@ -119,7 +119,7 @@ impl Shard {
         }
         self.disconnector().watch_memory();
         if self.id.index() == 0 {
-            self.engine.readers.interests.tick(self.clock.now);
+            self.engine.streaming.readers.interests.tick(self.clock.now);
         }
     }
 
@@ -130,7 +130,7 @@ impl Shard {
         self.check_certificates();
         self.left_members.forget_old(self.clock.now);
         if self.id.index() == 0 {
-            self.engine.user_rates.forget_idle(self.clock.now);
+            self.engine.entrance.user_rates.forget_idle(self.clock.now);
         }
         self.reporter().hand_over_losses();
         self.reports

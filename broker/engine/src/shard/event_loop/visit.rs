@@ -12,11 +12,9 @@
 
 use super::mailbox::{Mail, Mailbox};
 use crate::{
-    link::BatchGate,
-    queues::News,
     scheduler::Tasks,
     shard::{Shard, ShardRef, Turn},
-    visit_budget::{BYTES_OF_DELIVERY, Budget, take},
+    visit_budget::{Budget, take},
 };
 use parking_lot::{Mutex, MutexGuard};
 use raftmq_mqtt::publication::Publication;
@@ -24,9 +22,6 @@ use std::{
     sync::{Arc, OnceLock, Weak},
     task::Waker,
 };
-
-/// A sender reuses a buffer of frames up to this capacity.
-const KEPT_BYTES_MAX: usize = 64 << 10;
 
 /// Whether a publication is the first that the sender delivers to this shard in its current turn.
 #[derive(Clone, Copy)]
@@ -51,33 +46,6 @@ impl Door {
 }
 
 impl Mailbox {
-    /// Brings publications to the shard's subscribers, by a visit or by mail. Leaves `frames` empty.
-    pub(crate) fn deliver(
-        &self,
-        frames: &mut Vec<u8>,
-        routed_at: u64,
-        gate: Option<&Arc<BatchGate>>,
-        budget: &mut Budget,
-    ) {
-        let visited = self.visit(budget, |shard, budget| {
-            shard.forwarded().deliver_frames(frames, routed_at, budget)
-        });
-        frames.drain(..visited.unwrap_or(0));
-        if !frames.is_empty() {
-            return self.put(Mail::Publications {
-                frames: std::mem::take(frames),
-                routed_at,
-                gate: gate.cloned(),
-            });
-        }
-        if frames.capacity() > KEPT_BYTES_MAX {
-            *frames = Vec::new();
-        }
-        if let Some(gate) = gate {
-            gate.taken();
-        }
-    }
-
     /// Brings one publication to the out-buffers of the shard's subscribers, without a frame. Returns whether that was
     /// possible. The caller must then [end the turn](Mailbox::end_turn), so several publications can share a write.
     pub(in crate::shard) fn try_deliver(
@@ -107,33 +75,6 @@ impl Mailbox {
     pub(in crate::shard) fn end_turn(&self, budget: &mut Budget) {
         if self.visit(budget, |_, _| ()).is_none() {
             self.put(Mail::EndTurn);
-        }
-    }
-
-    /// Answers the shard's publishers after a link has confirmed `count` of their messages, by a visit or by mail.
-    pub(crate) fn confirm(&self, count: usize, budget: &mut Budget) {
-        let is_visited = take(&mut budget.deliveries, count)
-            && self
-                .visit(budget, |shard, _| shard.publishing().links_acknowledged())
-                .is_some();
-        if !is_visited {
-            self.put(Mail::LinksAcknowledged);
-        }
-    }
-
-    /// Passes on the effects of log entries, by a visit or by mail. The queues must be unlocked.
-    pub(crate) fn notify(&self, news: Box<News>, budget: &mut Budget) {
-        let (count, bytes) = news.queued;
-        let has_only_deliveries =
-            news.passed.is_empty() && news.lost.is_empty() && news.offline.is_empty();
-        let is_visited = has_only_deliveries
-            && news.sendable.len() <= budget.writes
-            && take(&mut budget.deliveries, count + bytes / BYTES_OF_DELIVERY)
-            && self
-                .visit(budget, |shard, _| shard.queues_changed(&news))
-                .is_some();
-        if !is_visited {
-            self.put(Mail::Queues(news));
         }
     }
 

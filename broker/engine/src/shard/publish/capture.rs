@@ -74,7 +74,7 @@ impl Publishing<'_> {
         }
         draft.stage_if_addressed(source, self.clock.steady_ms());
         if !closed.is_empty() {
-            self.engine.uncaptured.add_dropped(&closed);
+            self.engine.streaming.uncaptured.add_dropped(&closed);
             let (publisher, topic) = (publication.publisher, Some(publication.topic));
             self.deliverer
                 .count_loss(publisher, topic, LossReason::NotStored, 1);
@@ -94,7 +94,7 @@ impl Publishing<'_> {
         };
         let closed = self.closed_streams(publication, captors, client);
         if let Some(first) = closed.first() {
-            self.engine.uncaptured.add_refused(&closed);
+            self.engine.streaming.uncaptured.add_refused(&closed);
             self.log_stream_refusal(*first);
         }
         !closed.is_empty()

@@ -59,7 +59,7 @@ use pending_acks::PendingAcks;
 use raftmq_plugin_api::Extensions;
 use raftmq_proto::v1;
 use route::{Route, Routes};
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 /// Routes the messages that begin in this shard, and answers their publishers. It cannot subscribe, claim a session or
 /// pause a connection.
@@ -108,7 +108,7 @@ impl Publishing<'_> {
     /// The publisher's session, if its commands and records may name its connection.
     #[inline(always)]
     fn named_publisher(&self, client: Option<SessionKey>) -> Option<&SessionEntry> {
-        let key = client.filter(|_| self.engine.names_publishers.load(Ordering::Relaxed))?;
+        let key = client.filter(|_| self.engine.protocol.names_publishers())?;
         self.deliverer.sessions.get(key)
     }
 

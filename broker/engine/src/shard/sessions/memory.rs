@@ -154,7 +154,7 @@ impl Memory {
             .set(own.input + own.output + self.parked_bytes as u64);
         self.sessions.set(own.session + stored.bytes() as u64);
 
-        let (used, limit) = engine.connection_memory.buffers();
+        let (used, limit) = engine.entrance.connection_memory.buffers();
         self.room_bytes = (limit / 8 * 3).saturating_sub(used) / self.shards;
         self.has_full_output = self.room_bytes == 0 && own.output > limit / 4 * 3 / self.shards;
         self.excess_of_connections = self.excess(own.input + own.output, used, limit);
@@ -165,7 +165,7 @@ impl Memory {
         };
 
         let (account, own) = (self.sessions.account(), self.sessions.bytes());
-        let least = engine.connection_memory.least_limit_bytes();
+        let least = engine.entrance.connection_memory.least_limit_bytes();
         let (used, limit) = (account.used_bytes(), account.limit_bytes().max(least));
         stored.set_plenty_of_room(used < limit / 2);
         let excess = self.excess(own, used, limit);

@@ -157,12 +157,12 @@ impl Task {
             .iter()
             .map(|it| it.frame.len() + DELIVERY_BYTES)
             .sum();
-        if let Some(room) = self.engine.readers.try_feed(bytes) {
+        if let Some(room) = self.engine.streaming.readers.try_feed(bytes) {
             return Ok((batch, Some(room)));
         }
         limits.messages = batch.entries.len();
         drop(batch);
-        let room = self.engine.readers.feed(bytes).await;
+        let room = self.engine.streaming.readers.feed(bytes).await;
         Ok((self.read(stream, from, limits).await?, room))
     }
 

@@ -32,9 +32,12 @@ impl Task {
             Some(())
         })?;
         let group = self.source.key(self.client.claim.session);
-        self.engine.joined_groups.add(stream, group);
+        self.engine.streaming.joined_groups.add(stream, group);
         let line = {
-            let (readers, queues) = (&self.engine.readers, self.engine.store.queues().read());
+            let (readers, queues) = (
+                &self.engine.streaming.readers,
+                self.engine.store.queues().read(),
+            );
             let name = (&*self.source.share, &*self.source.topics);
             readers
                 .lines

@@ -166,7 +166,7 @@ impl Feeder<'_> {
                 },
                 start: start.unwrap_or_default().to_owned(),
                 placed: None,
-                memory: self.deliverer.engine.readers.tasks.holding(),
+                memory: self.deliverer.engine.streaming.readers.tasks.holding(),
             })
         }));
         drop(table);

@@ -154,7 +154,7 @@ impl Task {
         let key =
             Some(self.source.key(self.client.claim.session)).filter(|_| self.client.is_persistent);
         let queues = self.engine.store.queues().read();
-        (self.engine.readers.interests).add(&queues, stream, &self.source.topics, key)
+        (self.engine.streaming.readers.interests).add(&queues, stream, &self.source.topics, key)
     }
 
     /// Waits for a file that is damaged, because the node repairs it.

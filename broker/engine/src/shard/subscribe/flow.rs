@@ -74,7 +74,7 @@ impl Request {
     pub async fn propose(&self, engine: &Engine, op: Option<v1::Op>) -> Option<Vec<Subscribed>> {
         let outcome = match op {
             None => Ok(Outcome::Subscribed { each: Vec::new() }),
-            Some(op) => engine.propose(op).await,
+            Some(op) => engine.proposer.propose(op).await,
         };
         let mut large = engine.store.settled().await;
         large.retain(|large| self.wants(&large.topic));

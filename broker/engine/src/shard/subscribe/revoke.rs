@@ -169,7 +169,7 @@ impl Subscriptions<'_> {
         }
         if let Some(op) = will {
             let engine = self.engine.clone();
-            scheduler::spawn(async move { _ = engine.propose(op).await });
+            scheduler::spawn(async move { _ = engine.proposer.propose(op).await });
         }
         if denied.subscriptions.is_empty() {
             return;
@@ -180,7 +180,7 @@ impl Subscriptions<'_> {
         };
         let (engine, me) = (self.engine.clone(), self.me.clone());
         scheduler::spawn(async move {
-            let outcome = engine.propose(op).await;
+            let outcome = engine.proposer.propose(op).await;
             let Ok(Outcome::Unsubscribed { existed }) = outcome else {
                 return;
             };

@@ -59,7 +59,7 @@ pub(super) async fn run(shard: ShardRef, change: Change) {
             shard.id,
         )
     };
-    let walks = &engine.account_news[id.index()].walks;
+    let walks = &engine.observed.account_news[id.index()].walks;
     let walk = match change {
         Change::Table => Some(walks.fetch_add(1, Ordering::Relaxed) + 1),
         _ if extensions.accounts.is_empty() && !extensions.restricts_topics() => return,
@@ -217,7 +217,7 @@ impl Absent {
             ));
         }
         for op in ops {
-            if engine.propose(op).await.ok()? == Outcome::Refused(Refusal::NodeNotUp) {
+            if engine.proposer.propose(op).await.ok()? == Outcome::Refused(Refusal::NodeNotUp) {
                 return None;
             }
         }

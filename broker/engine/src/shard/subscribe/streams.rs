@@ -243,7 +243,7 @@ impl Subscriptions<'_> {
         if entry.cursor.is_some() || source.group().is_some() {
             check_position(&self.deliverer, entry, (stream, source), granted)?;
         }
-        let mut memory = self.engine.readers.tasks.holding();
+        let mut memory = self.engine.streaming.readers.tasks.holding();
         if is_new && !memory.try_grow(source.task_bytes()) {
             self.engine.budget.of(Part::Sessions).count_limited();
             return Err(NO_MEMORY);
@@ -266,9 +266,13 @@ impl Subscriptions<'_> {
                 added.extend(request.refuse_reader(&source, refusal, &mut each));
             }
             if let Some((client_id, epoch)) = owner.filter(|_| !added.is_empty())
-                && Box::pin(engine.propose(unsubscribe_op(&client_id, epoch, added)))
-                    .await
-                    .is_err()
+                && Box::pin(
+                    engine
+                        .proposer
+                        .propose(unsubscribe_op(&client_id, epoch, added)),
+                )
+                .await
+                .is_err()
             {
                 let mut shard = Shard::enter(&shard);
                 shard.subscriptions().refuse_subscribe(&request);

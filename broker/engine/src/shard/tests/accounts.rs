@@ -39,7 +39,7 @@ fn set_defaults(engine: &Arc<Engine>, policy: v1::AccountPolicy) {
             .build();
         runtime.expect("a runtime").block_on(async {
             until(|| engine.store.table().read().protocol_in_use() >= WITH_ACCOUNTS).await;
-            engine.propose(v1::Op { kind }).await
+            engine.proposer.propose(v1::Op { kind }).await
         })
     });
     assert_eq!(

@@ -1,16 +1,18 @@
 //! The beginning and the end of connections, and the tasks of a shard.
 
 use super::rig::*;
-use crate::clock::CoarseClock;
-use crate::shard::{
-    event_loop::{
-        mailbox::Mail,
-        table_events::{SessionChange, SessionEvent},
+use crate::{
+    clock::CoarseClock,
+    shard::{
+        event_loop::{
+            mailbox::Mail,
+            table_events::{SessionChange, SessionEvent},
+        },
+        handle::Handle,
+        records::{RecordBuffer, RecordSender},
+        sessions::memory::Weight,
+        testing::{Wakes, limits},
     },
-    handle::Handle,
-    records::{RecordBuffer, RecordSender},
-    sessions::memory::Weight,
-    testing::{Wakes, limits},
 };
 use raftmq_mqtt::codec::ReasonCode;
 use raftmq_store::{queues::Record, table::EndReason};
@@ -162,14 +164,15 @@ fn a_client_of_a_node_that_was_declared_down_is_not_told_of_a_takeover() {
 fn a_connect_that_outlasts_the_life_of_its_node_is_not_accepted() {
     let rig = Rig::start();
     let (engine, client) = (rig.engine(), rig.open("a"));
-    let all = u32::try_from(engine.proposals_max).expect("a small number");
+    let all = u32::try_from(engine.proposer.permits_max).expect("a small number");
     let permits = engine
-        .proposals
+        .proposer
+        .permits
         .try_acquire_many(all)
         .expect("no command is under way");
     client.send(&ORDINARY.packet("a"));
     client.task(|shard| async move { until(|| shard.lock().sessions.find("a").is_some()).await });
-    engine.lives.fetch_add(1, Ordering::AcqRel);
+    engine.observed.lives.fetch_add(1, Ordering::AcqRel);
     drop(permits);
     assert!(client.receive_rest().is_empty());
 }

@@ -11,7 +11,7 @@ use raftmq_store::{
     table::{BroadcastSizes, Selection},
 };
 use raftmq_telemetry::counters::Metric;
-use std::{ops::Range, sync::atomic::Ordering::Relaxed};
+use std::ops::Range;
 
 const SLEEPERS: Range<u8> = 0..12;
 const SIZES: BroadcastSizes = BroadcastSizes {
@@ -183,7 +183,7 @@ fn a_node_that_knows_only_an_earlier_claim_does_not_queue_qos_0() {
 fn qos_0_messages_that_a_later_claim_has_overtaken_are_counted_as_dropped() {
     let (rig, present) = crowd(0, true);
     let engine = rig.engine().clone();
-    present.task(|_| async move { until(|| engine.names_holders.load(Relaxed)).await });
+    present.task(|_| async move { until(|| engine.protocol.names_holders()).await });
     turn_on(rig.engine().mailbox_of("sleeper-00"), |shard| {
         let (client_id, mut deliverer) = ("sleeper-00", shard.deliverer());
         let store = &deliverer.engine.store;

@@ -56,7 +56,7 @@ fn a_batch_from_before_the_restart_of_this_node_is_not_queued() {
             routed_at,
             owned_at: 0,
         };
-        crate::link::receive(rig.engine().clone(), batch);
+        crate::link::receive(rig.engine().link_host(), batch);
     }
     let client = rig.persistent_client("a");
     assert!(client.receive(PUBLISH).ends_with(b"new"));

@@ -2,6 +2,7 @@
 
 use super::rig::*;
 use crate::{
+    link::Inbox,
     scheduler,
     shard::{
         Turn,

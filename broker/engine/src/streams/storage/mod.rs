@@ -139,7 +139,7 @@ impl Engine {
     /// The stream cannot be added, changed or read.
     pub async fn keep_message_storage(self: &Arc<Self>) -> Result<StorageCounts, StreamError> {
         let Some(settings) = self.extensions.current().message_storage else {
-            *self.storage.0.lock().await = State::default();
+            *self.streaming.storage.0.lock().await = State::default();
             return Ok(StorageCounts::default());
         };
         let limit = |stream: &mut v1::Stream| {
@@ -159,7 +159,7 @@ impl Engine {
         });
         limit(&mut stream);
         // Each node sets its limits only once. Nodes with different files would change them for ever.
-        let is_defined = self.storage.0.lock().await.defined == Some(settings);
+        let is_defined = self.streaming.storage.0.lock().await.defined == Some(settings);
         match known {
             None => match self.streams().add(stream).await {
                 Ok(_) | Err(StreamError::Exists(_)) => {}
@@ -168,12 +168,12 @@ impl Engine {
             Some(known) if known == stream || is_defined => {}
             Some(_) => _ = self.streams().change(STREAM_NAME, limit).await?,
         }
-        self.storage.0.lock().await.defined = Some(settings);
+        self.streaming.storage.0.lock().await.defined = Some(settings);
         if let Some((stream, _)) = self.storage_stream() {
             let indexed = self.index_storage(stream, settings).await;
             indexed.map_err(|error| StreamError::Unavailable(error.to_string()))?;
         }
-        let index = &mut self.storage.0.lock().await.index;
+        let index = &mut self.streaming.storage.0.lock().await.index;
         index.remove_expired(steady_ms());
         Ok(StorageCounts {
             messages: index.messages,
@@ -202,7 +202,7 @@ impl Engine {
         let numbers =
             (self.store.queues().read().stream(stream)).map_or(1..1, |it| it.first()..it.next());
         let bytes_max = INDEX_BYTES_MAX.min(self.budget.total_bytes() / INDEX_SHARE);
-        let mut state = self.storage.0.lock().await;
+        let mut state = self.streaming.storage.0.lock().await;
         if state.indexed != Some((stream, settings)) {
             (state.indexed, state.next) = (Some((stream, settings)), 1);
             state.index = Index::default();
@@ -255,7 +255,13 @@ impl Engine {
 
     /// The first stored messages of a filter among `numbers`, and the number at which the search continues.
     pub(crate) async fn find_stored(&self, filter: &str, numbers: Range<u64>) -> (Vec<Found>, u64) {
-        self.storage.0.lock().await.index.find(filter, numbers)
+        self.streaming
+            .storage
+            .0
+            .lock()
+            .await
+            .index
+            .find(filter, numbers)
     }
 
     /// `None` if the stream has dropped the message.
@@ -274,7 +280,7 @@ impl Engine {
         stream: StreamId,
         client_id: &str,
     ) -> Result<Had, StreamReadError> {
-        let state = self.storage.0.lock().await;
+        let state = self.streaming.storage.0.lock().await;
         let marks = Vec::from_iter(state.index.marks(client_id).take(MARKS_MAX));
         drop(state);
         let mut had = Had::default();

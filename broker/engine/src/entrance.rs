@@ -1,0 +1,26 @@
+//! The limits and checks that a connection passes before it has a session.
+
+use raftmq_net::{
+    connection_limit::ConnectionLimit,
+    connection_memory::ConnectionMemory,
+    listener::{gate::Gates, user_rate::UserRates},
+};
+use raftmq_plugin_api::PasswordChecker;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// Shared by the shards and the QUIC listeners.
+pub struct Entrance {
+    /// Limits the number of connections.
+    pub admission: ConnectionLimit,
+    /// Decide when a TLS handshake begins.
+    pub gates: Gates,
+    /// Limits the memory of connections.
+    pub(crate) connection_memory: ConnectionMemory,
+    /// The message rates that the connections of a user share.
+    pub(crate) user_rates: UserRates,
+    /// Permits for CONNECTs that wait until this node serves.
+    pub(crate) held_connects: Semaphore,
+    /// Verifies the passwords of the table's users, apart from generated ones.
+    pub(crate) password_checker: Option<Arc<dyn PasswordChecker>>,
+}

@@ -1,0 +1,53 @@
+//! What the links need from the rest of their node.
+
+use super::{BatchGate, Links};
+use crate::{cluster_port::ClusterPort, moves::Moves, protocol::Protocol, visit_budget::Budget};
+use futures::future::BoxFuture;
+use raftmq_proto::v1;
+use raftmq_store::Store;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// A shard, as the links reach it.
+pub(crate) trait Inbox: Send + Sync {
+    /// Brings publications to the shard's subscribers. Leaves `frames` empty.
+    fn deliver(
+        &self,
+        frames: &mut Vec<u8>,
+        routed_at: u64,
+        gate: Option<&Arc<BatchGate>>,
+        budget: &mut Budget,
+    );
+    /// Answers the shard's publishers after a link has confirmed `count` of their messages.
+    fn confirm(&self, count: usize, budget: &mut Budget);
+    /// Releases the publishers whose messages a link has dropped. The caller may hold the link's lock.
+    fn release_publishers(&self);
+    /// Reports publications that arrived after their publisher had moved.
+    fn lose_late(&self, frames: Vec<u8>);
+    /// Completes when the shard has handled all that it got before.
+    fn caught_up(&self) -> BoxFuture<'_, ()>;
+}
+
+/// The inbox of each shard.
+pub(crate) type Inboxes = Arc<[Arc<dyn Inbox>]>;
+
+/// The parts of a node that the tasks of its links use.
+pub(crate) struct Host {
+    pub node_id: u64,
+    pub store: Store,
+    pub budget: raftmq_mqtt::budget::Budget,
+    pub cluster_port: Arc<ClusterPort>,
+    pub links: Arc<Links>,
+    pub moves: Arc<Moves>,
+    pub protocol: Arc<Protocol>,
+    pub stopping: watch::Receiver<bool>,
+    pub ended: watch::Receiver<bool>,
+}
+
+/// Identifies this node's cluster and protocol versions in requests.
+pub(super) fn origin(store: &Store) -> Option<v1::LinkOrigin> {
+    Some(v1::LinkOrigin {
+        cluster_id: store.identity().cluster_id.unwrap_or_default(),
+        speaker: Some(store.peer_versions().own()),
+    })
+}
