@@ -139,7 +139,7 @@ impl Report {
 }
 
 /// The reports, by name, and those of `members` that do not answer. Without connectors, no node is asked.
-pub(crate) async fn gather(
+pub(crate) async fn collect(
     api: &Api,
     mut all: Vec<KnownConnector>,
     members: Vec<Member>,
@@ -189,7 +189,7 @@ pub(crate) async fn gather(
 pub(crate) async fn of_answering(api: &Api, nodes: &[NodeEvidence]) -> Vec<Report> {
     let mut members = api.members();
     members.retain(|member| evidence::answered(nodes).any(|(node, _)| node.id == member.id));
-    gather(api, api.replicated().connectors().all(), members)
+    collect(api, api.replicated().connectors().all(), members)
         .await
         .0
 }

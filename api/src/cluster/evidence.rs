@@ -114,8 +114,13 @@ pub(crate) async fn ask<T>(
 }
 
 /// Asks all nodes at the same time.
-pub(crate) async fn gather(api: &Api) -> Vec<NodeEvidence> {
+pub(crate) async fn collect(api: &Api) -> Vec<NodeEvidence> {
     join_all(api.members().into_iter().map(|member| inspect(api, member))).await
+}
+
+/// Makes each node record on its disk that there are tokens. It does so whenever it is inspected.
+pub(crate) async fn announce_tokens(api: &Api) {
+    collect(api).await;
 }
 
 async fn inspect(api: &Api, member: Member) -> NodeEvidence {

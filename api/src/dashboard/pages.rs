@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::PLACE;
 use crate::api::Api;
-use crate::cluster::evidence::{answered, gather};
+use crate::cluster::evidence::{answered, collect};
 use crate::http::reply;
 use crate::node::InspectReply;
 
@@ -27,7 +27,7 @@ struct Page {
 }
 
 pub(super) async fn list(State(api): State<Api>) -> Response {
-    let nodes = gather(&api).await;
+    let nodes = collect(&api).await;
     let pages = answered(&nodes).filter_map(|(node, answer)| {
         let url = url(&node.name, answer)?;
         let node_id = node.id;

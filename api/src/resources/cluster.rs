@@ -223,7 +223,7 @@ fn last_contact_ms(all: &[NodeEvidence], id: u64) -> Option<u64> {
 }
 
 async fn overview(State(api): State<Api>) -> Response {
-    let nodes = evidence::gather(&api).await;
+    let nodes = evidence::collect(&api).await;
     let leadership = evidence::leadership(&nodes);
     let known = api.replicated().nodes();
     reply::json(&Overview {
@@ -338,7 +338,7 @@ struct Diagnosis {
 
 /// Asks all nodes, and compares their states if the cluster serves.
 async fn examine(api: &Api) -> Evidence {
-    let nodes = evidence::gather(api).await;
+    let nodes = evidence::collect(api).await;
     let permit = match Service::new(&nodes).available {
         true => turn(api).await.map_err(|error| error.message),
         false => Err("the cluster is out of service".to_owned()),

@@ -103,7 +103,7 @@ fn read_text(place: &Place<'_>, layers: &mut Layers) {
         let problem = Problem::new(place.of(offset), message);
         layers.problems.push(problem);
     }
-    let mut reader = Reader {
+    let mut reader = TableWalk {
         place,
         broken: &broken,
         layers,
@@ -111,13 +111,13 @@ fn read_text(place: &Place<'_>, layers: &mut Layers) {
     reader.document(document.get_ref());
 }
 
-struct Reader<'r, 't> {
+struct TableWalk<'r, 't> {
     place: &'r Place<'t>,
     broken: &'r [usize],
     layers: &'r mut Layers,
 }
 
-impl Reader<'_, '_> {
+impl TableWalk<'_, '_> {
     fn document(&mut self, document: &DeTable<'_>) {
         for (name, value) in document.iter() {
             if self.is_broken(name.span().start) {

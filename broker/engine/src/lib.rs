@@ -1,7 +1,7 @@
 //! One node's MQTT engine around the pure core `raftmq-mqtt`: shards, routing, links between nodes, and the way of
 //! messages into and out of the replicated queues.
 //!
-//! [`Runner`] builds, starts and stops it, and [`Engine`] is the state that its threads share. `shard` is where the
+//! [`Lifecycle`] builds, starts and stops it, and [`Engine`] is the state that its threads share. `shard` is where the
 //! work happens. The engine knows plugins only by their contract, and knows nothing of HTTP.
 
 #![cfg_attr(
@@ -22,6 +22,7 @@ mod entrance;
 mod events;
 mod fatal;
 mod ids;
+mod lifecycle;
 mod link;
 pub mod local_client;
 mod metrics;
@@ -31,7 +32,6 @@ mod protocol;
 mod queues;
 mod quic;
 mod router;
-mod runner;
 mod shard;
 mod stored;
 pub mod streams;
@@ -51,6 +51,7 @@ pub use engine::Engine;
 pub use events::{Terms, Watch, Watched};
 pub use fatal::{end_at_panic, permanent, survive_panics};
 pub use ids::shard_of;
+pub use lifecycle::{Lifecycle, OpenError, Parts, store_config};
 pub use link::LinkStatus;
 pub use queues::{
     PurgeError, await_broadcasts,
@@ -58,7 +59,6 @@ pub use queues::{
     carry_all, count_offline, purge,
 };
 pub use router::{DryRun, Explained, ExplainedGroup, Explanation, explain, explain_among};
-pub use runner::{OpenError, Parts, Runner, store_config};
 pub use shard::connect::stream_login::{LoginError, StreamLogin, StreamRights};
 pub use shard::{
     Consumer, DrainLoad, ListenSockets, LiveSession, PublishOutcome, ReceiverState,

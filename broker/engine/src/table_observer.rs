@@ -238,7 +238,7 @@ impl TableObserver {
                 node,
                 epoch,
             } if u64::from(*node) == self.node_id => {
-                self.session(client_id, (*epoch).into(), SessionChange::SentAway);
+                self.session(client_id, (*epoch).into(), SessionChange::Kicked);
             }
             TableEvent::WillDue(will) => self.deliver_will(will, index),
             TableEvent::DelayedDue => self.observed.delayed_due.notify_one(),

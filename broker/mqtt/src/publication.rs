@@ -180,9 +180,9 @@ impl<'a> Publication<'a> {
         series: &mut FrameSeries<'a>,
         bytes: &'a [u8],
     ) -> Result<(Publication<'a>, &'a [u8]), FrameError> {
-        let mut outer = Reader(bytes);
+        let mut outer = FrameFields(bytes);
         let length = outer.u32()? as usize;
-        let mut frame = Reader(outer.take(length)?);
+        let mut frame = FrameFields(outer.take(length)?);
         let flags = frame.take(1)?[0];
         let expiry = match flags & FLAG_EXPIRY {
             0 => None,
@@ -261,9 +261,9 @@ fn append_text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-struct Reader<'a>(&'a [u8]);
+struct FrameFields<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> FrameFields<'a> {
     fn take(&mut self, n: usize) -> Result<&'a [u8], FrameError> {
         let (taken, rest) = self.0.split_at_checked(n).ok_or(FrameError::Truncated)?;
         self.0 = rest;

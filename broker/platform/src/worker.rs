@@ -37,10 +37,10 @@ pub trait Worker: Send + 'static {
 pub struct Inbox<W: Worker> {
     /// `None` ends the worker.
     jobs: Sender<Option<W::Job>>,
-    runner: Runner<W>,
+    executor: Executor<W>,
 }
 
-enum Runner<W: Worker> {
+enum Executor<W: Worker> {
     Thread(Mutex<Option<JoinHandle<()>>>),
     Task(Arc<(Mutex<Option<Desk<W>>>, Notify)>),
 }
@@ -61,26 +61,26 @@ impl<W: Worker> Inbox<W> {
             worker,
             jobs: waiting,
         };
-        let runner = match SIMULATION.get() {
+        let executor = match SIMULATION.get() {
             None => {
                 let thread = thread::Builder::new()
                     .name(name.into())
                     .spawn(|| desk.run())?;
-                Runner::Thread(Mutex::new(Some(thread)))
+                Executor::Thread(Mutex::new(Some(thread)))
             }
             Some(simulation) => {
                 let shared = Arc::new((Mutex::new(Some(desk)), Notify::new()));
                 tokio::spawn(run_as_task(shared.clone(), || simulation.disk_time()));
-                Runner::Task(shared)
+                Executor::Task(shared)
             }
         };
-        Ok(Inbox { jobs, runner })
+        Ok(Inbox { jobs, executor })
     }
 
     /// Queues a job. Returns `false` if the worker has ended.
     #[must_use]
     pub fn send(&self, job: W::Job) -> bool {
-        if let Runner::Task(shared) = &self.runner {
+        if let Executor::Task(shared) = &self.executor {
             shared.1.notify_one();
         }
         self.jobs.send(Some(job)).is_ok()
@@ -89,9 +89,9 @@ impl<W: Worker> Inbox<W> {
     /// Blocks until the worker has done all jobs, and has ended.
     pub fn close(&self) {
         let _ = self.jobs.send(None);
-        match &self.runner {
-            Runner::Thread(thread) => _ = lock(thread).take().map(JoinHandle::join),
-            Runner::Task(shared) => _ = lock(&shared.0).take().map(Desk::run),
+        match &self.executor {
+            Executor::Thread(thread) => _ = lock(thread).take().map(JoinHandle::join),
+            Executor::Task(shared) => _ = lock(&shared.0).take().map(Desk::run),
         }
     }
 }

@@ -68,7 +68,7 @@ pub(super) struct Schedule<T> {
     sleeper: Option<Waker>,
     poll_begun_at: Instant,
     polled_at: Instant,
-    pace: Pace,
+    pace: Load,
     /// Up to this time, every run gets help.
     helped_until: Instant,
     spare_until: Instant,
@@ -82,7 +82,7 @@ pub(super) struct Schedule<T> {
 
 /// Whether the threads keep up. A short poll does not tell whether it has slept, so they probe now and then.
 #[derive(Clone, Copy)]
-enum Pace {
+enum Load {
     /// A poll found no work at this time.
     CaughtUp(Instant),
     /// Each poll has found work, for this long.
@@ -119,7 +119,7 @@ impl<T> Schedule<T> {
             sleeper: None,
             poll_begun_at: now,
             polled_at: now,
-            pace: Pace::CaughtUp(now),
+            pace: Load::CaughtUp(now),
             helped_until: now,
             spare_until: now,
             crowded_until: now,
@@ -229,7 +229,7 @@ impl<T> Schedule<T> {
     /// Lets the polling thread sleep until there is work. Returns `false` if there is some already, or during a probe.
     pub fn sleep(&mut self, sleeper: &Waker) -> bool {
         let is_idle = self.waiting.is_empty() && self.yielded.is_empty() && !self.is_closed;
-        let may_sleep = is_idle && matches!(self.pace, Pace::CaughtUp(_));
+        let may_sleep = is_idle && matches!(self.pace, Load::CaughtUp(_));
         self.sleeper = may_sleep.then(|| sleeper.clone());
         may_sleep
     }
@@ -240,16 +240,16 @@ impl<T> Schedule<T> {
         let mut need = std::mem::take(&mut self.was_late).then_some(Need::LongRuns);
         let (has_slept, has_helper) = (now > self.poll_begun_at + WAIT_MAX, self.shards.len() > 1);
         self.pace = match self.pace {
-            _ if has_slept || !has_helper => Pace::CaughtUp(now),
-            Pace::CaughtUp(at) if now < at + PROBE_INTERVAL => self.pace,
-            Pace::CaughtUp(_) => Pace::Probing(Duration::ZERO),
-            Pace::Probing(_) if self.waiting.is_empty() => Pace::CaughtUp(now),
-            Pace::Probing(busy) if busy >= SATURATED_AFTER => {
+            _ if has_slept || !has_helper => Load::CaughtUp(now),
+            Load::CaughtUp(at) if now < at + PROBE_INTERVAL => self.pace,
+            Load::CaughtUp(_) => Load::Probing(Duration::ZERO),
+            Load::Probing(_) if self.waiting.is_empty() => Load::CaughtUp(now),
+            Load::Probing(busy) if busy >= SATURATED_AFTER => {
                 need = Some(Need::Saturated);
-                Pace::CaughtUp(now)
+                Load::CaughtUp(now)
             }
             // A pause of the whole process is no saturation.
-            Pace::Probing(busy) => Pace::Probing(busy + WAIT_MAX.min(now - self.polled_at)),
+            Load::Probing(busy) => Load::Probing(busy + WAIT_MAX.min(now - self.polled_at)),
         };
         (self.is_polling, self.sleeper, self.polled_at) = (false, None, now);
         // In its second run, a shard writes the messages of later shards.

@@ -7,7 +7,7 @@ use crate::{
 };
 use raftmq_config::{Config, FlagValue, Sources};
 use raftmq_connector_runner::Supervisor;
-use raftmq_engine::{ClusterPort, Engine, Parts, Runner, local_client, store_config, upgrade};
+use raftmq_engine::{ClusterPort, Engine, Lifecycle, Parts, local_client, store_config, upgrade};
 use raftmq_plugin_api::{Extensions, ExtensionsCell, RetainLimits};
 use raftmq_store::{Limits, Readiness, queues::IdSpace, table::BroadcastSizes};
 use rand::{RngExt, rngs::StdRng};
@@ -266,15 +266,15 @@ async fn serve(
         })),
         shards: setup.shards,
     };
-    let mut runner = Runner::open(&config, parts)
+    let mut lifecycle = Lifecycle::open(&config, parts)
         .await
         .map_err(|error| error.to_string())?;
-    let engine = runner.engine().clone();
+    let engine = lifecycle.engine().clone();
     if setup.manages_members {
         engine.store.want_members(wanted);
     }
     let sockets = (0..setup.shards).map(|_| Vec::new()).collect();
-    runner
+    lifecycle
         .start(&config, sockets, Vec::new())
         .expect("no thread is needed");
     let import = tokio::spawn(upgrade::run(
@@ -282,7 +282,7 @@ async fn serve(
         config.node.data_dir.clone(),
         None,
     ));
-    let servers = vec![runner.serve_peers(None, Routes::default()), import];
+    let servers = vec![lifecycle.serve_peers(None, Routes::default()), import];
     for port in [MQTT_PORT, SMALL_QUEUE_PORT, REFUSING_PORT] {
         let (engine, network) = (engine.clone(), network.clone());
         tokio::spawn(async move {
@@ -303,9 +303,9 @@ async fn serve(
     };
     let limit = config.node.stop_timeout;
     let deadline = Instant::now() + limit;
-    runner.close_connections(limit / 3).await;
+    lifecycle.close_connections(limit / 3).await;
     let _ = tokio::time::timeout(limit / 6, engine.records_applied()).await;
     let _ = tokio::time::timeout(limit / 6, supervisor).await;
-    runner.stop(deadline, servers).await;
+    lifecycle.stop(deadline, servers).await;
     exit
 }

@@ -41,7 +41,7 @@ pub async fn import(
     let checking = tokio::task::spawn_blocking(move || checked(upload, item_bytes_max));
     let upload = checking.await.map_err(refused)?;
     let upload = upload.map_err(|error| ImportError::Invalid(error.to_string()))?;
-    let mut reader = file::Reader::open(BufReader::new(upload)).map_err(refused)?;
+    let mut reader = file::Decoder::open(BufReader::new(upload)).map_err(refused)?;
     let protocol = match reader.format() {
         file::Format::WithoutAccounts => WITH_RESTORE,
         file::Format::WithAccounts => WITH_ACCOUNTS,
@@ -73,7 +73,7 @@ pub async fn import(
 /// Checks the whole file, and rewinds it.
 fn checked(mut upload: BackupFile, item_bytes_max: u64) -> io::Result<BackupFile> {
     upload.rewind()?;
-    let mut reader = file::Reader::open(BufReader::new(&mut upload))?;
+    let mut reader = file::Decoder::open(BufReader::new(&mut upload))?;
     reader.item_bytes_max = usize::try_from(item_bytes_max).unwrap_or(usize::MAX);
     while reader.item()?.is_some() {}
     upload.rewind()?;

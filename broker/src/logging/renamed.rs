@@ -78,7 +78,7 @@ mod tests {
         assert_eq!(bridge("raftmq::shard=debug"), None);
         let node = with_present_paths("raftmq::node=off");
         assert!(
-            node.starts_with("raftmq_engine::runner::cluster_watch=off,"),
+            node.starts_with("raftmq_engine::lifecycle::cluster_watch=off,"),
             "{node}"
         );
     }

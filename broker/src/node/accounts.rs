@@ -9,7 +9,7 @@ use raftmq_proto::{
     versions::WITH_ACCOUNTS,
 };
 use raftmq_store::{ProposeError, Readiness, table::Outcome};
-use raftmq_tools::backup::file::Reader;
+use raftmq_tools::backup::file::Decoder;
 use std::{
     io::{self, BufReader},
     sync::Arc,
@@ -96,7 +96,7 @@ impl Directory for TableDirectory {
 /// Whether a backup file has accounts. An item that is not listed here counts as one, which errs towards refusal.
 pub(super) fn are_in_backup(engine: &Engine, file: &mut BackupFile) -> io::Result<bool> {
     file.rewind()?;
-    let mut reader = Reader::open(BufReader::new(file))?;
+    let mut reader = Decoder::open(BufReader::new(file))?;
     reader.item_bytes_max =
         usize::try_from(engine.budget.total_bytes() / ITEM_SHARE).unwrap_or(usize::MAX);
     while let Some(item) = reader.item()? {

@@ -47,7 +47,7 @@ mod watching;
 
 pub use memory::suit_allocator_to_budget;
 use raftmq_api::Phase;
-use raftmq_engine::{Engine, Runner};
+use raftmq_engine::{Engine, Lifecycle};
 use raftmq_plugins::PluginRegistry;
 use raftmq_store::Readiness;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
@@ -62,7 +62,7 @@ pub use start_error::StartError;
 pub struct Node {
     engine: Arc<Engine>,
     plugins: Arc<PluginRegistry>,
-    runner: Runner,
+    lifecycle: Lifecycle,
     addresses: Addresses,
     http: HttpEndpoint,
     phase: watch::Sender<Phase>,
@@ -70,7 +70,7 @@ pub struct Node {
     /// Ends when this node has handed its connectors over.
     supervisor: JoinHandle<()>,
     /// The threads that serve the HTTP API, including the queries that other nodes send for it.
-    questions: query_threads::QuestionThreads,
+    query_threads: query_threads::QueryThreads,
     stop_timeout: std::time::Duration,
 }
 

@@ -12,21 +12,21 @@ const THREADS: usize = 2;
 const NICENESS: i32 = 10;
 
 /// The query runtime. Dropping it stops the threads without waiting for their tasks.
-pub(super) struct QuestionThreads(Option<Runtime>);
+pub(super) struct QueryThreads(Option<Runtime>);
 
-impl QuestionThreads {
+impl QueryThreads {
     /// Starts the threads.
     ///
     /// # Errors
     /// The operating system cannot create a thread.
-    pub fn start() -> io::Result<QuestionThreads> {
+    pub fn start() -> io::Result<QueryThreads> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(THREADS)
             .thread_name("questions")
             .on_thread_start(give_way)
             .enable_all()
             .build()?;
-        Ok(QuestionThreads(Some(runtime)))
+        Ok(QueryThreads(Some(runtime)))
     }
 
     /// A handle that spawns tasks on these threads.
@@ -36,7 +36,7 @@ impl QuestionThreads {
     }
 }
 
-impl Drop for QuestionThreads {
+impl Drop for QueryThreads {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -58,7 +58,7 @@ mod tests {
     #[tokio::test]
     async fn only_query_threads_run_at_low_priority() {
         let own = rustix::process::getpriority_process(None).expect("a niceness");
-        let threads = QuestionThreads::start().expect("threads");
+        let threads = QueryThreads::start().expect("threads");
         let niceness = threads
             .handle()
             .spawn(async { rustix::process::getpriority_process(None).expect("a niceness") });

@@ -8,14 +8,14 @@ use super::{
     local::LocalNode,
     preparation::Preparation,
     private_files,
-    query_threads::QuestionThreads,
+    query_threads::QueryThreads,
     sampling::Sampler,
     start_error::StartError,
 };
 use futures::FutureExt;
 use raftmq_api::{Identity, Phase};
 use raftmq_config::{Config, Loaded};
-use raftmq_engine::{Engine, ListenSockets, Parts, Runner, permanent, store_config, upgrade};
+use raftmq_engine::{Engine, Lifecycle, ListenSockets, Parts, permanent, store_config, upgrade};
 use raftmq_net::listener::open::{self, Opened};
 use raftmq_plugin_api::Note;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -63,8 +63,8 @@ impl Node {
             password_checker: Some(raftmq_plugins::passwords::checker()),
             shards: ports.listen_sockets.len(),
         };
-        let mut runner = Runner::open(config, parts).await?;
-        let engine = runner.engine().clone();
+        let mut lifecycle = Lifecycle::open(config, parts).await?;
+        let engine = lifecycle.engine().clone();
         raftmq_plugins::passwords::limit_memory(engine.budget.total_bytes() / HASHES_SHARE);
         plugins.forget_overruled().map_err(StartError::Plugins)?;
         let journal = upgrade::load(&config.node.data_dir, engine.store.identity()).await?;
@@ -77,7 +77,7 @@ impl Node {
                 "MQTT: one more listener"
             );
         }
-        let started = runner.start(config, ports.listen_sockets, ports.quic);
+        let started = lifecycle.start(config, ports.listen_sockets, ports.quic);
         started.map_err(StartError::Thread)?;
         let (connectors, supervisor) = NodeConnectors::start(&engine);
         let of_files = bridges.keep(connectors.cluster.clone());
@@ -90,14 +90,14 @@ impl Node {
             host,
         };
         let http_face = http.face(&config.node.data_dir);
-        let questions = QuestionThreads::start().map_err(StartError::Thread)?;
+        let query_threads = QueryThreads::start().map_err(StartError::Thread)?;
         let mut servers = servers(
             config,
-            &runner,
+            &lifecycle,
             http,
             ports.rpc,
             phase_seen,
-            questions.handle(),
+            query_threads.handle(),
             connectors,
         )?;
         let import = upgrade::run(engine.clone(), config.node.data_dir.clone(), journal);
@@ -117,13 +117,13 @@ impl Node {
         Ok(Node {
             engine,
             plugins,
-            runner,
+            lifecycle,
             addresses,
             http: http_face,
             phase,
             servers,
             supervisor,
-            questions,
+            query_threads,
             stop_timeout,
         })
     }
@@ -219,14 +219,14 @@ fn shard_count(config: &Config) -> usize {
 
 fn servers(
     config: &Config,
-    runner: &Runner,
+    lifecycle: &Lifecycle,
     http: Http,
     rpc: TcpListener,
     phase: watch::Receiver<Phase>,
-    questions: Handle,
+    query_threads: Handle,
     connectors: NodeConnectors,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
-    let engine = runner.engine();
+    let engine = lifecycle.engine();
     let identity = Arc::new(Identity::new(config.node.id).dialing(engine.cluster_port.dialer()));
     let sampler = Arc::new(Sampler::new(engine.clone()));
     let node = LocalNode::new(
@@ -241,9 +241,9 @@ fn servers(
     let node = Arc::new(node);
     let local: Arc<dyn raftmq_api::Node> = node.clone();
     http.host.attach(&node);
-    let queries = raftmq_api::query_server(identity.clone(), local.clone(), questions.clone());
-    let mut servers = vec![runner.serve_peers(rpc, Routes::new(queries))];
-    servers.push(super::control::serve(engine, &questions));
+    let queries = raftmq_api::query_server(identity.clone(), local.clone(), query_threads.clone());
+    let mut servers = vec![lifecycle.serve_peers(rpc, Routes::new(queries))];
+    servers.push(super::control::serve(engine, &query_threads));
     let stopping = &engine.stopping;
     let periodic = [
         ("gauges", sampler.run().boxed()),
@@ -281,14 +281,14 @@ fn servers(
     )?;
     http.control.runs(api.clone());
     let (watching, mut ended) = (raftmq_api::watch(api.clone()), engine.ended.clone());
-    servers.push(questions.spawn(async move {
+    servers.push(query_threads.spawn(async move {
         tokio::select! {
             () = watching => {}
             _ = ended.wait_for(|end| *end) => {}
         }
     }));
     let serving = http::serve(api, http, engine.clone());
-    servers.push(questions.spawn(permanent("the HTTP API", stopping, serving)));
+    servers.push(query_threads.spawn(permanent("the HTTP API", stopping, serving)));
     Ok(servers)
 }
 

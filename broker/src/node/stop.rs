@@ -14,7 +14,7 @@ const RECORD_SHARE: u32 = 6;
 /// The interval at which a node that has to wait asks again.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
 /// The code of the short wait that precedes every stop, and needs no warning.
-const GATHERING: &str = "gathering";
+const OTHERS_MAY_STOP: &str = "gathering";
 
 impl Node {
     /// Goes on serving until the cluster can spare this node, for at most `limit`.
@@ -22,7 +22,7 @@ impl Node {
         let waiting = async {
             let mut logged = String::new();
             while let Some(reason) = self.obstacle_to_stop().await {
-                if reason != logged && reason != GATHERING {
+                if reason != logged && reason != OTHERS_MAY_STOP {
                     tracing::warn!(
                         reason,
                         ?limit,
@@ -48,7 +48,7 @@ impl Node {
         // Without a leader there is no service to protect, and the stop may be part of the repair.
         let is_member = store.members().contains_key(&self.engine.node_id);
         match is_member.then(|| store.ask_to_stop())?.await {
-            Err(MembershipError::Refused { code, .. }) if code == GATHERING => Some(code),
+            Err(MembershipError::Refused { code, .. }) if code == OTHERS_MAY_STOP => Some(code),
             Err(MembershipError::Refused { reason, .. }) => Some(reason),
             Ok(()) | Err(MembershipError::Unavailable(_)) => None,
         }
@@ -61,14 +61,14 @@ impl Node {
         self.phase.send_replace(Phase::Draining);
         let limit = self.stop_timeout / FINISH_SHARE;
         let handed_over = tokio::time::timeout(limit, self.supervisor);
-        let _ = tokio::join!(self.runner.close_connections(limit), handed_over);
-        let told = tokio::time::Instant::now() + self.stop_timeout / FINISH_SHARE;
+        let _ = tokio::join!(self.lifecycle.close_connections(limit), handed_over);
+        let plugins_deadline = tokio::time::Instant::now() + self.stop_timeout / FINISH_SHARE;
         // The queues get the clients' last acknowledgements, and the plugins their last events.
         let recorded = self.engine.records_applied();
         let _ = tokio::time::timeout(self.stop_timeout / RECORD_SHARE, recorded).await;
-        self.plugins.stop(told).await;
-        self.runner.stop(deadline, self.servers).await;
-        drop(self.questions);
+        self.plugins.stop(plugins_deadline).await;
+        self.lifecycle.stop(deadline, self.servers).await;
+        drop(self.query_threads);
         tracing::info!("stopped");
     }
 }

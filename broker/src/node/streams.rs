@@ -198,8 +198,10 @@ fn described(queues: &Queues, state: &Stream, reader: &Reader) -> Option<KnownRe
             )
         }
         ReaderKey::Group { name, .. } => {
-            let leased = reader.leases().map(|lease| lease.last - lease.first + 1);
-            (ReaderKind::Group, name.to_owned(), false, leased.sum())
+            let booked = reader
+                .bookings()
+                .map(|booking| booking.last - booking.first + 1);
+            (ReaderKind::Group, name.to_owned(), false, booked.sum())
         }
     };
     Some(KnownReader {

@@ -13,16 +13,23 @@ use crate::raft::types::Membership;
 /// Fewer voters cannot spare any, so waiting would not help.
 const VOTERS_MIN: usize = 3;
 /// Signals for the whole cluster arrive within this time, so no node stops earlier.
-const GATHERING: Duration = Duration::from_secs(2);
+const SIGNAL_SPREAD: Duration = Duration::from_secs(2);
 /// A waiting node asks several times a second. One that has been silent for this long no longer waits.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The leader's knowledge of stopping nodes.
 #[derive(Default)]
 pub(crate) struct Stops {
-    /// The last node that was allowed to stop alone, with its life.
-    allowed: Option<(u64, u64)>,
+    /// The last node that was allowed to stop alone.
+    allowed: Option<Stopping>,
     requests: BTreeMap<u64, Request>,
+}
+
+#[derive(Clone, Copy)]
+struct Stopping {
+    node_id: u64,
+    /// The life in which it has asked.
+    incarnation: u64,
 }
 
 struct Request {
@@ -55,7 +62,7 @@ impl Members {
             {
                 Ok(())
             }
-            None if now.since(first) >= GATHERING => {
+            None if now.since(first) >= SIGNAL_SPREAD => {
                 self.spare_one(node_id, &membership, &mut stops.allowed)
             }
             _ => Err(refused(
@@ -76,10 +83,13 @@ impl Members {
         &self,
         node_id: u64,
         membership: &Membership,
-        allowed: &mut Option<(u64, u64)>,
+        allowed: &mut Option<Stopping>,
     ) -> Result<(), MembershipError> {
         let lives = self.lives.get();
-        if let Some((other, incarnation)) = *allowed
+        if let Some(Stopping {
+            node_id: other,
+            incarnation,
+        }) = *allowed
             && other != node_id
             && lives
                 .get(&other)
@@ -104,7 +114,10 @@ impl Members {
                 return Err(refused("no_quorum", reason));
             }
         }
-        *allowed = lives.get(&node_id).map(|life| (node_id, life.incarnation));
+        *allowed = lives.get(&node_id).map(|life| Stopping {
+            node_id,
+            incarnation: life.incarnation,
+        });
         Ok(())
     }
 }

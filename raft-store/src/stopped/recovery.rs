@@ -138,7 +138,7 @@ fn write(dir: &Path, node: StoppedNode) -> io::Result<()> {
         node: identity.node_id.into(),
         raft_id: own,
         members: replayed.membership.nodes().map(|(id, _)| *id).collect(),
-        carried: queues.carried(TABLE_LOG),
+        last_forwarded: queues.carried(TABLE_LOG),
     });
     table.recover_connectors(&queues);
     let snapshots = dir.join(SNAPSHOT_DIR);

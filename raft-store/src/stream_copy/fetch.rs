@@ -21,7 +21,7 @@ const PARTS_PER_SECOND_MIN: u64 = 8;
 
 /// How fast a segment is fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(super) enum FetchRate {
     Limited,
     /// For the messages that arrive during a copy, so that the copy gains on the publishers.
     Unlimited,
@@ -32,7 +32,7 @@ pub(super) enum Pace {
 pub(super) struct Wanted {
     pub(super) key: SegmentKey,
     pub(super) bytes: u64,
-    pub(super) pace: Pace,
+    pub(super) pace: FetchRate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,8 +187,8 @@ impl Copier {
         bytes_max: u64,
     ) -> Result<Bytes, End> {
         let bytes_per_second = match wanted.pace {
-            Pace::Unlimited => u64::MAX,
-            Pace::Limited => self.bytes_per_second,
+            FetchRate::Unlimited => u64::MAX,
+            FetchRate::Limited => self.bytes_per_second,
         };
         let bytes_max = bytes_max.min(bytes_per_second.div_ceil(PARTS_PER_SECOND_MIN));
         let asked = Instant::now();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::copier::{Copier, Halt};
-use super::fetch::{Outcome, Pace, Pass, Wanted};
+use super::fetch::{FetchRate, Outcome, Pass, Wanted};
 use super::peers::put_silent_last;
 use super::staging::Staging;
 use super::{Order, blocking};
@@ -119,9 +119,9 @@ impl Copier {
         for (key, bytes) in plan.missing.clone().into_iter().rev() {
             let is_history = self.history.as_ref().is_some_and(|all| all.contains(&key));
             let pace = if is_history {
-                Pace::Limited
+                FetchRate::Limited
             } else {
-                Pace::Unlimited
+                FetchRate::Unlimited
             };
             match self.fetch(Wanted { key, bytes, pace }, &mut pass).await? {
                 Outcome::Complete => plan.staged.push(key),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::copier::{Copier, Halt};
-use super::fetch::{Outcome, Pace, Pass, Wanted};
+use super::fetch::{FetchRate, Outcome, Pass, Wanted};
 use crate::clock::Moment;
 use crate::stream_files::{DamagedSegment, SegmentKey};
 
@@ -60,7 +60,7 @@ impl Copier {
         }
         let age = now.since(repair.since);
         repair.due = now + age.min(PAUSE_MAX);
-        let (bytes, pace) = (repair.bytes.max(damaged.bytes), Pace::Limited);
+        let (bytes, pace) = (repair.bytes.max(damaged.bytes), FetchRate::Limited);
         let file = key.file_name();
         match self.fetch(Wanted { key, bytes, pace }, pass).await? {
             Outcome::Complete => {

@@ -184,7 +184,7 @@ async fn create(manager: Manager, JsonBody(new): JsonBody<NewToken>) -> Result<R
                 .as_ref()
                 .is_ok_and(|answer| answer.http_has_token)
         };
-        let nodes = evidence::gather(api).await;
+        let nodes = evidence::collect(api).await;
         qualifiers.unreachable = nodes
             .iter()
             .filter(|node| !is_closed(node))
@@ -206,7 +206,7 @@ async fn may_close(api: &Api, scope: Scope) -> Result<(), ApiError> {
              a full token first, or set http.bearer_token.",
         ));
     }
-    let (nodes, known) = (evidence::gather(api).await, api.replicated().nodes());
+    let (nodes, known) = (evidence::collect(api).await, api.replicated().nodes());
     let is_down = |id| known.iter().any(|node| node.id == id && !node.is_up);
     match nodes
         .iter()

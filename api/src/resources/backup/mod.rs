@@ -185,8 +185,7 @@ async fn import(
         Ok(report) => {
             record_accounts(&api, &caller, report.accounts.imported).await?;
             if !had_tokens && api.replicated().accounts().tokens().next().is_some() {
-                // An inspected node records on its disk that there are tokens.
-                evidence::gather(&api).await;
+                evidence::announce_tokens(&api).await;
             }
             return Ok(reply::json(&report));
         }

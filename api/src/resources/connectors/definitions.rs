@@ -12,7 +12,7 @@ use super::operator::{FAILURES, Operator};
 use super::row::{Row, shown};
 use super::{find, invalid, secrets, trial};
 use crate::api::Api;
-use crate::cluster::connectors::gather;
+use crate::cluster::connectors::collect;
 use crate::connectors::ConnectorChange;
 use crate::http::page::Consistency;
 use crate::http::reply::{self, Qualifiers};
@@ -99,7 +99,7 @@ async fn list(
 ) -> Result<Response, ApiError> {
     freshen(&api, parameters.consistency()?).await?;
     let (reports, unreachable) =
-        gather(&api, api.replicated().connectors().all(), api.members()).await;
+        collect(&api, api.replicated().connectors().all(), api.members()).await;
     let qualifiers = Qualifiers {
         unreachable,
         ..Qualifiers::default()

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{find, secrets};
 use crate::api::Api;
-use crate::cluster::connectors::{Report, State, gather};
+use crate::cluster::connectors::{Report, State, collect};
 use crate::http::error::ApiError;
 use crate::http::reply::{self, Qualifiers};
 use crate::resources::streams::precise_time;
@@ -100,7 +100,7 @@ pub(super) async fn shown(
     name: &str,
     remarks: Vec<String>,
 ) -> Result<Response, ApiError> {
-    let (reports, unreachable) = gather(api, vec![find(api, name)?], api.members()).await;
+    let (reports, unreachable) = collect(api, vec![find(api, name)?], api.members()).await;
     let report = reports
         .first()
         .ok_or_else(|| ApiError::internal("the connector has no report"))?;

@@ -3,7 +3,7 @@
 //! The asked node reports the replicated state of each connector. The node that runs one reports its state and errors.
 
 use crate::api::{Api, Member};
-use crate::cluster::connectors::{Report, State, gather};
+use crate::cluster::connectors::{Report, State, collect};
 use crate::node::ConnectorRun;
 use crate::resources::exposition::{Exposition, Labels};
 
@@ -16,7 +16,7 @@ pub(in crate::resources) async fn tell_connectors(
     members: Vec<Member>,
 ) {
     let has_own = members.iter().any(|member| member.id == api.own_id());
-    let (reports, _) = gather(api, api.replicated().connectors().all(), members).await;
+    let (reports, _) = collect(api, api.replicated().connectors().all(), members).await;
     for report in &reports {
         let labels = |node: u64| {
             vec![

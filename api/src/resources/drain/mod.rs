@@ -255,7 +255,7 @@ async fn foretell(api: &Api, member: &Member, pace: u32) -> Result<Response, Api
     let load = api
         .ask(member, |node| Box::pin(async move { node.drain().await }))
         .await?;
-    let nodes = evidence::gather(api).await;
+    let nodes = evidence::collect(api).await;
     let known = api.replicated().nodes();
     let forecast = Forecast::new(member, &load, pace, &nodes, &known);
     Ok(reply::json(&Ordered::Forecast(forecast)))

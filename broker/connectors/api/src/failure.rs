@@ -41,7 +41,7 @@ pub enum Failure {
     },
     /// A runner with a higher epoch has opened the target.
     #[error("another node has taken over the connector")]
-    Fenced,
+    Superseded,
 }
 
 impl Failure {

@@ -42,7 +42,7 @@ pub trait Target: Send + Sync {
         Box::pin(async { Ok(None) })
     }
 
-    /// Connects an outbound connector. A target that stores positions first fences all lower epochs.
+    /// Connects an outbound connector. A target that stores positions first supersedes all lower epochs.
     fn open_sink<'a>(&'a self, setup: &'a Setup) -> BoxFuture<'a, Result<Opened, Failure>>;
 
     /// Connects an inbound connector.

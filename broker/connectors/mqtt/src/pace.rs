@@ -26,7 +26,7 @@ pub(super) struct Throttle {
 
 impl Throttle {
     /// Records that the target has stopped answering under load. Once is an outage, twice in a short time is a limit.
-    pub fn answers_stopped(&mut self, pace: &Pace, now: Instant) {
+    pub fn answers_stopped(&mut self, pace: &SendWindow, now: Instant) {
         let accepted = pace.accepted_in_seconds[0].max(pace.accepted_in_seconds[1]);
         if accepted < LEARNT_RATE_MIN {
             return;
@@ -53,7 +53,7 @@ pub(super) fn steady(count: u32) -> Option<Rate> {
 }
 
 /// The pace of one connection. Each refusal halves the window, and a window of accepted messages enlarges it by one.
-pub(super) struct Pace {
+pub(super) struct SendWindow {
     window: usize,
     window_max: usize,
     /// Accepted messages since the window changed.
@@ -67,9 +67,9 @@ pub(super) struct Pace {
     second_began: Instant,
 }
 
-impl Pace {
-    pub fn new(target: &Target, now: Instant) -> Pace {
-        Pace {
+impl SendWindow {
+    pub fn new(target: &Target, now: Instant) -> SendWindow {
+        SendWindow {
             window: target.receive_maximum.into(),
             window_max: target.receive_maximum.into(),
             accepted: 0,

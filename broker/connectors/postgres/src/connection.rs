@@ -64,7 +64,7 @@ impl Connection {
     /// Ends the connector's transactions on other connections, outside of a transaction of its own.
     ///
     /// A takeover need not wait for their time limits then. And before version 17, the server has no time limit for a
-    /// client that freezes within `COPY`. The fence does not depend on this call, so an error only costs time.
+    /// client that freezes within `COPY`. The check of the epoch does not depend on this call, so an error only costs time.
     pub async fn end_earlier_transactions(&self) {
         let sql = format!(
             "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2 \

@@ -1,4 +1,4 @@
-//! The connector's row in the table of positions. Its epoch fences earlier runners.
+//! The connector's row in the table of positions. Its epoch supersedes earlier runners.
 
 use raftmq_connector_api::{Failure, Position, Setup};
 use tokio_postgres::error::SqlState;
@@ -102,7 +102,7 @@ impl Positions {
             )
             .await;
         let (position, reached) =
-            read(&row.map_err(failed)?.ok_or(Failure::Fenced)?).map_err(failed)?;
+            read(&row.map_err(failed)?.ok_or(Failure::Superseded)?).map_err(failed)?;
         Ok(Claim {
             table: table.clone(),
             id: id.into(),
@@ -166,8 +166,8 @@ impl Claim {
 
     async fn changed(&self, client: &Client) -> Failure {
         let table = &self.table;
-        let fenced = check_epoch(client, table, &self.id, self.epoch).await.err();
-        fenced.unwrap_or_else(|| {
+        let superseded = check_epoch(client, table, &self.id, self.epoch).await.err();
+        superseded.unwrap_or_else(|| {
             Failure::Unavailable(format!(
                 "another connection or a failover has changed the position in {table}"
             ))
@@ -181,7 +181,7 @@ impl Claim {
     }
 }
 
-/// Fails with [`Failure::Fenced`] if the row has a higher epoch. Waits for no lock on the row.
+/// Fails with [`Failure::Superseded`] if the row has a higher epoch. Waits for no lock on the row.
 pub(crate) async fn check_epoch(
     client: &Client,
     table: &TableName,
@@ -194,7 +194,7 @@ pub(crate) async fn check_epoch(
         .await
     {
         Ok(None) => Ok(()),
-        Ok(Some(_)) => Err(Failure::Fenced),
+        Ok(Some(_)) => Err(Failure::Superseded),
         Err(error) => Err(cannot(&format!("read the position from {table}"), &error)),
     }
 }

@@ -17,7 +17,7 @@ const NAME_CHARS_MAX: usize = 40;
 const EXPIRY_SECONDS: u32 = 300;
 
 /// Moves the settings of a bridge or an entry into a definition.
-type Reader = fn(&mut Fields<'_>, &mut Definition) -> Result<(), String>;
+type TakeSettings = fn(&mut Fields<'_>, &mut Definition) -> Result<(), String>;
 
 /// One of the four plugins.
 #[derive(Clone, Copy)]
@@ -28,8 +28,8 @@ pub(crate) struct Kind {
     /// The start of the names of its connectors.
     prefix: &'static str,
     direction: Direction,
-    bridge: Reader,
-    entry: Reader,
+    bridge: TakeSettings,
+    entry: TakeSettings,
 }
 
 impl Kind {

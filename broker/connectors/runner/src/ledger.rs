@@ -43,7 +43,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Fences all earlier ledgers, and reads the progress. Call it before opening the target.
+    /// Supersedes all earlier ledgers, and reads the progress. Call it before opening the target.
     ///
     /// # Errors
     /// [`LedgerError`].

@@ -46,7 +46,7 @@ impl From<Failure> for Setback {
     fn from(failure: Failure) -> Setback {
         let state = match failure {
             Failure::Busy { wait, reason } => return Setback::Throttled(wait, reason),
-            Failure::Unavailable(_) | Failure::Fenced => State::Retrying,
+            Failure::Unavailable(_) | Failure::Superseded => State::Retrying,
             Failure::Misconfigured(_) | Failure::BadMessage { .. } | Failure::Unfit { .. } => {
                 State::Misconfigured
             }

@@ -20,7 +20,7 @@ pub async fn run(engine: Arc<Engine>) {
     let forever = async {
         while order.wait_for(Option::is_some).await.is_ok() {
             tracing::info!("draining: new clients are sent to other nodes");
-            Pace::new().run(&engine).await;
+            DisconnectRate::new().run(&engine).await;
             engine.draining.set_step(Step::Serving);
             engine.draining.disconnected.store(0, Relaxed);
             tracing::info!("not draining any more");
@@ -33,16 +33,16 @@ pub async fn run(engine: Arc<Engine>) {
 }
 
 /// Limits the rate of disconnects.
-struct Pace {
+struct DisconnectRate {
     /// Allowed disconnects, in thousandths of a client.
     credit: u64,
     at: Instant,
     hand_over_tried: Option<Instant>,
 }
 
-impl Pace {
-    fn new() -> Pace {
-        Pace {
+impl DisconnectRate {
+    fn new() -> DisconnectRate {
+        DisconnectRate {
             credit: 0,
             at: Instant::now(),
             hand_over_tried: None,
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn fractions_of_a_client_add_up() {
-        let mut pace = Pace::new();
+        let mut pace = DisconnectRate::new();
         let mut sent = 0;
         for _ in 0..20 {
             pace.at -= Duration::from_millis(100);
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_long_pause_causes_no_burst() {
-        let mut pace = Pace::new();
+        let mut pace = DisconnectRate::new();
         pace.at -= Duration::from_secs(60);
         assert!(pace.due(100) <= 30);
     }

@@ -6,9 +6,9 @@ use super::{
     ends::Suspects,
     forwarding, limits,
     quotas::QuotaReview,
+    stale::{Rules, StaleSearch},
     stream_leavers::{Holders, ReaderReview},
     stream_limits::{self, Freeing},
-    sweep::{Rules, Sweep},
 };
 use crate::engine::Engine;
 use parking_lot::Mutex;
@@ -40,7 +40,7 @@ struct Work {
     suspects: Suspects,
     /// The proposal of the latest ends. The next ones wait for it, or many slices would meet in one log entry.
     ending: Option<JoinHandle<()>>,
-    sweep: Sweep,
+    search: StaleSearch,
     quotas: QuotaReview,
     room_set_at: Option<Instant>,
     freeing: Freeing,
@@ -84,7 +84,7 @@ impl Work {
     }
 }
 
-fn sweep_rules(engine: &Engine, room: Room) -> Rules {
+fn search_rules(engine: &Engine, room: Room) -> Rules {
     let limits = engine.settings.outbound_limits;
     Rules {
         pins: room.pins,
@@ -207,8 +207,8 @@ async fn round(engine: &Arc<Engine>, work: &mut Work) -> Result<(), RecordsLost>
         let uncaptured = forwarding::carry(&queues, &table, &mut records);
         let unwanted = forwarding::reassign(&queues, &table, &engine.listeners, &mut records);
         // After the orphans, because they would be dropped if a move took their places.
-        if let Some(rules) = room.map(|room| sweep_rules(engine, room))
-            && work.sweep.round(
+        if let Some(rules) = room.map(|room| search_rules(engine, room))
+            && work.search.round(
                 &queues,
                 &table,
                 &engine.listeners,

@@ -10,13 +10,13 @@
 //! | `broadcasts` | the task that names the receivers of broadcasts, on the same node |
 //! | `limits` | the settings that records carry |
 //! | `quotas` | gives each queue the limit of its user |
-//! | `sweep` | finds expired messages, and jobs that wait for an absent member of a share group |
+//! | `stale` | finds expired messages, and jobs that wait for an absent member of a share group |
 //! | `heirs` | chooses the member that takes over a job |
 //! | `ends` | finds queues whose session or connection has ended |
 //! | `walk` | visits all queues in slices |
 //! | `chosen_ends` | tells the expiry of a session from an end that a client or an operator has chosen |
 //! | `stream_limits` | the definitions of streams; drops their segments for age or disk space |
-//! | `stream_leavers` | finds the leases and readers of streams whose connection or subscription has ended |
+//! | `stream_leavers` | finds the bookings and readers of streams whose connection or subscription has ended |
 //! | `forwarding` | wills, delayed messages, and messages of share group members that have ended |
 
 pub mod backlog;
@@ -32,9 +32,9 @@ mod limits;
 mod observer;
 mod purge;
 mod quotas;
+mod stale;
 mod stream_leavers;
 mod stream_limits;
-mod sweep;
 mod walk;
 
 pub use broadcasts::await_broadcasts;

@@ -1,4 +1,4 @@
-//! Finds the leases of connections that have ended, the readers of subscriptions that have gone, and the private groups
+//! Finds the bookings of connections that have ended, the readers of subscriptions that have gone, and the private groups
 //! of users that were removed.
 //!
 //! A client's node records the first two itself. These checks cover a node that has failed before it could.
@@ -13,8 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The pause between two checks of all leases.
-const LEASES_PAUSE: Duration = Duration::from_millis(500);
+/// The pause between two checks of all bookings.
+const BOOKINGS_PAUSE: Duration = Duration::from_millis(500);
 /// The time for which a reader must lack its subscription. The two are created in different logs.
 const GRACE: Duration = Duration::from_secs(3);
 /// The pause between two passes over all readers, and its increase for each reader.
@@ -28,7 +28,7 @@ fn has_applied(table: &Table, epoch: u64) -> bool {
     Epoch(epoch) <= Epoch::last_of(table.applied_index())
 }
 
-/// Checks the connections that hold leases.
+/// Checks the connections that hold bookings.
 #[derive(Default)]
 pub(super) struct Holders {
     checked_at: Option<Instant>,
@@ -37,9 +37,9 @@ pub(super) struct Holders {
 }
 
 impl Holders {
-    /// Returns the leases of ended connections to their groups.
+    /// Returns the bookings of ended connections to their groups.
     pub fn check(&mut self, queues: &Queues, table: &Table, now: Instant, records: &mut Records) {
-        if self.checked_at.is_some_and(|at| now - at < LEASES_PAUSE) {
+        if self.checked_at.is_some_and(|at| now - at < BOOKINGS_PAUSE) {
             return;
         }
         self.checked_at = Some(now);
@@ -79,13 +79,13 @@ fn end_groups_without_user(queues: &Queues, table: &Table, records: &mut Records
     }
 }
 
-/// Each claim that has a lease, once for each of its groups.
+/// Each claim that has a booking, once for each of its groups.
 fn holders(queues: &Queues) -> Vec<(StreamId, ReaderKey<'_>, Claim)> {
     let mut all = Vec::new();
     for (id, stream) in queues.streams() {
         for (key, group) in stream.groups() {
             let mut seen = BTreeSet::new();
-            let claims = group.leases().map(|lease| lease.claim);
+            let claims = group.bookings().map(|booking| booking.claim);
             all.extend(
                 claims
                     .filter(|it| seen.insert(it.epoch))
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_returns_when_its_connection_is_replaced_or_its_node_is_down() {
+    fn a_booking_returns_when_its_connection_is_replaced_or_its_node_is_down() {
         let mut cluster = Cluster::up().formed();
         let stream = cluster.add_stream("s", |_| {});
         add_reader(&mut cluster, stream, GROUP);
@@ -228,7 +228,7 @@ mod tests {
         let mut left = |cluster: &mut Cluster| {
             for _ in 0..2 {
                 let mut records = Records::default();
-                now += LEASES_PAUSE;
+                now += BOOKINGS_PAUSE;
                 checker.check(&cluster.queues, &cluster.table, now, &mut records);
                 cluster.apply(&records);
             }

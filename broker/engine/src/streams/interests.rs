@@ -74,7 +74,7 @@ pub(crate) struct Interest {
 }
 
 impl Interests {
-    /// `filter` is empty for all topics. A reader with a `key` also learns of changes of its position and leases.
+    /// `filter` is empty for all topics. A reader with a `key` also learns of changes of its position and bookings.
     pub fn add(
         self: &Arc<Self>,
         queues: &Queues,

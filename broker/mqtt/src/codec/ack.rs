@@ -1,7 +1,7 @@
 //! PUBACK (§3.4), PUBREC (§3.5), PUBREL (§3.6) and PUBCOMP (§3.7): four packets, one format.
 
 use super::property::check::{self, Checked};
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{
     DecodeError, Diagnostics, EncodeError, Frame, PacketId, PacketType, Properties, Property,
     ReasonCode, UserProperties, Version, write,
@@ -75,7 +75,7 @@ impl<'a> Ack<'a> {
         version: Version,
         frame: &Frame<'a>,
     ) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let mut ack = Ack::new(reader.packet_id()?, ReasonCode::Success);
         if version == Version::V5 && !reader.is_empty() {
             ack.reason_code = ReasonCode::read(ack_type.packet_type(), reader.u8()?)?;
@@ -127,7 +127,7 @@ impl<'a> Ack<'a> {
 
 impl<'a> Diagnostics<'a> {
     /// Reads a length-prefixed property block that contains only diagnostics.
-    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+    pub(super) fn read(reader: &mut PacketFields<'a>) -> Result<Self, DecodeError> {
         let block = reader.property_block()?;
         let mut reason_string = None;
         for property in Checked::new(block, check::ACKNOWLEDGEMENT) {

@@ -1,7 +1,7 @@
 //! AUTH (§3.15), MQTT 5 only.
 
 use super::property::check::{self, Checked};
-use super::read::Reader;
+use super::read::PacketFields;
 use super::write::optional;
 use super::{
     DecodeError, Diagnostics, EncodeError, Frame, PacketType, Properties, Property, ReasonCode,
@@ -25,7 +25,7 @@ impl<'a> Auth<'a> {
     /// The whole content may be left out if it is success without properties (§3.15.2.1); in every
     /// other form the method must be there (§3.15.2.2.2).
     pub(super) fn decode(frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let mut auth = Auth::default();
         if reader.is_empty() {
             return Ok(auth);

@@ -3,7 +3,7 @@
 use std::num::{NonZeroU16, NonZeroU32};
 
 use super::property::check::{self, Checked};
-use super::read::Reader;
+use super::read::PacketFields;
 use super::write::optional;
 use super::{
     DecodeError, Diagnostics, EncodeError, Frame, PacketType, Properties, Property, QoS,
@@ -60,7 +60,7 @@ pub struct ConnAckProperties<'a> {
 
 impl<'a> ConnAck<'a> {
     pub(super) fn decode(version: Version, frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let session_present = session_present(version, reader.u8()?)?;
         let reason_code = reason_code(version, reader.u8()?)?;
         if session_present && reason_code != ReasonCode::Success {

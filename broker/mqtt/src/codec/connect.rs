@@ -7,7 +7,7 @@ pub use properties::ConnectProperties;
 pub use will::{Will, WillProperties};
 
 use super::packet::check_fixed_header;
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{DecodeError, EncodeError, Frame, PacketType, Version, write};
 
 /// The bits of the connect flags (§3.1.2.3).
@@ -56,7 +56,7 @@ impl<'a> Connect<'a> {
     ///
     /// The protocol name or level is not supported.
     pub fn version_of(frame: &Frame<'_>) -> Result<Version, DecodeError> {
-        version(&mut Reader::new(frame.body)).map(|(version, _)| version)
+        version(&mut PacketFields::new(frame.body)).map(|(version, _)| version)
     }
 
     /// Reads a CONNECT.
@@ -66,7 +66,7 @@ impl<'a> Connect<'a> {
     /// [MQTT-3.1.2-9], [MQTT-3.1.3-1], [MQTT-3.1.3-3], [MQTT-3.1.3-4], [MQTT-3.1.3-12],
     /// [MQTT-3.1.4-1]
     pub(super) fn decode(frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let (version, is_bridge) = version(&mut reader)?;
         check_fixed_header(version, PacketType::Connect, frame)?;
         let flags = reader.u8()?;
@@ -85,9 +85,14 @@ impl<'a> Connect<'a> {
             version,
             flags & flag::USER_NAME,
             &mut reader,
-            Reader::string,
+            PacketFields::string,
         )?;
-        let password = login(version, flags & flag::PASSWORD, &mut reader, Reader::binary)?;
+        let password = login(
+            version,
+            flags & flag::PASSWORD,
+            &mut reader,
+            PacketFields::binary,
+        )?;
         reader.finish()?;
         Ok(Connect {
             version,
@@ -148,7 +153,7 @@ impl<'a> Connect<'a> {
 }
 
 /// Protocol name and level `[MQTT-3.1.2-1]`, `[MQTT-3.1.2-2]`, and whether the client is a bridge.
-fn version(reader: &mut Reader<'_>) -> Result<(Version, bool), DecodeError> {
+fn version(reader: &mut PacketFields<'_>) -> Result<(Version, bool), DecodeError> {
     let name = reader.binary()?;
     if name != b"MQTT" && name != b"MQIsdp" {
         return Err(DecodeError::UnknownProtocolName);
@@ -196,8 +201,8 @@ fn check_flags(version: Version, flags: u8) -> Result<(), DecodeError> {
 fn login<'a, T>(
     version: Version,
     is_set: u8,
-    reader: &mut Reader<'a>,
-    read: fn(&mut Reader<'a>) -> Result<T, DecodeError>,
+    reader: &mut PacketFields<'a>,
+    read: fn(&mut PacketFields<'a>) -> Result<T, DecodeError>,
 ) -> Result<Option<T>, DecodeError> {
     if is_set == 0 || version == Version::V3 && reader.is_empty() {
         return Ok(None);

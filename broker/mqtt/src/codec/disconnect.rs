@@ -1,7 +1,7 @@
 //! DISCONNECT (§3.14).
 
 use super::property::check::{self, Checked};
-use super::read::Reader;
+use super::read::PacketFields;
 use super::write::optional;
 use super::{
     DecodeError, Diagnostics, EncodeError, Frame, PacketType, Properties, Property, ReasonCode,
@@ -34,7 +34,7 @@ impl<'a> Disconnect<'a> {
     /// MQTT 5 leaves out the property length if there are no properties, and the reason code too if
     /// it is 0x00 (§3.14.2.1, §3.14.2.2.1).
     pub(super) fn decode(version: Version, frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let mut disconnect = Disconnect::default();
         if version == Version::V5 && !reader.is_empty() {
             disconnect.reason_code = ReasonCode::read(PacketType::Disconnect, reader.u8()?)?;

@@ -12,7 +12,7 @@ use std::num::{NonZeroU16, NonZeroU32};
 pub use block::{Properties, PropertiesIter};
 pub use user::{UserProperties, UserPropertiesIter};
 
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{DecodeError, EncodeError, QoS, write};
 
 /// The Payload Format Indicator (§3.3.2.3.2).
@@ -118,7 +118,7 @@ impl<'a> Property<'a> {
     /// Reads one property and checks its value.
     ///
     /// The identifier is a variable byte integer, but all that exist fit into one byte (§2.2.2.2).
-    fn read(reader: &mut Reader<'a>) -> Result<Property<'a>, DecodeError> {
+    fn read(reader: &mut PacketFields<'a>) -> Result<Property<'a>, DecodeError> {
         use Property::*;
         let identifier = reader.u8()?;
         Ok(match identifier {
@@ -262,7 +262,7 @@ impl<'a> Property<'a> {
     }
 }
 
-fn zero_or_one(reader: &mut Reader<'_>, identifier: u8) -> Result<bool, DecodeError> {
+fn zero_or_one(reader: &mut PacketFields<'_>, identifier: u8) -> Result<bool, DecodeError> {
     match reader.u8()? {
         0 => Ok(false),
         1 => Ok(true),
@@ -270,7 +270,7 @@ fn zero_or_one(reader: &mut Reader<'_>, identifier: u8) -> Result<bool, DecodeEr
     }
 }
 
-fn response_topic<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
+fn response_topic<'a>(reader: &mut PacketFields<'a>) -> Result<&'a str, DecodeError> {
     let topic = reader.string()?;
     if topic.contains(['+', '#']) {
         return Err(DecodeError::ResponseTopicHasWildcard);
@@ -281,7 +281,9 @@ fn response_topic<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
     Ok(topic)
 }
 
-fn subscription_identifier(reader: &mut Reader<'_>) -> Result<SubscriptionIdentifier, DecodeError> {
+fn subscription_identifier(
+    reader: &mut PacketFields<'_>,
+) -> Result<SubscriptionIdentifier, DecodeError> {
     let number = reader.variable_byte_integer()?;
     SubscriptionIdentifier::new(number).ok_or(DecodeError::SubscriptionIdentifierZero)
 }

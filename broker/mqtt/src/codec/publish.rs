@@ -7,7 +7,7 @@ pub use outgoing::OutgoingPublish;
 pub use properties::PublishProperties;
 
 use super::packet::check_remaining_length;
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{DecodeError, EncodeError, Frame, PacketId, QoS, Version};
 
 /// The bits of the fixed header (§3.3.1).
@@ -48,7 +48,7 @@ impl<'a> Publish<'a> {
         if dup && qos == QoS::AtMostOnce && version != Version::V3 {
             return Err(DecodeError::DupOfQos0);
         }
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let topic = reader.string()?;
         let packet_id = match qos {
             QoS::AtMostOnce => None,

@@ -5,14 +5,14 @@ use super::{DecodeError, PacketId};
 
 /// The unread part of a packet's body or of a property block.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reader<'a> {
+pub(super) struct PacketFields<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> PacketFields<'a> {
     #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
-        Reader { rest: bytes }
+        PacketFields { rest: bytes }
     }
 
     /// The unread bytes.

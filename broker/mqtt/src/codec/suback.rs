@@ -1,6 +1,6 @@
 //! SUBACK (§3.9).
 
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{
     DecodeError, Diagnostics, EncodeError, Frame, PacketId, PacketType, ReasonCode, Version, write,
 };
@@ -21,7 +21,7 @@ const FAILURE: u8 = 0x80;
 
 impl<'a> SubAck<'a> {
     pub(super) fn decode(version: Version, frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let packet_id = reader.packet_id()?;
         let mut diagnostics = Diagnostics::default();
         if version == Version::V5 {

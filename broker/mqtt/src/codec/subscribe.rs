@@ -7,7 +7,7 @@ pub use filters::{SubscribeFilter, SubscribeFilters, SubscribeFiltersIter};
 pub use options::{RetainHandling, SubscriptionOptions};
 
 use super::property::check::{self, Checked};
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{
     DecodeError, EncodeError, Frame, PacketId, PacketType, Properties, Property,
     SubscriptionIdentifier, UserProperties, Version, write,
@@ -28,7 +28,7 @@ pub struct Subscribe<'a> {
 
 impl<'a> Subscribe<'a> {
     pub(super) fn decode(version: Version, frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let packet_id = reader.packet_id()?;
         let mut subscription_identifier = None;
         let mut user_properties = UserProperties::default();

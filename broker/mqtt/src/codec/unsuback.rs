@@ -1,6 +1,6 @@
 //! UNSUBACK (§3.11).
 
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{
     DecodeError, Diagnostics, EncodeError, Frame, PacketId, PacketType, ReasonCodes, Version, write,
 };
@@ -18,7 +18,7 @@ pub struct UnsubAck<'a> {
 
 impl<'a> UnsubAck<'a> {
     pub(super) fn decode(version: Version, frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let packet_id = reader.packet_id()?;
         if version != Version::V5 {
             reader.finish()?;

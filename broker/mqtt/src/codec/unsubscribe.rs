@@ -1,7 +1,7 @@
 //! UNSUBSCRIBE (§3.10).
 
 use super::property::check::{self, Checked};
-use super::read::Reader;
+use super::read::PacketFields;
 use super::{
     DecodeError, EncodeError, Frame, PacketId, PacketType, Properties, UserProperties, Version,
     write,
@@ -20,7 +20,7 @@ pub struct Unsubscribe<'a> {
 
 impl<'a> Unsubscribe<'a> {
     pub(super) fn decode(version: Version, frame: &Frame<'a>) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(frame.body);
+        let mut reader = PacketFields::new(frame.body);
         let packet_id = reader.packet_id()?;
         let mut user_properties = UserProperties::default();
         if version == Version::V5 {
@@ -70,7 +70,10 @@ pub struct UnsubscribeFilters<'a>(Source<'a>);
 
 #[derive(Clone, Copy, Debug)]
 enum Source<'a> {
-    Decoded { payload: Reader<'a>, len: usize },
+    Decoded {
+        payload: PacketFields<'a>,
+        len: usize,
+    },
     List(&'a [&'a str]),
 }
 
@@ -81,7 +84,7 @@ impl<'a> UnsubscribeFilters<'a> {
     }
 
     /// [MQTT-3.10.3-1]
-    fn decode(payload: Reader<'a>) -> Result<Self, DecodeError> {
+    fn decode(payload: PacketFields<'a>) -> Result<Self, DecodeError> {
         let mut reader = payload;
         let mut len = 0;
         while !reader.is_empty() {

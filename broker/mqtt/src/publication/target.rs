@@ -1,6 +1,6 @@
 //! The single session that a publication is addressed to.
 
-use super::{FrameError, Reader, append_text};
+use super::{FrameError, FrameFields, append_text};
 use crate::codec::SubscriptionIdentifier;
 
 /// The single session that a publication is addressed to: the chosen member of a share group.
@@ -50,7 +50,7 @@ impl Target<'_> {
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn read(from: &mut Reader<'a>) -> Result<Target<'a>, FrameError> {
+    pub(super) fn read(from: &mut FrameFields<'a>) -> Result<Target<'a>, FrameError> {
         Ok(Target {
             client_id: from.text()?,
             group: {

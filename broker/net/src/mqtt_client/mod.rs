@@ -4,7 +4,7 @@ mod address;
 mod wire;
 
 pub use address::Address;
-pub use wire::{Incoming, Outgoing, Unreadable, Wire};
+pub use wire::{Incoming, Outgoing, SessionEnd, Unreadable, Wire};
 
 use rustls::{ClientConfig, pki_types::ServerName};
 use std::sync::Arc;

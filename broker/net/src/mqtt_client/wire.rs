@@ -12,12 +12,21 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, Wr
 /// Buffer space reserved for each read.
 const READ_BYTES: usize = 16 << 10;
 /// Timeout for sending DISCONNECT and closing.
-const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A byte stream over any transport.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// When the session ends after DISCONNECT.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SessionEnd {
+    /// With the connection. It needs MQTT 5.
+    Now,
+    /// After its expiry interval.
+    AtExpiry,
+}
 
 /// One connection.
 pub struct Wire {
@@ -36,7 +45,7 @@ pub struct Incoming {
     stream: ReadHalf<Box<dyn Stream>>,
     bytes: BytesMut,
     packet_bytes_max: u32,
-    heard_at: Instant,
+    received_at: Instant,
     skips_unreadable: bool,
     /// A PUBLISH that was skipped. No further packet is read until the caller has taken it.
     unreadable: Option<Unreadable>,
@@ -91,7 +100,7 @@ impl Wire {
                 stream: reading,
                 bytes: BytesMut::new(),
                 packet_bytes_max,
-                heard_at: now,
+                received_at: now,
                 skips_unreadable: false,
                 unreadable: None,
                 skipped_bytes: 0,
@@ -119,7 +128,7 @@ impl Wire {
 
     /// For how long the peer has been silent.
     pub fn silence(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.incoming.heard_at)
+        now.saturating_duration_since(self.incoming.received_at)
     }
 
     /// Makes [`packets`](Self::packets) stop at an unreadable PUBLISH instead of failing.
@@ -171,9 +180,9 @@ impl Wire {
             return Ok(());
         }
         if !is_read {
-            self.incoming.heard_at = now;
+            self.incoming.received_at = now;
         }
-        if now.saturating_duration_since(self.incoming.heard_at) > self.keep_alive * 3 / 2 {
+        if now.saturating_duration_since(self.incoming.received_at) > self.keep_alive * 3 / 2 {
             return Err(Broken("it does not answer within the keep alive".into()));
         }
         if now.saturating_duration_since(self.asked_at) >= self.keep_alive / 2 {
@@ -185,10 +194,10 @@ impl Wire {
         Ok(())
     }
 
-    /// Sends DISCONNECT and closes. With `forgets`, the session ends too (MQTT 5).
-    pub async fn goodbye(mut self, forgets: bool) {
+    /// Sends DISCONNECT and closes.
+    pub async fn disconnect(mut self, session: SessionEnd) {
         let disconnect = Disconnect {
-            session_expiry_interval: forgets.then_some(0),
+            session_expiry_interval: (session == SessionEnd::Now).then_some(0),
             ..Disconnect::new(ReasonCode::Success)
         };
         let mut bytes = Vec::new();
@@ -204,7 +213,7 @@ impl Wire {
             }
             self.outgoing.stream.shutdown().await
         };
-        let _ = tokio::time::timeout(GOODBYE_TIMEOUT, ending).await;
+        let _ = tokio::time::timeout(DISCONNECT_TIMEOUT, ending).await;
     }
 }
 
@@ -235,7 +244,7 @@ impl Incoming {
         match self.stream.read_buf(&mut self.bytes).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => {
-                self.heard_at = Instant::now();
+                self.received_at = Instant::now();
                 Ok(())
             }
         }

@@ -69,7 +69,7 @@ pub enum Verdict {
     /// A deny rule matches first.
     Denied,
     /// No rule matches.
-    Silent,
+    NoMatch,
 }
 
 /// A list of rules, in their order.
@@ -207,7 +207,7 @@ impl AccessRules {
         {
             Some(Permission::Allow) => Verdict::Allowed,
             Some(Permission::Deny) => Verdict::Denied,
-            None => Verdict::Silent,
+            None => Verdict::NoMatch,
         }
     }
 
@@ -274,7 +274,7 @@ impl AccessRules {
         let mut rules = self.candidates(who.client_id, who.user_name);
         rules.find(|rule| {
             matches!(rule.action, Action::Connect | Action::All)
-                && rule.subject.is(who)
+                && rule.subject.matches(who)
                 && counts(rule)
         })
     }
@@ -325,15 +325,24 @@ impl Rule {
                 | (Action::Subscribe, Access::Subscribe(_))
         );
         // An allow rule must name a `$SYS` topic explicitly, just as `#` does not match one [MQTT-4.7.2-1].
-        let speaks_of_all = self.topics.is_empty()
+        let matches_any_topic = self.topics.is_empty()
             && !(self.permission == Permission::Allow && access.is_to_system());
         of_this_action
             && self.options.include(request, who, self.permission)
-            && self.subject.is(who)
-            && (speaks_of_all || self.topics.iter().any(|t| self.speaks_of(t, who, access)))
+            && self.subject.matches(who)
+            && (matches_any_topic
+                || self
+                    .topics
+                    .iter()
+                    .any(|t| self.matches_topic(t, who, access)))
     }
 
-    fn speaks_of(&self, pattern: &TopicPattern, who: &Principal<'_>, access: Access<'_>) -> bool {
+    fn matches_topic(
+        &self,
+        pattern: &TopicPattern,
+        who: &Principal<'_>,
+        access: Access<'_>,
+    ) -> bool {
         let (Access::Publish(asked) | Access::Subscribe(asked)) = access;
         let is_equal = matches!(pattern, TopicPattern::Equal(_));
         let filter = match pattern.placed(who) {
@@ -364,7 +373,7 @@ impl Subject {
         self.password.is_some() || self.network.is_some()
     }
 
-    fn is(&self, who: &Principal<'_>) -> bool {
+    fn matches(&self, who: &Principal<'_>) -> bool {
         let user = self.user_name.as_deref();
         let client = self.client_id.as_deref();
         let ip = who.ip.to_canonical();

@@ -92,7 +92,7 @@ impl Rule {
 
     /// The topic filters of this rule for deliveries to one client. `None` stands for every topic.
     fn read_filters(&self, who: &Principal<'_>) -> impl Iterator<Item = Option<Cow<'_, str>>> {
-        let applies = self.is_for_receiving() && self.subject.is(who);
+        let applies = self.is_for_receiving() && self.subject.matches(who);
         let patterns = if applies { &self.topics[..] } else { &[] };
         let filters = patterns.iter().filter_map(move |pattern| {
             // No topic name equals a text with wildcards.

@@ -45,7 +45,7 @@ fn the_first_rule_that_applies_decides() {
     let c = who("c", None);
     assert_eq!(rules.verdict(&c, Access::Publish("a/b")), Verdict::Denied);
     assert_eq!(rules.verdict(&c, Access::Publish("a/c")), Verdict::Allowed);
-    assert_eq!(rules.verdict(&c, Access::Publish("b")), Verdict::Silent);
+    assert_eq!(rules.verdict(&c, Access::Publish("b")), Verdict::NoMatch);
     assert_eq!(
         rules.verdict(&c, Access::Subscribe("a/b")),
         Verdict::Allowed
@@ -103,8 +103,11 @@ fn an_allow_rule_grants_no_more_than_it_covers() {
         rules.verdict(&c, Access::Subscribe("a/+")),
         Verdict::Allowed
     );
-    assert_eq!(rules.verdict(&c, Access::Subscribe("a/#")), Verdict::Silent);
-    assert_eq!(rules.verdict(&c, Access::Subscribe("#")), Verdict::Silent);
+    assert_eq!(
+        rules.verdict(&c, Access::Subscribe("a/#")),
+        Verdict::NoMatch
+    );
+    assert_eq!(rules.verdict(&c, Access::Subscribe("#")), Verdict::NoMatch);
 }
 
 #[test]
@@ -139,13 +142,13 @@ fn all_conditions_of_a_subject_must_match() {
     );
     assert_eq!(
         rules.verdict(&who("c", Some("v")), publish),
-        Verdict::Silent
+        Verdict::NoMatch
     );
     let elsewhere = Principal {
         ip: Ipv4Addr::new(10, 0, 1, 7).into(),
         ..who("c", Some("u"))
     };
-    assert_eq!(rules.verdict(&elsewhere, publish), Verdict::Silent);
+    assert_eq!(rules.verdict(&elsewhere, publish), Verdict::NoMatch);
 }
 
 #[test]
@@ -161,7 +164,7 @@ fn publishing_to_a_sys_topic_needs_an_explicit_rule() {
     ] {
         let rules = rules(vec![allowing]);
         let system = rules.verdict(&c, Access::Publish("$SYS/brokers"));
-        assert_eq!(system, Verdict::Silent);
+        assert_eq!(system, Verdict::NoMatch);
         let other = rules.verdict(&c, Access::Publish("SYS/brokers"));
         assert_eq!(other, Verdict::Allowed);
     }
@@ -184,7 +187,10 @@ fn an_eq_pattern_matches_literally() {
     let rules = rules(vec![equal]);
     let c = who("c", None);
     assert_eq!(rules.verdict(&c, Access::Subscribe("#")), Verdict::Denied);
-    assert_eq!(rules.verdict(&c, Access::Subscribe("a/#")), Verdict::Silent);
+    assert_eq!(
+        rules.verdict(&c, Access::Subscribe("a/#")),
+        Verdict::NoMatch
+    );
 }
 
 #[test]
@@ -193,7 +199,7 @@ fn a_client_cannot_name_itself_after_a_placeholder() {
     let sly = who("%u", Some("other"));
     assert_eq!(
         rules.verdict(&sly, Access::Publish("of/other")),
-        Verdict::Silent
+        Verdict::NoMatch
     );
     assert_eq!(
         rules.verdict(&sly, Access::Publish("of/%u")),

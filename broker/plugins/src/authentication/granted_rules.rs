@@ -206,7 +206,7 @@ mod tests {
             {"permission": "allow", "topic": "c", "comment": null},
         ]);
         for (compatibility, a) in [
-            (Compatibility::Off, Verdict::Silent),
+            (Compatibility::Off, Verdict::NoMatch),
             (Compatibility::Rmqtt, Verdict::Allowed),
         ] {
             let rules = rules(&acl, compatibility);
@@ -242,7 +242,7 @@ mod tests {
             (Access::Subscribe("of/u/x"), Verdict::Allowed),
             (Access::Subscribe("of/c/x"), Verdict::Denied),
             (Access::Subscribe("#"), Verdict::Denied),
-            (Access::Subscribe("else/#"), Verdict::Silent),
+            (Access::Subscribe("else/#"), Verdict::NoMatch),
         ] {
             assert_eq!(rules.verdict(&who, access), expected, "{access:?}");
         }

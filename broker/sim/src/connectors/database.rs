@@ -39,7 +39,7 @@ pub struct Server {
     pub refuses_some: bool,
     /// Its errors point the wrong way, it has a limit on batches, and at times it refuses all messages as bad.
     pub misleads: bool,
-    /// It has no fence and no position, like an HTTP server. Its rows are the first copies of the messages.
+    /// It has no epoch and no position, like an HTTP server. Its rows are the first copies of the messages.
     pub is_plain: bool,
     broken_ms: std::ops::Range<u64>,
     /// In the order of their commits.
@@ -194,7 +194,7 @@ impl Server {
             return Ok(None);
         }
         if epoch < self.epoch {
-            return Err(Failure::Fenced);
+            return Err(Failure::Superseded);
         }
         self.epoch = epoch;
         if let Some(transaction) = transaction {

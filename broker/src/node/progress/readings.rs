@@ -147,7 +147,7 @@ fn of_groups(engine: &Engine) -> Vec<Reading> {
                 is_present: is_coming_back || (*is_connected)(name, filter),
                 is_own: true,
                 oldest: Oldest::Stored(id, position),
-                cause: match group.leases().next().filter(|it| it.first == position) {
+                cause: match group.bookings().next().filter(|it| it.first == position) {
                     Some(_) if !is_coming_back => {
                         "a member has the job, and does not acknowledge it"
                     }

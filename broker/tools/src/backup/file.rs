@@ -53,13 +53,13 @@ impl Format {
 }
 
 /// Encodes a file.
-pub struct Writer {
+pub struct Encoder {
     /// The output so far. The caller may take it at any time.
     pub bytes: Vec<u8>,
     crc: crc32fast::Hasher,
 }
 
-impl Writer {
+impl Encoder {
     /// A file with its header and no item.
     pub fn begin(format: Format) -> Self {
         Self {
@@ -93,7 +93,7 @@ impl Writer {
 }
 
 /// Decodes and checks a file, one item at a time.
-pub struct Reader<R> {
+pub struct Decoder<R> {
     input: R,
     crc: crc32fast::Hasher,
     format: Format,
@@ -105,7 +105,7 @@ fn damaged() -> io::Error {
     io::Error::other("the backup is damaged or incomplete")
 }
 
-impl<R: Read> Reader<R> {
+impl<R: Read> Decoder<R> {
     /// Reads and checks the header.
     pub fn open(input: R) -> io::Result<Self> {
         let mut reader = Self {
@@ -229,7 +229,7 @@ fn is_valid(kind: &Kind) -> bool {
 
 /// Checks a whole file, and passes each item to `visit`.
 pub fn read(input: impl Read, mut visit: impl FnMut(Kind)) -> io::Result<()> {
-    let mut reader = Reader::open(input)?;
+    let mut reader = Decoder::open(input)?;
     while let Some(kind) = reader.item()? {
         visit(kind);
     }
@@ -242,7 +242,7 @@ mod tests {
     use raftmq_proto::v1::BackupQueue;
 
     fn file(deliveries: &'static str) -> Vec<u8> {
-        let mut writer = Writer::begin(Format::WithoutAccounts);
+        let mut writer = Encoder::begin(Format::WithoutAccounts);
         let part = BackupQueue {
             client_id: "a".into(),
             deliveries: deliveries.into(),
@@ -258,7 +258,7 @@ mod tests {
             (Format::WithoutAccounts, false),
             (Format::WithAccounts, true),
         ] {
-            let mut writer = Writer::begin(format);
+            let mut writer = Encoder::begin(format);
             writer
                 .push(Kind::Account(Default::default()))
                 .expect("a small item");
@@ -270,7 +270,7 @@ mod tests {
     fn only_the_newest_format_can_have_streams_and_their_messages_are_checked() {
         let is_read = |format, entries: &[u8]| {
             let (mut writer, part) = (
-                Writer::begin(format),
+                Encoder::begin(format),
                 Part::Entries(entries.to_vec().into()),
             );
             let item = raftmq_proto::v1::Stream::default().backup_item(part);

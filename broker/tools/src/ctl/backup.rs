@@ -7,7 +7,7 @@ use super::{
 };
 use crate::backup::{
     Contents, Partial,
-    file::{Reader, Writer, is_token},
+    file::{Decoder, Encoder, is_token},
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_api::{BackupExtent, SessionExpiry};
@@ -132,11 +132,11 @@ pub async fn import(server: &Server, path: &Path, expiry: SessionExpiry) -> Resu
         kinds.extend(KINDS_OF_STREAMS);
     }
     kinds.extend((contents.connectors > 0).then_some("connectors"));
-    let mut reader = Reader::open(BufReader::new(input)).map_err(about(path))?;
+    let mut reader = Decoder::open(BufReader::new(input)).map_err(about(path))?;
     let mut totals: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     let mut has_more = true;
     while has_more {
-        let mut piece = Writer::begin(reader.format());
+        let mut piece = Encoder::begin(reader.format());
         // The tokens are the last items. The first one closes an open API, so they share a request.
         let mut has_tokens = false;
         while has_more && (has_tokens || piece.bytes.len() < PIECE_BYTES) {

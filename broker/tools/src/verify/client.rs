@@ -11,10 +11,12 @@ use raftmq_mqtt::codec::{
 };
 use tokio::time::timeout;
 
-use super::plan::Login;
-use super::session::{IN_FLIGHT_MAX, Session, refused};
-use super::trial::Trial;
-use raftmq_net::mqtt_client::{Broken, Wire, reach};
+use super::{
+    plan::Login,
+    session::{IN_FLIGHT_MAX, Session, refused},
+    trial::Trial,
+};
+use raftmq_net::mqtt_client::{Broken, SessionEnd, Wire, reach};
 
 /// The cluster removes a persistent session by itself after this time, in case this process is killed.
 pub(super) const SESSION_EXPIRY_SECONDS: u32 = 300;
@@ -166,7 +168,7 @@ impl<'t> Client<'t> {
     pub async fn disconnect(&mut self) {
         if let Some(mut wire) = self.wire.take() {
             wire.outgoing.put(&mut self.session.out);
-            Box::pin(wire.goodbye(false)).await;
+            Box::pin(wire.disconnect(SessionEnd::AtExpiry)).await;
         }
     }
 

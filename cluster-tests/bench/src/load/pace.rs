@@ -5,14 +5,14 @@
 //! stall would show in only a few samples.
 
 /// All times are nanoseconds on one clock.
-pub(super) struct Pace {
+pub(super) struct Timetable {
     interval_ns: f64,
     begun_ns: u64,
     /// Since when messages have waited for the broker.
     held_since_ns: Option<u64>,
 }
 
-impl Pace {
+impl Timetable {
     pub(super) fn new(per_s: f64, begun_ns: u64) -> Self {
         Self {
             interval_ns: 1e9 / per_s,
@@ -44,8 +44,8 @@ mod tests {
     use super::*;
 
     /// A message every 500 ns, from 1,000 ns on.
-    fn pace() -> Pace {
-        Pace::new(2e6, 1_000)
+    fn pace() -> Timetable {
+        Timetable::new(2e6, 1_000)
     }
 
     #[test]

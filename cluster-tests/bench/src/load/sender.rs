@@ -2,7 +2,7 @@
 
 use super::clients::{Clients, Deliveries};
 use super::options::TIMESTAMP_BYTES;
-use super::pace::Pace;
+use super::pace::Timetable;
 use super::{Options, Scenario};
 use crate::packet::Publish;
 
@@ -28,7 +28,7 @@ pub(super) struct Sender<'a> {
     turn: usize,
     payload: Vec<u8>,
     /// `None` in a flow.
-    pace: Option<Pace>,
+    pace: Option<Timetable>,
     pub(super) sent: u64,
     pub(super) expected: Deliveries,
 }
@@ -51,7 +51,7 @@ impl<'a> Sender<'a> {
             publishers: (0..options.publishers).map(publisher).collect(),
             turn: 0,
             payload: vec![b'x'; options.payload_bytes],
-            pace: is_paced.then(|| Pace::new(options.rate, now_ns)),
+            pace: is_paced.then(|| Timetable::new(options.rate, now_ns)),
             sent: 0,
             expected: Deliveries::default(),
         }

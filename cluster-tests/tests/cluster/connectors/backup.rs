@@ -109,7 +109,7 @@ async fn an_imported_connector_has_its_unsent_messages_and_letters_but_no_passwo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recovered_node_that_lacks_the_last_messages_is_neither_fenced_nor_skipped() {
+async fn a_recovered_node_that_lacks_the_last_messages_is_neither_superseded_nor_skipped() {
     let Some((mut cluster, server)) = with_rows(3).await else {
         return;
     };

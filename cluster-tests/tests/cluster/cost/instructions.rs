@@ -130,7 +130,7 @@ async fn clients_of_one_node() {
             subscribers: 2,
             payload_bytes: 256 << 10,
             burst: 1,
-            // A sweep of the node's connections falls into the count, or does not. Many rounds make that matter little.
+            // A patrol of the node's connections falls into the count, or does not. Many rounds make that matter little.
             rounds: 32,
             worse_max_percent: [5.0, 10.0],
             ..PAIRS

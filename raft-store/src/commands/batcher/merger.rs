@@ -119,7 +119,7 @@ impl Worker {
             let Ok(permit) = Arc::clone(&self.under_way).acquire_owned().await else {
                 return;
             };
-            let merged = self.submissions.gather(first).await;
+            let merged = self.submissions.collect(first).await;
             let raft = self.raft.clone();
             let before = metrics.borrow().last_log_index;
             let writing = tokio::spawn(async move {
@@ -167,7 +167,7 @@ impl Submissions {
     }
 
     /// Collects the queued batches that fit into one entry. A batch that is bound to a term gets its own entry.
-    async fn gather(&mut self, first: Submission) -> Vec<Submission> {
+    async fn collect(&mut self, first: Submission) -> Vec<Submission> {
         let (mut ops, mut bytes) = (first.batch.ops, first.batch.entry.len());
         let bound = first.only_in_term != 0;
         let mut merged = vec![first];
@@ -263,12 +263,12 @@ mod tests {
         let mut submissions = Submissions::new(receiver, &Limits::default());
         let idle = submissions.lazy_until;
         for urgency in [Urgency::Lazy, Urgency::Awaited] {
-            let alone = submissions.gather(submission(urgency)).now_or_never();
+            let alone = submissions.collect(submission(urgency)).now_or_never();
             assert_eq!(alone.map(|merged| merged.len()), Some(1));
         }
         assert!(submissions.lazy_until >= idle + LAZY_WAIT);
         submissions.lazy_until += Duration::from_secs(60);
-        let mut merged = std::pin::pin!(submissions.gather(submission(Urgency::Lazy)));
+        let mut merged = std::pin::pin!(submissions.collect(submission(Urgency::Lazy)));
         assert!(merged.as_mut().now_or_never().is_none());
         queue.try_send(submission(Urgency::Awaited)).expect("room");
         assert_eq!(merged.now_or_never().map(|merged| merged.len()), Some(2));

@@ -81,7 +81,7 @@ impl Sender {
                 let first = self.queue.take().await;
                 self.waiting.push_back(first);
             }
-            let batch = self.gather();
+            let batch = self.collect();
             let (ops, begun) = (batch.ops.len(), Instant::now());
             if ops > 0 {
                 let load = batch.load();
@@ -114,7 +114,7 @@ impl Sender {
 
     /// Collects the queued commands that fit into one batch. A command that is bound to a term gets its own batch.
     /// Fails expired commands and commands from an earlier life.
-    fn gather(&mut self) -> Batch {
+    fn collect(&mut self) -> Batch {
         let incarnation = self.local.incarnation();
         if incarnation != self.incarnation {
             (self.incarnation, self.next_seq) = (incarnation, 1);

@@ -46,7 +46,7 @@ use tokio::sync::oneshot;
 use self::disk::{LogDisk, RAFT_DIR};
 pub use self::flush_times::FlushTimes;
 use self::memory::Memory;
-use self::reader::Reader;
+use self::reader::EntryLoader;
 pub use self::sled_panics::is_panic_handled;
 use self::writer::{Group, Job, Writer};
 use crate::error::REPLACE;
@@ -124,7 +124,7 @@ pub(crate) struct LogStore {
 /// State shared by all groups.
 struct Shared {
     writer: Inbox<Writer>,
-    reader: Arc<Reader>,
+    reader: Arc<EntryLoader>,
     flush_times: Arc<Mutex<FlushTimes>>,
     disk_bytes: Arc<AtomicU64>,
     failure: Failure,
@@ -179,7 +179,7 @@ pub(crate) fn open(
         };
         Some((*group, group_of))
     };
-    let reader = Arc::new(Reader::new(path.clone(), disk.last_segment()));
+    let reader = Arc::new(EntryLoader::new(path.clone(), disk.last_segment()));
     let flush_times = Arc::new(Mutex::new(FlushTimes::new(Instant::now())));
     let disk_bytes = Arc::new(AtomicU64::new(disk.bytes()));
     let writer = Writer {

@@ -18,14 +18,14 @@ const GAP_BYTES_MAX: u32 = 16 << 10;
 
 /// Keeps segment files open between reads.
 #[derive(Debug)]
-pub(super) struct Reader {
+pub(super) struct EntryLoader {
     dir: PathBuf,
     /// The first segment that this process writes. Writes bypass the page cache, so reads must, too.
     first_written: u64,
     files: Mutex<BTreeMap<u32, Arc<File>>>,
 }
 
-impl Reader {
+impl EntryLoader {
     pub(super) fn new(dir: PathBuf, first_written: u64) -> Self {
         Self {
             dir,

@@ -82,13 +82,13 @@ fn put(kind: u8, group: u32, id: LogId, rest: &[&[u8]], out: &mut Vec<u8>) {
 
 /// Decodes the first record. Returns its group, the record and its encoded length.
 pub(super) fn read(bytes: &[u8]) -> Result<(u32, Record, usize), Damage> {
-    let mut reader = Reader(bytes);
+    let mut reader = RecordFields(bytes);
     let (length, crc) = (reader.u32()? as usize, reader.u32()?);
     let body = reader.take(length)?;
     if crc32fast::hash(body) != crc {
         return Err(Damage::Checksum);
     }
-    let mut reader = Reader(body);
+    let mut reader = RecordFields(body);
     let kind = reader.take(1)?[0];
     let group = reader.u32()?;
     let (index, term, leader) = (reader.u64()?, reader.u64()?, reader.u64()?);
@@ -111,9 +111,9 @@ pub(super) fn read(bytes: &[u8]) -> Result<(u32, Record, usize), Damage> {
     Ok((group, Record::Entry(entry), PREFIX_BYTES + length))
 }
 
-struct Reader<'a>(&'a [u8]);
+struct RecordFields<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> RecordFields<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], Damage> {
         let (taken, rest) = self.0.split_at_checked(length).ok_or(Damage::Short)?;
         self.0 = rest;

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::disk::LogDisk;
 use super::flush_times::FlushTimes;
 use super::memory::Memory;
-use super::reader::Reader;
+use super::reader::EntryLoader;
 use crate::raft::types::{LogEntry, LogId, TypeConfig, Vote};
 use crate::storage::failure::Failure;
 use crate::storage::reserve::Reserve;
@@ -71,7 +71,7 @@ pub(super) struct Group {
 pub(super) struct Writer {
     pub(super) disk: LogDisk,
     pub(super) groups: BTreeMap<u32, Group>,
-    pub(super) reader: Arc<Reader>,
+    pub(super) reader: Arc<EntryLoader>,
     pub(super) flush_times: Arc<Mutex<FlushTimes>>,
     pub(super) disk_bytes: Arc<AtomicU64>,
     pub(super) reserve: Reserve,

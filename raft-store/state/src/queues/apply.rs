@@ -4,10 +4,10 @@ use rustc_hash::FxHashSet;
 
 use super::counts::Sums;
 use super::enqueue::Overflow;
+use super::fields::{Fields, Malformed};
 use super::messages::Proposal;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
-use super::reader::{Malformed, Reader};
 use super::session_map::SessionMap;
 use super::{
     Claim, DropPolicy, Effects, ImportedDelivery, Loss, Owner, Path, Queue, Queues, Record,
@@ -38,7 +38,7 @@ impl Queues {
         records: &[u8],
         effects: &mut dyn Effects,
     ) -> Result<Vec<Claim>, Malformed> {
-        let (mut from, mut stale) = (Reader(records), Vec::new());
+        let (mut from, mut stale) = (Fields(records), Vec::new());
         let mut proposal = Proposal::new(records);
         while !from.is_empty() {
             match self.apply_one(Record::read(&mut from)?, &mut proposal, effects) {
@@ -289,7 +289,7 @@ impl Queues {
         queue
             .unreleased_mut()
             .extend(unreleased.iter().map(|id| u16::from_le_bytes(*id)));
-        let (mut from, mut all) = (Reader(deliveries), Vec::new());
+        let (mut from, mut all) = (Fields(deliveries), Vec::new());
         while !from.is_empty() {
             let imported = ImportedDelivery::read(&mut from)?;
             let keeps_id = imported.packet_id != 0 && !used.contains(&imported.packet_id);
@@ -325,7 +325,7 @@ impl Queues {
         deliveries: &[u8],
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
-        let mut from = Reader(deliveries);
+        let mut from = Fields(deliveries);
         while !from.is_empty() {
             let ImportedDelivery {
                 stage,

@@ -2,7 +2,7 @@
 
 use raftmq_proto::v1::BackupQueue;
 
-use super::reader::{Malformed, Reader};
+use super::fields::{Fields, Malformed};
 use super::{
     ImportedDelivery, Owner, Path, Queue, Queues, Record, Records, SessionId, Source, Stage, Target,
 };
@@ -75,7 +75,7 @@ impl Queues {
 impl<'a> ImportedDelivery<'a> {
     /// The deliveries of a part.
     pub fn all_in(part: &'a BackupQueue) -> Result<Vec<Self>, Malformed> {
-        let (mut from, mut all) = (Reader(&part.deliveries), Vec::new());
+        let (mut from, mut all) = (Fields(&part.deliveries), Vec::new());
         while !from.is_empty() {
             all.push(Self::read(&mut from)?);
         }

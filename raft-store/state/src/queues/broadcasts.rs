@@ -10,8 +10,8 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use super::enqueue::Overflow;
+use super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::messages::Slot;
-use super::reader::{Malformed, Reader, put_bytes, put_u64};
 use super::{Delivery, Effects, Message, Options, Path, Queues, Source, Target};
 
 /// The memory of a waiting message beside its frame and its targets.
@@ -77,7 +77,7 @@ impl Waiting {
         put_bytes(out, self.named());
     }
 
-    pub fn read(delivery: Delivery, from: &mut Reader<'_>) -> Result<Waiting, Malformed> {
+    pub fn read(delivery: Delivery, from: &mut Fields<'_>) -> Result<Waiting, Malformed> {
         let (publisher, routed_at) = (from.u64()?, from.u64()?);
         let receivers = match from.bytes()? {
             [] => Receivers::Subscribers { routed_at },

@@ -1,9 +1,9 @@
 //! Whether a message enters the queues of its targets, and what gives way to it.
 
 use super::apply::created;
+use super::fields::Malformed;
 use super::messages::Slot;
 use super::quota::weight_of;
-use super::reader::Malformed;
 use super::room::STEPS_MAX;
 use super::streams::StreamId;
 use super::{Delivery, DropPolicy, Effects, Loss, Path, Queue, Queues, Target};

@@ -1,6 +1,6 @@
 //! The limits that a claim gives its queue.
 
-use super::reader::{Malformed, Reader, put_u16};
+use super::fields::{Fields, Malformed, put_u16};
 
 /// The message that a full queue drops, after all QoS 0 messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl QueueLimits {
         out.push(self.policy as u8 | (self.growth as u8) << 4);
     }
 
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<QueueLimits, Malformed> {
+    pub(super) fn read(from: &mut Fields<'_>) -> Result<QueueLimits, Malformed> {
         let (waiting_max, window, rules) = (from.u32()?, from.u16()?, usize::from(from.u8()?));
         let policies = [DropPolicy::Newest, DropPolicy::Oldest, DropPolicy::Refuse];
         let growths = [Growth::Unstated, Growth::Fixed, Growth::Auto];

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::reader::{Malformed, Reader, put_bytes, put_u64};
+use super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::streams::StreamId;
 use super::{Queue, Queues, SessionId};
 
@@ -91,7 +91,7 @@ impl Loans {
     }
 
     /// Reads all that is left of `from`.
-    pub fn read(from: &mut Reader<'_>) -> Result<Loans, Malformed> {
+    pub fn read(from: &mut Fields<'_>) -> Result<Loans, Malformed> {
         let mut loans = Vec::new();
         while !from.is_empty() {
             let (stream, filter, next) = (StreamId(from.u64()?), from.text()?.into(), from.u64()?);

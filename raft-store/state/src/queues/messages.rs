@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::fed_frames::FedFrames;
-use super::reader::{Malformed, Reader};
+use super::fields::{Fields, Malformed};
 use super::{Frame, Options};
 use crate::collections::{Handle, Paged};
 
@@ -47,7 +47,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Stage, Malformed> {
+    pub(super) fn read(from: &mut Fields<'_>) -> Result<Stage, Malformed> {
         let all = [
             Stage::Waiting,
             Stage::MaybeSent,

@@ -4,7 +4,7 @@
 //!
 //! | module | concern |
 //! | --- | --- |
-//! | `record`, `records`, `source`, `target`, `reader` | the records and their encoding |
+//! | `record`, `records`, `source`, `target`, `fields` | the records and their encoding |
 //! | `batches` | which batches of the log count |
 //! | `apply` | the effect of each record |
 //! | `enqueue` | whether a new message enters a queue |
@@ -31,6 +31,7 @@ mod enqueue;
 mod fed;
 mod fed_frames;
 mod fed_room;
+mod fields;
 mod frame;
 mod held;
 mod largest;
@@ -40,7 +41,6 @@ mod messages;
 mod packet_ids;
 mod queue;
 mod quota;
-mod reader;
 mod recent;
 mod record;
 mod records;
@@ -63,6 +63,7 @@ pub use self::counts::Counts;
 use self::counts::Sums;
 pub use self::fed::Fed;
 pub use self::fed_room::QUEUES_PER_READERS;
+pub use self::fields::Malformed;
 pub use self::frame::Frame;
 pub use self::limits::{DropPolicy, Growth, QueueLimits};
 use self::messages::Messages;
@@ -70,7 +71,6 @@ pub use self::messages::{Delivery, Message, Stage};
 pub use self::packet_ids::IdSpace;
 pub use self::queue::Queue;
 pub use self::quota::Quota;
-pub use self::reader::Malformed;
 pub use self::recent::Recent;
 pub use self::record::{Claim, ImportedDelivery, Owner, Record};
 pub use self::records::Records;
@@ -163,7 +163,7 @@ pub trait Effects {
     fn stream_dropped(&mut self, _stream: StreamId, _before: u64) {}
     /// No message of the stream counts as later than `latest_ms`, whatever time its entry has.
     fn stream_retimed(&mut self, _stream: StreamId, _latest_ms: u64) {}
-    /// Leases were granted or returned, or the reader was created, moved or removed.
+    /// Bookings were granted or returned, or the reader was created, moved or removed.
     fn reader_changed(&mut self, _stream: StreamId, _reader: streams::ReaderKey<'_>) {}
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::messages::{DELIVERY_BYTES, MESSAGE_BYTES};
-use super::reader::{Malformed, Reader, put_bytes, put_u64};
 use super::{Effects, Queue, Queues, SessionId};
 use crate::collections::BytesByName;
 
@@ -26,7 +26,7 @@ impl<'a> Quota<'a> {
         put_u64(out, quota.map_or(0, |quota| quota.bytes));
     }
 
-    pub(super) fn read(from: &mut Reader<'a>) -> Result<Option<Self>, Malformed> {
+    pub(super) fn read(from: &mut Fields<'a>) -> Result<Option<Self>, Malformed> {
         let (user, bytes) = (from.text()?, from.u64()?);
         Ok((bytes > 0).then_some(Quota { user, bytes }))
     }

@@ -1,6 +1,6 @@
 //! The changes of the queues. Each is a tag byte and its fields in order, and is applied from its encoding in place.
 
-use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
+use super::fields::{Fields, Malformed, put_bytes, put_u16, put_u64};
 use super::{Options, QueueLimits, Quota, Room, SessionId, Source, Stage, StreamRecord};
 
 /// One connection's right to a session. A later claim invalidates it.
@@ -266,7 +266,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(super) fn read(from: &mut Fields<'a>) -> Result<Self, Malformed> {
         Ok(match from.u8()? {
             CLAIMED => Record::Claimed(Owner::read(from)?),
             DISCONNECTED => Record::Disconnected {
@@ -353,7 +353,7 @@ impl Claim {
         put_u64(out, self.epoch);
     }
 
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(super) fn read(from: &mut Fields<'_>) -> Result<Self, Malformed> {
         Ok(Claim {
             session: SessionId(from.u64()?),
             epoch: from.u64()?,
@@ -369,7 +369,7 @@ impl<'a> Owner<'a> {
         self.limits.append_to(out);
     }
 
-    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(super) fn read(from: &mut Fields<'a>) -> Result<Self, Malformed> {
         Ok(Owner {
             claim: Claim::read(from)?,
             client_id: from.text()?,
@@ -389,7 +389,7 @@ impl<'a> ImportedDelivery<'a> {
         put_bytes(out, self.frame);
     }
 
-    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(super) fn read(from: &mut Fields<'a>) -> Result<Self, Malformed> {
         Ok(ImportedDelivery {
             stage: Stage::read(from)?,
             packet_id: from.u16()?,

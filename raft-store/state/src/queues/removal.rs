@@ -1,7 +1,7 @@
 //! Records that take waiting deliveries out of a queue before its client has them.
 
+use super::fields::{Fields, Malformed};
 use super::messages::Slot;
-use super::reader::{Malformed, Reader};
 use super::{Claim, Effects, Loss, Path, Queue, Queues, SessionId, Target};
 
 impl Queues {
@@ -67,7 +67,7 @@ impl Queues {
         moves: &[u8],
         effects: &mut dyn Effects,
     ) -> Result<(), Malformed> {
-        let (mut from, mut numbers, mut targets) = (Reader(moves), Vec::new(), Vec::new());
+        let (mut from, mut numbers, mut targets) = (Fields(moves), Vec::new(), Vec::new());
         while !from.is_empty() {
             numbers.push(from.u64()?);
             targets.push(Target::take(&mut from.0)?);

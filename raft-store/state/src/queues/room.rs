@@ -4,9 +4,9 @@
 //! the *ceiling* of all queues until the pressure ends. Nodes refuse publishers only when the whole room is used, so
 //! the space above the mark serves the clients that keep up.
 
+use super::fields::{Fields, Malformed, put_u64};
 use super::largest::Largest;
 use super::messages::Messages;
-use super::reader::{Malformed, Reader, put_u64};
 use super::{DropPolicy, Effects, Growth, Loss, Queue, QueueLimits, Queues, SessionId};
 
 /// The limit that a claim of an earlier protocol version states in the place of `auto`.
@@ -71,7 +71,7 @@ impl Room {
         out.extend([self.grows, self.refuses, self.pins].map(u8::from));
     }
 
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Room, Malformed> {
+    pub(super) fn read(from: &mut Fields<'_>) -> Result<Room, Malformed> {
         Ok(Room {
             bytes: from.u64()?,
             grows: from.u8()? != 0,
@@ -113,7 +113,7 @@ impl Pressure {
         }
     }
 
-    pub fn read(from: &mut Reader<'_>) -> Result<Pressure, Malformed> {
+    pub fn read(from: &mut Fields<'_>) -> Result<Pressure, Malformed> {
         Ok(Pressure {
             room: Room::read(from)?,
             kept_bytes: from.u64()?,

@@ -11,11 +11,11 @@ use rustc_hash::FxHashMap;
 use super::broadcasts::Waiting;
 use super::fed::FedPart;
 use super::fed_frames::SHARED_FRAME_BYTES_MIN;
+use super::fields::{Fields, Malformed, put_bytes, put_u16, put_u64};
 use super::loans::Loans;
 use super::messages::Slot;
 use super::packet_ids::IdCounter;
 use super::queue::Presence;
-use super::reader::{Malformed, Reader, put_bytes, put_u16, put_u64};
 use super::recent::GENERATION_MAX;
 use super::room::Pressure;
 use super::{
@@ -38,7 +38,7 @@ const WITHOUT_STREAMS: u16 = 4;
 /// The format of a state without a quota. Nodes of protocol versions 7 and 8 read and hash only this one and lower ones.
 const WITHOUT_QUOTAS: u16 = 3;
 /// The format of a state without anything of protocol version 7. Nodes of version 6 read and hash only this one and 1.
-const WITHOUT_ROOM: u16 = 2;
+const WITHOUT_GROWTH: u16 = 2;
 /// The format of a state without publishers. Nodes of protocol versions 4 and 5 read and hash only this one.
 const WITHOUT_PUBLISHERS: u16 = 1;
 
@@ -72,6 +72,29 @@ impl Queues {
         Ok(tag == HEADER && is_known(u16::from_le_bytes([low, high])))
     }
 
+    /// The oldest format that can hold the state.
+    fn oldest_format(&self) -> u16 {
+        let streams = &self.streams;
+        let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
+        if streams.is_budgeted || streams.has_offsets() || streams.has_delivery_limits() {
+            QUEUES_FORMAT
+        } else if self.broadcasts.is_used() {
+            WITHOUT_OFFSETS
+        } else if streams.has_connectors() {
+            WITHOUT_BROADCASTS
+        } else if streams.is_used() {
+            WITHOUT_CONNECTORS
+        } else if self.iter().any(|(_, queue)| queue.quota().is_some()) {
+            WITHOUT_STREAMS
+        } else if self.pressure.is_some() || self.iter().any(states_growth) {
+            WITHOUT_QUOTAS
+        } else if !self.publishers.is_empty() {
+            WITHOUT_GROWTH
+        } else {
+            WITHOUT_PUBLISHERS
+        }
+    }
+
     /// Writes the state.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let mut writer = Writer {
@@ -80,18 +103,7 @@ impl Queues {
             written: FxHashMap::default(),
             shared: FxHashMap::default(),
         };
-        let states_growth = |(_, queue): (_, &Queue)| queue.limits().growth != Growth::Unstated;
-        let format = match self.publishers.is_empty() {
-            _ if self.streams.is_budgeted => QUEUES_FORMAT,
-            _ if self.streams.has_offsets() || self.streams.has_delivery_limits() => QUEUES_FORMAT,
-            _ if self.broadcasts.is_used() => WITHOUT_OFFSETS,
-            _ if self.streams.has_connectors() => WITHOUT_BROADCASTS,
-            _ if self.streams.is_used() => WITHOUT_CONNECTORS,
-            _ if self.iter().any(|(_, queue)| queue.quota().is_some()) => WITHOUT_STREAMS,
-            _ if self.pressure.is_some() || self.iter().any(states_growth) => WITHOUT_QUOTAS,
-            true => WITHOUT_PUBLISHERS,
-            false => WITHOUT_ROOM,
-        };
+        let format = self.oldest_format();
         writer.item(HEADER, |out| {
             put_u16(out, format);
             put_u16(out, self.id_space.highest);
@@ -170,7 +182,7 @@ impl Queues {
             if is_end(&item) && loader.has_header {
                 return Ok(loader.finish());
             }
-            let loaded = loader.item(&mut Reader(&item));
+            let loaded = loader.item(&mut Fields(&item));
             loaded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         }
     }
@@ -272,7 +284,7 @@ fn put_queue(out: &mut Vec<u8>, session: SessionId, queue: &Queue) {
         .for_each(|packet_id| put_u16(out, packet_id));
 }
 
-fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
+fn read_queue(from: &mut Fields<'_>) -> Result<(SessionId, Queue), Malformed> {
     let owner = Owner::read(from)?;
     let mut queue = Queue::unclaimed(owner.client_id);
     queue.set_owner(&owner);
@@ -291,7 +303,7 @@ fn read_queue(from: &mut Reader<'_>) -> Result<(SessionId, Queue), Malformed> {
 }
 
 /// Refuses a value so high that the counter could overflow.
-fn read_counter(from: &mut Reader<'_>) -> Result<u64, Malformed> {
+fn read_counter(from: &mut Fields<'_>) -> Result<u64, Malformed> {
     Some(from.u64()?)
         .filter(|value| *value <= u64::MAX / 2)
         .ok_or(Malformed)
@@ -309,7 +321,7 @@ struct Loader {
 }
 
 impl Loader {
-    fn item(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+    fn item(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
         match from.u8()? {
             HEADER if !self.has_header => self.header(from)?,
             _ if !self.has_header => return Err(Malformed),
@@ -364,7 +376,7 @@ impl Loader {
         }
     }
 
-    fn publishers(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+    fn publishers(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
         let mut generations = self.state.publishers.generations.iter_mut();
         let generation = Arc::make_mut(generations.find(|all| all.is_empty()).ok_or(Malformed)?);
         while !from.is_empty() && generation.len() < GENERATION_MAX {
@@ -373,7 +385,7 @@ impl Loader {
         Ok(())
     }
 
-    fn queue(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+    fn queue(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
         let (session, queue) = read_queue(from)?;
         if self
             .last
@@ -397,7 +409,7 @@ impl Loader {
         }
     }
 
-    fn delivery(&mut self, tag: u8, from: &mut Reader<'_>) -> Result<(), Malformed> {
+    fn delivery(&mut self, tag: u8, from: &mut Fields<'_>) -> Result<(), Malformed> {
         let slot = *self.slots.get(from.u32()? as usize).ok_or(Malformed)?;
         let mut delivery = self.state.messages.delivery(slot, Options::read(from)?);
         if tag == FED_DELIVERY {
@@ -421,7 +433,7 @@ impl Loader {
         Ok(())
     }
 
-    fn header(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+    fn header(&mut self, from: &mut Fields<'_>) -> Result<(), Malformed> {
         let (format, highest, front) = (from.u16()?, from.u16()?, from.u16()?);
         if !is_known(format) || front >= highest {
             return Err(Malformed);

@@ -1,7 +1,7 @@
 //! The origin of a published message, and its encoding.
 
 use super::Claim;
-use super::reader::{Malformed, Reader, put_u16, put_u64};
+use super::fields::{Fields, Malformed, put_u16, put_u64};
 
 /// The origin of a message, which decides whether the message counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Source {
         }
     }
 
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(super) fn read(from: &mut Fields<'_>) -> Result<Self, Malformed> {
         Ok(match from.u8()? {
             0 => Source::Unchecked,
             1 => Source::Session {

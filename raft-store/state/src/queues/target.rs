@@ -1,7 +1,7 @@
 //! One receiver of a message in a record. The usual target takes ten bytes.
 
 use super::SessionId;
-use super::reader::{Malformed, Reader, put_bytes, put_u64};
+use super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::streams::StreamId;
 
 /// A session or a stream that gets a message.
@@ -72,7 +72,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(super) fn read(from: &mut Fields<'a>) -> Result<Self, Malformed> {
         let flags = from.u8()?;
         if flags & QOS > 2 || flags & !(QOS | RETAIN | HAS_IDS | HAS_GROUP) != 0 {
             return Err(Malformed);
@@ -149,7 +149,7 @@ impl<'a> Target<'a> {
 
     /// Reads the target at the start of `bytes`, and advances `bytes` past it.
     pub fn take(bytes: &mut &'a [u8]) -> Result<Self, Malformed> {
-        let mut from = Reader(bytes);
+        let mut from = Fields(bytes);
         let target = Target {
             session: SessionId(from.u64()?),
             path: match from.u8()? {

@@ -8,7 +8,7 @@ use super::snapshot::{in_order, stored_subscriptions};
 use crate::queues::Queues;
 use crate::streams::{Reader, ReaderKey, Stream};
 
-/// The messages that members of a group have leased count as unread.
+/// The messages that members of a group have booked count as unread.
 fn position((stream, state): (&v1::Stream, &Stream), client_id: &str, reader: &Reader) -> Kind {
     let (group, filter) = match reader.key() {
         ReaderKey::Session { filter, .. } => ("", filter),

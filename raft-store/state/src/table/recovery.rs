@@ -20,15 +20,15 @@ pub struct Recovery {
     /// The Raft ids of the old members.
     pub members: Vec<u64>,
     /// The last place of the outbox that the queues have taken.
-    pub carried: u64,
+    pub last_forwarded: u64,
 }
 
 impl Table {
     /// Ends all connections, forgets all nodes, and gives the sessions to the only member with a new expiry interval.
     pub fn recover(&mut self, recovery: &Recovery) {
-        // Queues that are ahead of the table would take the next wills for duplicates.
-        if recovery.carried > self.outbox.last_place() {
-            self.outbox = Outbox::empty_after(recovery.carried);
+        // Raise the outbox's counter, or the queues ignore the next wills as repeats.
+        if recovery.last_forwarded > self.outbox.last_place() {
+            self.outbox = Outbox::empty_after(recovery.last_forwarded);
         }
         let lives = self.nodes.iter().filter(|(_, node)| node.is_up);
         let batches = lives.map(|(id, node)| stop(*id, node, recovery.now_ms));

@@ -15,7 +15,7 @@ use super::{
 };
 use futures::future::BoxFuture;
 use raftmq_mqtt::codec::QoS;
-use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, Wire};
+use raftmq_net::mqtt_client::{Broken, Incoming, Outgoing, SessionEnd, Wire};
 use raftmq_plugin_api::{Host, NodeStatus};
 use std::{
     future::pending,
@@ -393,16 +393,19 @@ impl Serving {
     /// Sends DISCONNECT to the remote broker if it is connected, and to the local node after an order to stop.
     async fn ended(mut self, ended: Ended) -> Ended {
         self.publish_state(DISCONNECTED);
-        let forgets = self.order() == Order::Retire;
+        let session = match self.order() {
+            Order::Retire => SessionEnd::Now,
+            _ => SessionEnd::AtExpiry,
+        };
         let far = async {
             if let RemoteConnection::Up { wire, .. } = self.far {
-                wire.goodbye(forgets).await;
+                wire.disconnect(session).await;
             }
         };
         let near = async {
             match ended {
-                Ended::Ordered | Ended::FormerReturned => self.near.goodbye(forgets).await,
-                Ended::Emptied => self.near.goodbye(true).await,
+                Ended::Ordered | Ended::FormerReturned => self.near.disconnect(session).await,
+                Ended::Emptied => self.near.disconnect(SessionEnd::Now).await,
                 Ended::NotServing | Ended::Lost(_) => {}
             }
         };

@@ -21,7 +21,7 @@ use super::{
     isolation::Isolation,
     mapping::{Ends, Message, Unforwarded},
     mirror::{Ledger, Treatment},
-    pace::{Pace, Throttle},
+    pace::{SendWindow, Throttle},
     pending::{Pending, State, description},
     settings::{Direction, Entry},
     subscriptions::Subscriptions,
@@ -62,7 +62,7 @@ pub(super) struct Target {
 /// The connection to the target.
 struct Connection {
     target: Target,
-    pace: Pace,
+    pace: SendWindow,
     opened_at: Instant,
     /// The time of the CONNACK or of the last acknowledgement.
     answered_at: Instant,

@@ -4,7 +4,7 @@ use super::{Connection, Relay, Target, unexpected};
 use crate::{
     mapping::{Message, Unforwarded},
     mirror::fingerprint,
-    pace::Pace,
+    pace::SendWindow,
     pending::{Pending, State},
     settings::Direction,
     subscriptions::PUBLISH_ID_MAX,
@@ -36,7 +36,7 @@ impl Relay {
     /// Handles the target's CONNACK.
     pub fn target_is_up(&mut self, target: Target, now: Instant) {
         self.isolation.take_advance();
-        let mut pace = Pace::new(&target, now);
+        let mut pace = SendWindow::new(&target, now);
         pace.set_learnt_rate(self.throttle.rate(now));
         self.connection = Some(Connection {
             target,

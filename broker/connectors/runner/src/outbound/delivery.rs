@@ -2,7 +2,7 @@
 
 use super::{
     letters::Letters,
-    pace::Pace,
+    pace::BatchSizing,
     refusals::Refusals,
     selection::{Selected, Selection, damaged, select},
     trial::{Hint, Trial},
@@ -44,7 +44,7 @@ impl LaneKind {
 pub(super) struct Lane<'a> {
     pub kind: LaneKind,
     pub window: Window,
-    pub pace: &'a mut Pace,
+    pub pace: &'a mut BatchSizing,
     /// The lane sends the entries below this number.
     pub end: u64,
 }
@@ -216,7 +216,7 @@ impl<'a> Delivery<'a> {
     async fn attempt(
         &mut self,
         kind: LaneKind,
-        pace: &mut Pace,
+        pace: &mut BatchSizing,
         first: u64,
         entries: &[StoredEntry],
     ) -> Result<Attempted, Setback> {
@@ -276,7 +276,7 @@ impl<'a> Delivery<'a> {
     async fn send(
         &mut self,
         kind: LaneKind,
-        pace: &mut Pace,
+        pace: &mut BatchSizing,
         numbers: Range<u64>,
         selected: &Selected<'_>,
     ) -> Result<Attempted, Setback> {
@@ -316,7 +316,7 @@ impl<'a> Delivery<'a> {
             self.trial.forget_proof();
         }
         match failure {
-            Failure::Fenced | Failure::Busy { .. } => return Err(failure.into()),
+            Failure::Superseded | Failure::Busy { .. } => return Err(failure.into()),
             Failure::Unfit { .. } => {}
             _ if self
                 .trial
@@ -337,7 +337,7 @@ impl<'a> Delivery<'a> {
     /// Plans the next attempt after a batch of several messages has failed. `Ok`: it follows at once.
     async fn divide(
         &mut self,
-        pace: &mut Pace,
+        pace: &mut BatchSizing,
         batch: Range<u64>,
         numbers: &[u64],
         failure: Failure,

@@ -54,7 +54,7 @@ impl Delivery<'_> {
     /// Makes the sink usable after a failure.
     pub async fn recover_from(&mut self, failure: &Failure) -> Result<(), Setback> {
         match failure {
-            Failure::Fenced | Failure::Busy { .. } => Err(failure.clone().into()),
+            Failure::Superseded | Failure::Busy { .. } => Err(failure.clone().into()),
             _ if failure.is_of_message() => Ok(()),
             _ => self.renew_sink().await,
         }

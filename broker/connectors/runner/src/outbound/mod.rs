@@ -28,7 +28,7 @@ use crate::{
 };
 use delivery::{Delivery, Lane, LaneKind};
 use letters::Letters;
-use pace::Pace;
+use pace::BatchSizing;
 use raftmq_connector_api::{Position, Setup};
 use raftmq_store::streams::{Progress, StreamId};
 use refusals::Refusals;
@@ -43,8 +43,8 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The knowledge that outlives a connection.
 pub(crate) struct Outbound {
-    messages: Pace,
-    dead_letters: Pace,
+    messages: BatchSizing,
+    dead_letters: BatchSizing,
     refusals: Refusals,
     trial: Trial,
     letters: Letters,
@@ -55,8 +55,8 @@ pub(crate) struct Outbound {
 impl Outbound {
     pub fn new(batch_messages: usize) -> Outbound {
         Outbound {
-            messages: Pace::new(batch_messages as u64),
-            dead_letters: Pace::new(batch_messages as u64),
+            messages: BatchSizing::new(batch_messages as u64),
+            dead_letters: BatchSizing::new(batch_messages as u64),
             refusals: Refusals::default(),
             trial: Trial::default(),
             letters: Letters::default(),

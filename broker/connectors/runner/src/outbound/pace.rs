@@ -20,7 +20,7 @@ enum Aim {
 /// Batches are full while the target takes them. One that keeps failing is divided, until it has arrived in pieces or a
 /// message fails alone.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct BatchSizing {
     most: u64,
     /// The longest batch that is known to work.
     ceiling: u64,
@@ -34,9 +34,9 @@ pub(super) struct Pace {
     patience: u32,
 }
 
-impl Pace {
-    pub fn new(most: u64) -> Pace {
-        Pace {
+impl BatchSizing {
+    pub fn new(most: u64) -> BatchSizing {
+        BatchSizing {
             most,
             ceiling: most,
             length: most,
@@ -123,7 +123,7 @@ mod tests {
 
     /// Sends the numbers from 1 to `last`. `fails` returns the number that the target names, if any.
     fn send(last: u64, fails: impl Fn(Range<u64>) -> Option<Option<u64>>) -> Sent {
-        let (mut pace, mut next, mut sent) = (Pace::new(10_000), 1, Sent::default());
+        let (mut pace, mut next, mut sent) = (BatchSizing::new(10_000), 1, Sent::default());
         while next <= last {
             let batch = next..(next + pace.length_from(next)).min(last + 1);
             let length = batch.end - batch.start;

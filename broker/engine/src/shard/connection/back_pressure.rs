@@ -3,7 +3,7 @@
 //! The shard pauses only clients whose next QoS 1 or 2 message needs the full path. It drops and counts QoS 0 messages
 //! for a full link.
 
-use super::{Reader, packets::Next, state::ConnectionId};
+use super::{PacketHandler, packets::Next, state::ConnectionId};
 use crate::{
     engine::Engine,
     shard::{
@@ -77,7 +77,7 @@ pub(in crate::shard) fn is_any_mailbox_full(engine: &Engine) -> bool {
     engine.mailboxes.iter().any(|mailbox| mailbox.is_full())
 }
 
-impl Reader<'_> {
+impl PacketHandler<'_> {
     /// The pause for a PUBLISH that may need a full path.
     pub(super) fn pause_for(&mut self, key: SessionKey, publish: &Publish<'_>) -> Option<Next> {
         if publish.qos == QoS::AtMostOnce {

@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 /// Reads a client's packets, passes each to the part that handles it, and pauses the connection when that part must
 /// wait. It is built once for all packets of a wake-up. It cannot claim a session or end a turn.
-pub(super) struct Reader<'s> {
+pub(super) struct PacketHandler<'s> {
     paused: &'s mut PausedConnections,
     read_barrier: &'s mut ReadBarrier,
     read_buffer: &'s mut Vec<u8>,
@@ -57,7 +57,7 @@ pub(super) struct Writer<'s> {
     engine: &'s Arc<Engine>,
 }
 
-impl<'s> Reader<'s> {
+impl<'s> PacketHandler<'s> {
     #[inline(always)]
     fn deliverer(&mut self) -> &mut Deliverer<'s> {
         &mut self.publishing.deliverer
@@ -97,9 +97,9 @@ impl<'s> Reader<'s> {
 
 impl Turn<'_> {
     #[inline(always)]
-    pub(super) fn reader(&mut self) -> Reader<'_> {
+    pub(super) fn packet_handler(&mut self) -> PacketHandler<'_> {
         let shard = &mut **self;
-        Reader {
+        PacketHandler {
             paused: &mut shard.paused,
             read_barrier: &mut shard.read_barrier,
             read_buffer: &mut shard.read_buffer,

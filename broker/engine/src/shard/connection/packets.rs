@@ -1,6 +1,6 @@
 //! Decodes the packets of an established connection, and dispatches them by type.
 
-use super::{Reader, back_pressure::is_any_mailbox_full, state::ConnectionId};
+use super::{PacketHandler, back_pressure::is_any_mailbox_full, state::ConnectionId};
 use crate::shard::{publish::packet::NotPublished, report::reasons, sessions::SessionKey};
 use raftmq_mqtt::codec::{
     self, Ack, AckType, DecodeError, Disconnect, Packet, PacketType, ReasonCode,
@@ -29,7 +29,7 @@ pub(in crate::shard) enum Next {
     },
 }
 
-impl Reader<'_> {
+impl PacketHandler<'_> {
     /// Handles the complete packets at the start of `bytes`. Returns the number of bytes consumed, and the next step.
     /// [MQTT-4.13.1-1], [MQTT-3.3.4-10], [MQTT-4.9.0-3]
     pub(in crate::shard) fn packets(

@@ -4,7 +4,7 @@
 //! cached waits until the other shards have read the bytes that they have already received. The packets of one read
 //! wait only once, and all waiting connections of the shard share a round.
 
-use super::{Reader, state::ConnectionId};
+use super::{PacketHandler, state::ConnectionId};
 use crate::{
     scheduler,
     shard::{
@@ -66,7 +66,7 @@ pub(in crate::shard) fn holds(sessions: &Sessions, client_id: &str) -> bool {
     connection.is_some_and(|connection| connection.is_at_read_barrier || connection.has_yielded)
 }
 
-impl Reader<'_> {
+impl PacketHandler<'_> {
     /// Pauses the connection until the other shards have read all bytes received so far.
     pub(in crate::shard) fn start_read_barrier(&mut self, key: SessionKey, id: ConnectionId) {
         let Some(connection) = self.connection_of(key, id) else {

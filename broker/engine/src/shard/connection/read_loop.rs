@@ -4,7 +4,7 @@
 //! buffer. After a short read the readiness is cleared explicitly, which saves a system call that would only return
 //! `WouldBlock`.
 
-use super::{Reader, back_pressure::Paused, packets::Next, partial, state::ConnectionId};
+use super::{PacketHandler, back_pressure::Paused, packets::Next, partial, state::ConnectionId};
 use crate::{
     scheduler,
     shard::{READ_BUFFER_BYTES, Shard, ShardRef, sessions::SessionKey},
@@ -36,7 +36,7 @@ pub(in crate::shard) fn drive(
     std::future::poll_fn(move |cx| {
         let _held_until_closed = &tickets;
         Shard::enter(&shard)
-            .reader()
+            .packet_handler()
             .poll_connection(key, id, &stream, cx)
     })
 }
@@ -50,7 +50,7 @@ enum Read {
     Closed,
 }
 
-impl Reader<'_> {
+impl PacketHandler<'_> {
     fn poll_connection(
         &mut self,
         key: SessionKey,

@@ -2,7 +2,7 @@
 //!
 //! It must finish within `mqtt.connect_timeout`. Meanwhile other packets are handled under the previous authentication.
 
-use super::{Reader, packets::Next, state::Connection};
+use super::{PacketHandler, packets::Next, state::Connection};
 use crate::shard::sessions::SessionKey;
 use raftmq_mqtt::codec::{Auth, ReasonCode};
 use raftmq_plugin_api::{Denial, Exchange, Proven, Step};
@@ -36,7 +36,7 @@ impl Authentication {
     }
 }
 
-impl Reader<'_> {
+impl PacketHandler<'_> {
     /// Handles AUTH on an established connection, where it is part of a re-authentication [MQTT-4.12.1-1].
     pub(in crate::shard) fn auth_packet(&mut self, key: SessionKey, auth: &Auth<'_>) -> Next {
         let now = self.clock.seconds();

@@ -70,7 +70,7 @@ pub(crate) struct Connection {
     /// The out-buffer. The bytes from offset `sent` are not written yet.
     pub out: Vec<u8>,
     pub sent: u32,
-    /// Set from the first hold until a sweep finds `out` empty.
+    /// Set from the first hold until a patrol finds `out` empty.
     pub holds: Option<Box<Holds>>,
     /// While the node has no lease, the bytes of `out` from this offset on are not written. Otherwise `u32::MAX`.
     pub withheld_from: u32,

@@ -2,7 +2,7 @@
 //!
 //! It decodes the bytes a second time, behind the reader and before the writer. So no handler of a packet knows of traces.
 
-use super::{Reader, state::Connection};
+use super::{PacketHandler, state::Connection};
 use crate::{
     engine::Engine,
     events::{EventSink, shown_payload},
@@ -70,7 +70,7 @@ impl Connection {
     }
 }
 
-impl Reader<'_> {
+impl PacketHandler<'_> {
     /// Reports the packets that were just handled.
     #[cold]
     pub(super) fn trace_input(&self, key: SessionKey, bytes: &[u8]) {

@@ -3,7 +3,7 @@
 use super::{Writer, state::Written};
 use crate::shard::{disconnect::Disconnector, sessions::SessionKey};
 
-/// Every connection keeps an empty out-buffer of this capacity until the next sweep.
+/// Every connection keeps an empty out-buffer of this capacity until the next patrol.
 const SMALL_OUT_BYTES: usize = 16 * 1024;
 /// A few connections keep one up to this capacity, because a growing buffer copies its messages again.
 const LARGE_OUT_BYTES: usize = 2 << 20;

@@ -13,7 +13,7 @@ use raftmq_plugin_api::NoticeKind;
 const OUT_BYTES_MAX: usize = 128 << 10;
 
 /// The paced messages of one connection in one turn.
-pub(in crate::shard) struct Pace {
+pub(in crate::shard) struct PacedTurn {
     key: SessionKey,
     out_bytes_max: usize,
     /// Whether a plugin needs a copy of each message.
@@ -23,7 +23,11 @@ pub(in crate::shard) struct Pace {
 
 impl Deliverer<'_> {
     /// Begins to send up to `bytes`. `None`: the sender must wait for [`Deliverer::send_pending`].
-    pub(in crate::shard) fn begin_paced(&mut self, key: SessionKey, bytes: usize) -> Option<Pace> {
+    pub(in crate::shard) fn begin_paced(
+        &mut self,
+        key: SessionKey,
+        bytes: usize,
+    ) -> Option<PacedTurn> {
         let (has_room, dequeued) = (self.has_room_for(bytes), self.begin_dequeuing());
         let is_reported = dequeued.has_notices() || self.reporter().wants(NoticeKind::MessageAcked);
         let entry = self.sessions.get_mut(key)?;
@@ -35,7 +39,7 @@ impl Deliverer<'_> {
             self.memory.wait_for_room(key, connection);
             return None;
         }
-        Some(Pace {
+        Some(PacedTurn {
             key,
             out_bytes_max: match has_room {
                 true => OUT_BYTES_MAX.min(connection.congested_bytes as usize / 2),
@@ -50,7 +54,7 @@ impl Deliverer<'_> {
     /// out-buffer is full. The delivery has `number` while it is in flight.
     pub(in crate::shard) fn send_paced(
         &mut self,
-        pace: &mut Pace,
+        pace: &mut PacedTurn,
         number: u64,
         publication: Publication<'_>,
         delivery: Delivery<'_>,
@@ -85,7 +89,7 @@ impl Deliverer<'_> {
         true
     }
 
-    pub(in crate::shard) fn end_paced(&mut self, pace: Pace) {
+    pub(in crate::shard) fn end_paced(&mut self, pace: PacedTurn) {
         self.end_dequeuing(pace.key, pace.dequeued);
         let connection = self
             .sessions

@@ -16,7 +16,7 @@ impl Disconnector<'_> {
             let server_reference = engine
                 .draining
                 .next_server(&engine.store, engine.node_id.into());
-            self.end_connection(*key, End::SentAway { server_reference });
+            self.end_connection(*key, End::Redirected { server_reference });
         }
         keys.len()
     }

@@ -31,7 +31,7 @@ pub(in crate::shard) enum End {
     /// The broker closes the connection with a reason.
     Broker { reason: ReasonCode, why: String },
     /// The node is draining, and the client should connect to another node.
-    SentAway { server_reference: Option<String> },
+    Redirected { server_reference: Option<String> },
 }
 
 /// How long the client has to read the last bytes of a closing connection.
@@ -154,7 +154,7 @@ impl Disconnector<'_> {
                 self.disconnect_with_reason(*connection, reason, &why);
                 (false, None, why)
             }
-            End::SentAway { server_reference } => {
+            End::Redirected { server_reference } => {
                 let reason = ReasonCode::UseAnotherServer;
                 let why = reasons::of_end(reason);
                 self.log_closed(key, &connection, reason, why);

@@ -22,7 +22,7 @@ impl Disconnector<'_> {
             && match end {
                 End::Lost { .. } => true,
                 End::Broker { reason, .. } => is_caused_by_client(*reason),
-                End::Disconnect { .. } | End::SentAway { .. } => false,
+                End::Disconnect { .. } | End::Redirected { .. } => false,
             }
     }
 

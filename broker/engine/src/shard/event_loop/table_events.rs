@@ -27,7 +27,7 @@ pub(crate) enum SessionChange {
     /// A claim on another node started a new session.
     Replaced { by: ClaimName },
     /// An administrator ended the connection. The session continues.
-    SentAway,
+    Kicked,
     /// The session ended.
     Ended { reason: EndReason },
 }
@@ -43,7 +43,7 @@ impl Shard {
                 self.moved_to_other_node(key, event.epoch, by)
             }
             SessionChange::Replaced { by } => self.replaced(key, event.epoch, by),
-            SessionChange::SentAway => self.connection_ended(key, event.epoch),
+            SessionChange::Kicked => self.connection_ended(key, event.epoch),
             SessionChange::Ended { reason } => self.ended(key, event.epoch, reason),
         }
     }

@@ -96,7 +96,7 @@ async fn begin(id: ShardId, engine: Arc<Engine>, tasks: Tasks, listen_sockets: L
     scheduler::spawn(permanent(
         "a shard's timers",
         &stopping,
-        timers::sweeper(shard.clone()),
+        timers::run(shard.clone()),
     ));
     scheduler::spawn(permanent(
         "a shard's paused connections",

@@ -14,15 +14,15 @@ use tokio::time::MissedTickBehavior;
 
 /// The interval of the timer.
 pub(in crate::shard) const TICK: Duration = Duration::from_millis(200);
-const TICKS_PER_SWEEP: u32 = 5;
-const SWEEP_INTERVAL: Duration = TICK.saturating_mul(TICKS_PER_SWEEP);
-/// The time that one sweep may spend on client certificates after a listener's files have changed.
+const TICKS_PER_PATROL: u32 = 5;
+const PATROL_INTERVAL: Duration = TICK.saturating_mul(TICKS_PER_PATROL);
+/// The time that one patrol may spend on client certificates after a listener's files have changed.
 const CERTIFICATES_TIME_MAX: Duration = Duration::from_millis(50);
 /// The polling interval for paused connections.
 const PAUSE_POLL: Duration = Duration::from_millis(5);
 
 /// The task that calls [`Shard::timer_tick`]. It never returns.
-pub(super) async fn sweeper(shard: ShardRef) {
+pub(super) async fn run(shard: ShardRef) {
     let mut interval = tokio::time::interval(TICK);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -50,20 +50,20 @@ pub(super) async fn resumer(shard: ShardRef) {
 enum Due {
     Nothing,
     /// Check all sessions.
-    Sweep,
+    Patrol,
     /// Check the connections whose keep alive is about to expire.
     KeepAlive,
 }
 
-/// The rhythm of the sweeps, and the deadlines that the shard watches between them.
+/// The rhythm of the patrols, and the deadlines that the shard watches between them.
 #[derive(Default)]
 pub(in crate::shard) struct Timers {
     last_tick: Option<Instant>,
-    /// The ticks since the last one that was due for a sweep.
+    /// The ticks since the last one that was due for a patrol.
     phase: u32,
     has_skipped: bool,
     lease_lost_at: Option<Instant>,
-    /// Sessions whose keep alive may expire before the next sweep.
+    /// Sessions whose keep alive may expire before the next patrol.
     near_timeout: Vec<SessionKey>,
 }
 
@@ -79,11 +79,11 @@ impl Timers {
             return Due::Nothing;
         }
         let phase = self.phase;
-        self.phase = (phase + 1) % TICKS_PER_SWEEP;
-        self.has_skipped = passed > Some(SWEEP_INTERVAL) && !self.has_skipped;
+        self.phase = (phase + 1) % TICKS_PER_PATROL;
+        self.has_skipped = passed > Some(PATROL_INTERVAL) && !self.has_skipped;
         match (self.has_skipped, phase) {
             (true, _) => Due::Nothing,
-            (false, 0) => Due::Sweep,
+            (false, 0) => Due::Patrol,
             (false, _) => Due::KeepAlive,
         }
     }
@@ -97,9 +97,9 @@ impl Timers {
         now.duration_since(*self.lease_lost_at.get_or_insert(now))
     }
 
-    /// Whether a keep alive has expired. Watches one that expires before the next sweep.
+    /// Whether a keep alive has expired. Watches one that expires before the next patrol.
     fn has_timed_out(&mut self, key: SessionKey, ms_left: Option<u32>) -> bool {
-        if ms_left.is_some_and(|left| (1..=SWEEP_INTERVAL.as_millis()).contains(&u128::from(left)))
+        if ms_left.is_some_and(|left| (1..=PATROL_INTERVAL.as_millis()).contains(&u128::from(left)))
         {
             self.near_timeout.push(key);
         }
@@ -114,7 +114,7 @@ impl Shard {
         self.follow_lease();
         match self.timers.tick(self.clock.now) {
             Due::Nothing => {}
-            Due::Sweep => self.sweep(),
+            Due::Patrol => self.patrol(),
             Due::KeepAlive => self.check_keep_alive(),
         }
         self.disconnector().watch_memory();
@@ -123,7 +123,7 @@ impl Shard {
         }
     }
 
-    fn sweep(&mut self) {
+    fn patrol(&mut self) {
         self.clock.refresh_wall();
         self.check_lease();
         self.check_connections();
@@ -238,7 +238,7 @@ impl Shard {
         }
     }
 
-    /// Checks the connections whose keep alive expires between two sweeps. With sweeps alone, a short keep alive could
+    /// Checks the connections whose keep alive expires between two patrols. With patrols alone, a short keep alive could
     /// last twice as long.
     fn check_keep_alive(&mut self) {
         let now_ms = self.clock.wrapping_ms();
@@ -276,7 +276,7 @@ mod tests {
     use crate::shard::testing::keys;
 
     #[test]
-    fn a_keep_alive_that_ends_between_two_sweeps_is_watched() {
+    fn a_keep_alive_that_ends_between_two_patrols_is_watched() {
         let (mut timers, [soon, other]) = (Timers::default(), keys());
         assert!(!timers.has_timed_out(soon, Some(500)));
         assert!(!timers.has_timed_out(other, Some(1_001)));
@@ -300,7 +300,10 @@ mod tests {
         let (mut timers, start) = (Timers::default(), Instant::now());
         let due = [0, 5_000, 10_000, 10_200, 10_400, 10_600]
             .map(|ms| timers.tick(start + Duration::from_millis(ms)));
-        let (sweep, between) = (Due::Sweep, Due::KeepAlive);
-        assert_eq!(due, [sweep, Due::Nothing, between, between, between, sweep]);
+        let (patrol, between) = (Due::Patrol, Due::KeepAlive);
+        assert_eq!(
+            due,
+            [patrol, Due::Nothing, between, between, between, patrol]
+        );
     }
 }

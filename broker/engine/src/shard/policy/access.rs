@@ -156,7 +156,7 @@ impl ClientIdentity {
         match self.judge(client_id, extensions.access.as_ref(), request) {
             AccessDecision::Allowed => true,
             AccessDecision::DeniedBy(_) => false,
-            AccessDecision::Silent => !request.access.is_to_system(),
+            AccessDecision::NoMatch => !request.access.is_to_system(),
         }
     }
 
@@ -184,12 +184,12 @@ impl ClientIdentity {
             match rules.verdict(&who, *request) {
                 Verdict::Allowed => return AccessDecision::Allowed,
                 Verdict::Denied => return AccessDecision::DeniedBy(rules),
-                Verdict::Silent => {}
+                Verdict::NoMatch => {}
             }
         }
         match nodes.filter(|rules| rules.unmatched == Unmatched::Denied) {
             Some(rules) => AccessDecision::DeniedBy(rules),
-            None => AccessDecision::Silent,
+            None => AccessDecision::NoMatch,
         }
     }
 
@@ -237,7 +237,7 @@ impl ClientIdentity {
 pub(super) enum AccessDecision<'r> {
     Allowed,
     DeniedBy(&'r AccessRules),
-    Silent,
+    NoMatch,
 }
 
 /// Whether the packet declares a UTF-8 payload that is not valid UTF-8 (§3.3.2.3.2).

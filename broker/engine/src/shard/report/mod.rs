@@ -32,9 +32,9 @@ pub(super) struct Reports {
     events: Arc<EventSink>,
     /// This shard's current contribution to the node's gauges.
     load: gauges::Load,
-    /// Dropped messages that the next sweep reports to event listeners.
+    /// Dropped messages that the next patrol reports to event listeners.
     drops: DropTally,
-    /// Messages that clients have lost since the last sweep.
+    /// Messages that clients have lost since the last patrol.
     losses: LossTally,
     pub denials: denials::Denials,
     /// Clients of dead nodes that are not yet reported to plugins and event listeners.

@@ -1,4 +1,4 @@
-//! Members of groups. A member leases sequence numbers in the replicated state, and delivers their messages as *jobs*.
+//! Members of groups. A member books sequence numbers in the replicated state, and delivers their messages as *jobs*.
 //!
 //! An acknowledgement finishes a job. The end of the connection returns the other numbers to the group.
 
@@ -16,9 +16,9 @@ use std::{convert::Infallible, ops::Range};
 
 /// The most jobs of one member, whatever its window. A slow member keeps no more than these from the others.
 const JOBS_MAX: usize = 256;
-/// The most numbers of one lease. A member takes more numbers than jobs if its filter skips messages.
-const LEASE_MAX: u64 = 4096;
-/// The most numbers of other topics that a lease has beside them.
+/// The most numbers of one booking. A member takes more numbers than jobs if its filter skips messages.
+const BOOKING_MAX: u64 = 4096;
+/// The most numbers of other topics that a booking has beside them.
 const FOREIGN_MAX: u64 = 1 << 16;
 
 const OTHER_RIGHTS: &str =
@@ -28,7 +28,7 @@ impl Task {
     pub(super) async fn read_as_member(&self, stream: StreamId) -> Result<Infallible, Stop> {
         self.turn(|feeder| {
             let reader = feeder.reader_of(self)?;
-            (reader.leased_in, reader.jobs, reader.staged) = (Some(stream), Vec::new(), None);
+            (reader.booked_in, reader.jobs, reader.staged) = (Some(stream), Vec::new(), None);
             Some(())
         })?;
         let group = self.source.key(self.client.claim.session);
@@ -55,7 +55,7 @@ impl Task {
         loop {
             let room = self.room_for_jobs().await?;
             if self.client.is_persistent {
-                // A member that leased jobs without room for them would keep them from the others.
+                // A member that booked jobs without room for them would keep them from the others.
                 self.room_in_queue().await?;
             }
             let mut turn = line.turn.lock().await;
@@ -71,29 +71,29 @@ impl Task {
                 }
             };
             let foreign = offer.foreign.min(FOREIGN_MAX);
-            let count = foreign + share.min(room * numbers_per_job).min(LEASE_MAX);
+            let count = foreign + share.min(room * numbers_per_job).min(BOOKING_MAX);
             let staged = line.stage(count);
             drop(turn);
-            let leases = self.take(stream, count).await?;
+            let bookings = self.take(stream, count).await?;
             drop(staged);
             let (mut numbers, mut jobs) = (0, 0);
-            for lease in leases {
-                if lease.start == offer.first {
+            for booking in bookings {
+                if booking.start == offer.first {
                     at.gap += offer.dropped;
                 }
                 (at.next, at.end) = (
-                    line.interest.wanted_from(lease.start).min(lease.end),
-                    lease.end,
+                    line.interest.wanted_from(booking.start).min(booking.end),
+                    booking.end,
                 );
-                if at.next > lease.start {
-                    self.turn(|feeder| feeder.add_jobs(self, lease.start..at.next, []))?;
+                if at.next > booking.start {
+                    self.turn(|feeder| feeder.add_jobs(self, booking.start..at.next, []))?;
                 }
                 numbers += at.end - at.next;
-                jobs += self.deliver_lease(stream, &mut at).await?;
+                jobs += self.deliver_booking(stream, &mut at).await?;
             }
             numbers_per_job = match numbers.checked_div(jobs) {
                 Some(ratio) => ratio,
-                None => (2 * numbers).clamp(1, LEASE_MAX),
+                None => (2 * numbers).clamp(1, BOOKING_MAX),
             };
         }
     }
@@ -115,7 +115,7 @@ impl Task {
         }
     }
 
-    /// Leases up to `count` numbers, and returns those that it got.
+    /// Books up to `count` numbers, and returns those that it got.
     async fn take(&self, stream: StreamId, count: u64) -> Result<Vec<Range<u64>>, Stop> {
         let claim = self.client.claim;
         let reader = self.source.key(claim.session);
@@ -134,13 +134,16 @@ impl Task {
         held.sort_unstable_by_key(|range| range.start);
         let queues = self.engine.store.queues().read();
         let group = queues.stream(stream).and_then(|it| it.reader(reader));
-        let leases = group.into_iter().flat_map(|group| group.leases());
-        let own = leases.filter(|lease| lease.claim == claim);
-        Ok(without(own.map(|lease| lease.first..lease.last + 1), &held))
+        let bookings = group.into_iter().flat_map(|group| group.bookings());
+        let own = bookings.filter(|booking| booking.claim == claim);
+        Ok(without(
+            own.map(|booking| booking.first..booking.last + 1),
+            &held,
+        ))
     }
 
     /// Delivers the messages from `at.next` to `at.end`. Returns the number of jobs.
-    async fn deliver_lease(&self, stream: StreamId, at: &mut Position) -> Result<u64, Stop> {
+    async fn deliver_booking(&self, stream: StreamId, at: &mut Position) -> Result<u64, Stop> {
         let added = || self.turn(|feeder| Some(feeder.reader_of(self)?.jobs_added));
         let (before, mut messages) = (added()?, JOBS_MAX);
         while at.next < at.end {
@@ -185,7 +188,7 @@ impl Task {
 }
 
 impl Feeder<'_> {
-    /// See [`Reader::add_jobs`](super::state::Reader::add_jobs). Finishes those that need no acknowledgement.
+    /// See [`RunningReader::add_jobs`](super::state::RunningReader::add_jobs). Finishes those that need no acknowledgement.
     pub(super) fn add_jobs(
         &mut self,
         task: &Task,
@@ -216,9 +219,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_lease_leaves_out_the_jobs_that_the_member_holds() {
-        let leases = [1..4, 6..12, 20..21].into_iter();
+    fn a_new_booking_leaves_out_the_jobs_that_the_member_holds() {
+        let bookings = [1..4, 6..12, 20..21].into_iter();
         let held = [1..2, 2..4, 7..9, 11..14];
-        assert_eq!(without(leases, &held), [6..7, 9..11, 20..21]);
+        assert_eq!(without(bookings, &held), [6..7, 9..11, 20..21]);
     }
 }

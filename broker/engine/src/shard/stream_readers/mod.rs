@@ -11,7 +11,7 @@
 //! | `select` | turns stored messages into deliveries: filter, access rules, expiry, user properties |
 //! | `direct` | ordinary sessions: from the files to the socket |
 //! | `fed` | persistent sessions: from the files into the replicated queue |
-//! | `group`, `turns` | members of groups: leases; which member takes the next job |
+//! | `group`, `turns` | members of groups: bookings; which member takes the next job |
 
 mod direct;
 mod fed;

@@ -78,7 +78,7 @@ impl Feeder<'_> {
             &*task.source,
             self.reader_of(task)?.granted,
         );
-        let (leased_in, skipping) = self.reader_of(task).map(|it| (it.leased_in, it.skipping))?;
+        let (booked_in, skipping) = self.reader_of(task).map(|it| (it.booked_in, it.skipping))?;
         let (options, deliverer) = (granted.options, &mut self.deliverer);
         let access = source.access(granted);
         let entry = deliverer.sessions.get(key)?;
@@ -90,7 +90,7 @@ impl Feeder<'_> {
         let has_properties =
             task.client.is_persistent || entry.connection.as_ref()?.version == Version::V5;
         let gap = batch.gap.min(at.end - at.next);
-        if let Some(stream) = leased_in.filter(|_| gap > 0)
+        if let Some(stream) = booked_in.filter(|_| gap > 0)
             && deliverer.engine.store.table().read().protocol_in_use() >= WITH_MISSED_JOBS
         {
             deliverer

@@ -112,11 +112,11 @@ pub(super) enum Skipping {
 }
 
 /// One subscription with a running task.
-pub(super) struct Reader {
+pub(super) struct RunningReader {
     pub source: Arc<Source>,
     pub granted: Granted,
-    /// The stream in which a member has taken leases.
-    pub leased_in: Option<StreamId>,
+    /// The stream in which a member has taken bookings.
+    pub booked_in: Option<StreamId>,
     pub skipping: Skipping,
     /// By ascending number.
     pub jobs: Vec<Job>,
@@ -141,7 +141,7 @@ pub(super) struct Signals {
 /// The readers of one connection.
 pub(crate) struct StreamReaders {
     claim: Claim,
-    all: Vec<Reader>,
+    all: Vec<RunningReader>,
     pub(super) signals: Arc<Signals>,
     /// The number of the last job of an ordinary session. A persistent session has the numbers of its queue.
     pub(super) last_number: u64,
@@ -164,17 +164,17 @@ impl StreamReaders {
         self.all.len()
     }
 
-    pub(super) fn find(&mut self, source: &Source) -> Option<&mut Reader> {
+    pub(super) fn find(&mut self, source: &Source) -> Option<&mut RunningReader> {
         self.all.iter_mut().find(|it| *it.source == *source)
     }
 
     /// The result resolves when the reader is removed.
     pub(super) fn add(&mut self, source: Arc<Source>, granted: Granted) -> oneshot::Receiver<()> {
         let (running, stopped) = oneshot::channel();
-        self.all.push(Reader {
+        self.all.push(RunningReader {
             source,
             granted,
-            leased_in: None,
+            booked_in: None,
             skipping: Skipping::Allowed,
             jobs: Vec::new(),
             staged: None,
@@ -194,7 +194,7 @@ impl StreamReaders {
     /// Removes the reader with the same position. Filters that differ only in their start name the same group.
     pub(super) fn remove_rival(&mut self, source: &Source, records: &mut RecordBuffer) {
         let session = self.claim.session;
-        let is_rival = |it: &mut Reader| {
+        let is_rival = |it: &mut RunningReader| {
             it.source.name == source.name && it.source.key(session) == source.key(session)
         };
         for reader in self.all.extract_if(.., is_rival) {
@@ -222,7 +222,7 @@ impl StreamReaders {
         busy.filter_map(|it| it.source.group())
     }
 
-    /// The subscriptions outside groups, each with [`Reader::next`].
+    /// The subscriptions outside groups, each with [`RunningReader::next`].
     pub(in crate::shard) fn own(&self) -> impl Iterator<Item = (&Source, u64)> {
         let own = self.all.iter().filter(|it| it.source.group().is_none());
         own.map(|it| (&*it.source, it.next))
@@ -253,7 +253,7 @@ impl StreamReaders {
         records: &mut RecordBuffer,
     ) {
         for reader in &mut self.all {
-            let Some(stream) = reader.leased_in else {
+            let Some(stream) = reader.booked_in else {
                 continue;
             };
             let key = reader.source.key(self.claim.session);
@@ -283,13 +283,14 @@ impl StreamReaders {
 
     /// The memory of the readers and their tasks.
     pub(in crate::shard) fn heap_bytes(&self) -> usize {
-        let of =
-            |it: &Reader| it.source.task_bytes() as usize + it.jobs.capacity() * size_of::<Job>();
+        let of = |it: &RunningReader| {
+            it.source.task_bytes() as usize + it.jobs.capacity() * size_of::<Job>()
+        };
         self.all.iter().map(of).sum()
     }
 }
 
-impl Reader {
+impl RunningReader {
     /// Notes that the member has `passed` these messages, with the number and the sequence number of each delivery.
     pub fn add_jobs(
         &mut self,
@@ -311,7 +312,7 @@ impl Reader {
     }
 
     fn give_back(&self, claim: Claim, records: &mut RecordBuffer) {
-        if let Some(stream) = self.leased_in {
+        if let Some(stream) = self.booked_in {
             records.push(&Record::Stream(StreamRecord::Returned {
                 stream,
                 reader: self.source.key(claim.session),

@@ -2,7 +2,7 @@
 
 use super::{
     Feeder, Wanted,
-    state::{Reader, Signals, Source},
+    state::{RunningReader, Signals, Source},
 };
 use crate::{
     engine::Engine,
@@ -188,7 +188,7 @@ impl Task {
 }
 
 impl Feeder<'_> {
-    pub(super) fn reader_of(&mut self, task: &Task) -> Option<&mut Reader> {
+    pub(super) fn reader_of(&mut self, task: &Task) -> Option<&mut RunningReader> {
         let entry = self.deliverer.sessions.get_mut(task.client.key)?;
         entry.stream_readers.as_mut()?.find(&task.source)
     }

@@ -28,7 +28,7 @@ pub(super) struct Offer {
     available: u64,
     /// The first new number behind the foreign ones.
     wanted: u64,
-    /// The dropped numbers that the next lease skips.
+    /// The dropped numbers that the next booking skips.
     pub dropped: u64,
     /// The numbers that the stream has.
     pub first: u64,
@@ -37,7 +37,7 @@ pub(super) struct Offer {
 
 /// The result of a member's turn.
 pub(super) enum Work {
-    /// It leases the foreign numbers, and at most this many others.
+    /// It books the foreign numbers, and at most this many others.
     Take(Offer, u64),
     /// It must finish its own jobs first.
     Withheld,
@@ -143,7 +143,7 @@ impl Feeder<'_> {
         }
         let (first, end) = (stream.first(), stream.next());
         let (next, staged) = (group.next().max(first), line.staged());
-        // A lease begins with the returned numbers.
+        // A booking begins with the returned numbers.
         let returned = group.unleased(stream) - (end - next);
         let from = match group.has_work(&queues, stream) {
             true => end.min(next + staged.saturating_sub(returned)),

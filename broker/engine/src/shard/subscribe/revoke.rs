@@ -2,7 +2,7 @@
 //! clients whose login no longer holds, and ends the subscriptions and wills that the rules deny.
 //!
 //! The [review](crate::shard::policy::reading) withholds denied messages at once. The commands of this module follow,
-//! and each sweep repeats them until the table has applied them.
+//! and each patrol repeats them until the table has applied them.
 
 use super::{Subscriptions, removal::Cause};
 use crate::{

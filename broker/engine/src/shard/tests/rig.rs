@@ -6,7 +6,7 @@ use crate::{
     cluster_port::ClusterPort,
     engine::Engine,
     ids::shard_of,
-    runner::{Parts, Runner, store_config},
+    lifecycle::{Lifecycle, Parts, store_config},
     scheduler,
     shard::{
         Shard, ShardRef, Turn,
@@ -93,7 +93,7 @@ pub(super) fn connection(shard: &mut Shard, key: SessionKey) -> &mut Connection 
 /// Handles bytes as one read from the client's socket. Returns the number of bytes consumed, and the next step.
 pub(super) fn feed(shard: &mut Turn<'_>, key: SessionKey, bytes: &[u8]) -> (usize, Next) {
     let id = connection(shard, key).id;
-    shard.reader().packets(key, id, bytes)
+    shard.packet_handler().packets(key, id, bytes)
 }
 
 fn run_on<F>(mailbox: &Mailbox, task: impl FnOnce(ShardRef) -> F + Send + 'static) -> F::Output
@@ -156,7 +156,7 @@ pub(super) const ORDINARY: Connect = Connect {
 };
 
 /// Starts an engine that retains messages, and has no other extension. Returns it with its MQTT address.
-async fn start_engine(config: &Config, sizes: BroadcastSizes) -> (Runner, SocketAddr) {
+async fn start_engine(config: &Config, sizes: BroadcastSizes) -> (Lifecycle, SocketAddr) {
     let sockets = open::tcp(config.mqtt.addr, config.mqtt.shards).expect("a port");
     let address = open::address_of(&sockets).expect("an address");
     let cluster_port = ClusterPort::new(config).expect("plain TCP");
@@ -178,17 +178,17 @@ async fn start_engine(config: &Config, sizes: BroadcastSizes) -> (Runner, Socket
         password_checker: None,
         shards: config.mqtt.shards,
     };
-    let mut runner = Runner::open(config, parts).await.expect("a store");
+    let mut lifecycle = Lifecycle::open(config, parts).await.expect("a store");
     let sockets = sockets.into_iter().map(|socket| vec![(0, socket)]);
-    runner
+    lifecycle
         .start(config, sockets.collect(), Vec::new())
         .expect("threads");
-    (runner, address)
+    (lifecycle, address)
 }
 
 /// Stops its node when it is dropped.
 pub(super) struct Rig {
-    runner: Option<Runner>,
+    lifecycle: Option<Lifecycle>,
     address: SocketAddr,
     runtime: Runtime,
     _data_dir: TempDir,
@@ -217,8 +217,8 @@ impl Rig {
             .enable_all()
             .build()
             .expect("a runtime");
-        let (runner, address) = runtime.block_on(start_engine(config, sizes));
-        let engine = runner.engine();
+        let (lifecycle, address) = runtime.block_on(start_engine(config, sizes));
+        let engine = lifecycle.engine();
         let started = Instant::now();
         while !matches!(engine.store.readiness(), Readiness::Ready)
             || engine.store.queues().is_behind()
@@ -230,7 +230,7 @@ impl Rig {
             run_on(mailbox, |shard| async move { shard.lock().clock.stop() });
         }
         Rig {
-            runner: Some(runner),
+            lifecycle: Some(lifecycle),
             address,
             runtime,
             _data_dir: data_dir,
@@ -249,7 +249,7 @@ impl Rig {
     }
 
     pub(super) fn engine(&self) -> &Arc<Engine> {
-        self.runner.as_ref().expect("a running node").engine()
+        self.lifecycle.as_ref().expect("a running node").engine()
     }
 
     /// Moves the clock of each shard by whole ticks, and runs its timers on the way. No socket is read meanwhile.
@@ -302,10 +302,12 @@ impl Rig {
 
 impl Drop for Rig {
     fn drop(&mut self) {
-        if let Some(runner) = self.runner.take() {
+        if let Some(lifecycle) = self.lifecycle.take() {
             self.runtime.block_on(async {
-                runner.close_connections(STOP_TIMEOUT).await;
-                runner.stop(Instant::now() + STOP_TIMEOUT, Vec::new()).await;
+                lifecycle.close_connections(STOP_TIMEOUT).await;
+                lifecycle
+                    .stop(Instant::now() + STOP_TIMEOUT, Vec::new())
+                    .await;
             });
         }
     }

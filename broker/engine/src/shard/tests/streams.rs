@@ -20,7 +20,7 @@ fn of_group<T>(engine: &Engine, stream: StreamId, read: impl FnOnce(&Reader) -> 
 }
 
 #[test]
-fn a_group_has_missed_the_jobs_that_are_dropped_between_their_lease_and_their_read() {
+fn a_group_has_missed_the_jobs_that_are_dropped_between_their_booking_and_their_read() {
     let rig = Rig::with(|mqtt| mqtt.max_inflight = 1);
     let (publisher, worker) = (rig.client("publisher"), rig.client("worker"));
     let engine = rig.engine().clone();
@@ -45,12 +45,12 @@ fn a_group_has_missed_the_jobs_that_are_dropped_between_their_lease_and_their_re
     let first = worker.receive(PUBLISH_QOS_1);
     let engine = rig.engine().clone();
     worker.task(move |_| async move {
-        let lease = of_group(&engine, stream, |group| group.leases().next());
+        let booking = of_group(&engine, stream, |group| group.bookings().next());
         let mut records = Records::default();
         records.push(&Record::Stream(StreamRecord::Taken {
             stream,
             reader: GROUP,
-            claim: lease.expect("a lease").claim,
+            claim: booking.expect("a booking").claim,
             count: 2,
         }));
         records.push(&Record::Stream(StreamRecord::Emptied { stream }));

@@ -9,7 +9,7 @@ fn a_keep_alive_ends_after_one_and_a_half_times_its_length() {
         keep_alive_seconds: 1,
         ..ORDINARY
     };
-    // The two deadlines fall into neighbouring ticks, so at most one of them meets a sweep.
+    // The two deadlines fall into neighbouring ticks, so at most one of them meets a patrol.
     let first = rig.connect("a", connect);
     rig.pass(200);
     let second = rig.connect("b", connect);

@@ -3,7 +3,7 @@
 use std::num::{NonZeroU16, NonZeroU32};
 
 use crate::codec::property::check::{self, Checked};
-use crate::codec::read::Reader;
+use crate::codec::read::PacketFields;
 use crate::codec::write::optional;
 use crate::codec::{DecodeError, EncodeError, Properties, Property, UserProperties};
 
@@ -33,7 +33,7 @@ pub struct ConnectProperties<'a> {
 }
 
 impl<'a> ConnectProperties<'a> {
-    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+    pub(super) fn read(reader: &mut PacketFields<'a>) -> Result<Self, DecodeError> {
         let block = reader.property_block()?;
         let mut all = ConnectProperties::default();
         for property in Checked::new(block, check::CONNECT) {

@@ -2,7 +2,7 @@
 
 use super::flag;
 use crate::codec::publish::PublishProperties;
-use crate::codec::read::Reader;
+use crate::codec::read::PacketFields;
 use crate::codec::{DecodeError, EncodeError, QoS, Version, write};
 
 /// The message to publish when the connection is lost.
@@ -57,7 +57,7 @@ impl<'a> Will<'a> {
     pub(super) fn read(
         version: Version,
         flags: u8,
-        reader: &mut Reader<'a>,
+        reader: &mut PacketFields<'a>,
     ) -> Result<Self, DecodeError> {
         let qos = QoS::from_number((flags & flag::WILL_QOS) >> 3).ok_or(DecodeError::WillQos3)?;
         let properties = match version {

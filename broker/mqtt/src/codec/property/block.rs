@@ -1,7 +1,7 @@
 //! A property block that has been checked.
 
 use super::Property;
-use crate::codec::read::Reader;
+use crate::codec::read::PacketFields;
 
 /// The properties of one packet as they are on the wire, checked when the packet was decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ impl<'a> Properties<'a> {
     /// The properties in their order.
     pub fn iter(&self) -> PropertiesIter<'a> {
         PropertiesIter {
-            reader: Reader::new(self.block),
+            reader: PacketFields::new(self.block),
         }
     }
 
@@ -45,7 +45,7 @@ impl<'a> IntoIterator for &Properties<'a> {
 /// Iterates over checked properties.
 #[derive(Clone, Debug)]
 pub struct PropertiesIter<'a> {
-    reader: Reader<'a>,
+    reader: PacketFields<'a>,
 }
 
 impl<'a> PropertiesIter<'a> {

@@ -2,7 +2,7 @@
 
 use super::{Property, id};
 use crate::codec::DecodeError;
-use crate::codec::read::Reader;
+use crate::codec::read::PacketFields;
 
 /// A set of property identifiers, one bit each; all identifiers are below 64.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ const KNOWN: PropertySet = PropertySet(CONNECT.0 | CONNACK.0 | PUBLISH.0 | WILL.
 
 /// Reads a block property by property and checks each one; stops at the first error.
 pub(in crate::codec) struct Checked<'a> {
-    reader: Reader<'a>,
+    reader: PacketFields<'a>,
     allowed: PropertySet,
     seen: PropertySet,
 }
@@ -122,7 +122,7 @@ impl<'a> Checked<'a> {
     /// `block` has no length prefix. `allowed` holds the properties that its packet may carry.
     pub fn new(block: &'a [u8], allowed: PropertySet) -> Self {
         Checked {
-            reader: Reader::new(block),
+            reader: PacketFields::new(block),
             allowed,
             seen: PropertySet(0),
         }
@@ -160,7 +160,7 @@ impl<'a> Iterator for Checked<'a> {
         let identifier = *self.reader.rest().first()?;
         let property = self.read(identifier);
         if property.is_err() {
-            self.reader = Reader::new(&[]);
+            self.reader = PacketFields::new(&[]);
         }
         Some(property)
     }

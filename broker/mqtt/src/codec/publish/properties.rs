@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 
 use crate::codec::property::check::{self, Checked, FORWARDED};
-use crate::codec::read::Reader;
+use crate::codec::read::PacketFields;
 use crate::codec::{
     DecodeError, PayloadFormat, Properties, Property, SubscriptionIdentifier, UserProperties,
 };
@@ -37,7 +37,7 @@ impl Default for Forwardable<'_> {
 impl<'a> PublishProperties<'a> {
     /// [MQTT-3.3.2-13], [MQTT-3.3.2-19]
     #[inline]
-    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+    pub(super) fn read(reader: &mut PacketFields<'a>) -> Result<Self, DecodeError> {
         let block = reader.property_block()?;
         if block.is_empty() {
             return Ok(PublishProperties::default());

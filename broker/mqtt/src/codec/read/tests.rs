@@ -1,7 +1,7 @@
 use super::*;
 
 fn string(bytes: &[u8]) -> Result<&str, DecodeError> {
-    Reader::new(bytes).string()
+    PacketFields::new(bytes).string()
 }
 
 /// [MQTT-1.5.4-1]
@@ -39,13 +39,16 @@ fn control_characters_are_accepted() {
 fn a_field_that_runs_past_the_end_is_refused() {
     assert_eq!(string(&[0]), Err(DecodeError::Truncated));
     assert_eq!(string(&[0, 2, b'a']), Err(DecodeError::Truncated));
-    assert_eq!(Reader::new(&[0, 0, 0]).u32(), Err(DecodeError::Truncated));
     assert_eq!(
-        Reader::new(&[0x80]).variable_byte_integer(),
+        PacketFields::new(&[0, 0, 0]).u32(),
         Err(DecodeError::Truncated)
     );
     assert_eq!(
-        Reader::new(&[5, 1]).property_block(),
+        PacketFields::new(&[0x80]).variable_byte_integer(),
+        Err(DecodeError::Truncated)
+    );
+    assert_eq!(
+        PacketFields::new(&[5, 1]).property_block(),
         Err(DecodeError::Truncated)
     );
 }
@@ -55,17 +58,20 @@ fn a_field_that_runs_past_the_end_is_refused() {
 fn a_variable_byte_integer_must_be_as_short_as_possible() {
     let padded = [0x81, 0x00];
     assert_eq!(
-        Reader::new(&padded).variable_byte_integer(),
+        PacketFields::new(&padded).variable_byte_integer(),
         Err(DecodeError::VariableByteIntegerNotMinimal)
     );
-    assert_eq!(Reader::new(&[0x80, 0x01]).variable_byte_integer(), Ok(128));
+    assert_eq!(
+        PacketFields::new(&[0x80, 0x01]).variable_byte_integer(),
+        Ok(128)
+    );
 }
 
 /// [MQTT-2.2.1-3]
 #[test]
 fn a_packet_identifier_must_not_be_zero() {
     assert_eq!(
-        Reader::new(&[0, 0]).packet_id(),
+        PacketFields::new(&[0, 0]).packet_id(),
         Err(DecodeError::PacketIdZero)
     );
 }

@@ -1,7 +1,7 @@
 //! The payload of SUBSCRIBE: topic filters with their options (§3.8.3).
 
 use super::SubscriptionOptions;
-use crate::codec::read::Reader;
+use crate::codec::read::PacketFields;
 use crate::codec::{DecodeError, EncodeError, Version, write};
 
 /// One entry of a SUBSCRIBE.
@@ -22,7 +22,7 @@ pub struct SubscribeFilters<'a>(Source<'a>);
 enum Source<'a> {
     Decoded {
         version: Version,
-        payload: Reader<'a>,
+        payload: PacketFields<'a>,
         len: usize,
     },
     List(&'a [SubscribeFilter<'a>]),
@@ -34,7 +34,7 @@ impl<'a> SubscribeFilters<'a> {
         SubscribeFilters(Source::List(list))
     }
 
-    pub(super) fn decode(version: Version, payload: Reader<'a>) -> Result<Self, DecodeError> {
+    pub(super) fn decode(version: Version, payload: PacketFields<'a>) -> Result<Self, DecodeError> {
         let mut reader = payload;
         let mut len = 0;
         while !reader.is_empty() {
@@ -88,7 +88,10 @@ impl<'a> SubscribeFilters<'a> {
 }
 
 /// [MQTT-3.8.3-1]
-fn read<'a>(version: Version, reader: &mut Reader<'a>) -> Result<SubscribeFilter<'a>, DecodeError> {
+fn read<'a>(
+    version: Version,
+    reader: &mut PacketFields<'a>,
+) -> Result<SubscribeFilter<'a>, DecodeError> {
     Ok(SubscribeFilter {
         filter: reader.string()?,
         options: SubscriptionOptions::from_byte(version, reader.u8()?)?,

@@ -132,8 +132,8 @@ fn subject_of(
             _ => return Err(wrong()),
         }
     }
-    let speaks_of_a_user = table.contains_key("password") || table.contains_key("superuser");
-    if speaks_of_a_user && subject.user_name.is_none() {
+    let has_user_fields = table.contains_key("password") || table.contains_key("superuser");
+    if has_user_fields && subject.user_name.is_none() {
         return Err("password and superuser go with a user".into());
     }
     if subject == Subject::default() && options == Options::default() {

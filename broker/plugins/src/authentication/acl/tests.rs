@@ -369,7 +369,7 @@ fn a_mount_point_hides_all_topics_that_are_not_below_it() {
 
 #[test]
 fn a_rule_can_name_share_groups() {
-    use Verdict::{Allowed, Denied, Silent};
+    use Verdict::{Allowed, Denied, NoMatch};
     let rules = rules_of(
         &OWN,
         "rules = [
@@ -391,7 +391,7 @@ fn a_rule_can_name_share_groups() {
         (None, "", "news/+", Denied),
         (None, "", "news/a", Allowed),
         (None, "g", "news/+", Allowed),
-        (None, "g", "other", Silent),
+        (None, "g", "other", NoMatch),
     ] {
         let request = AccessRequest::from(Access::Subscribe(filter)).in_group(share);
         let verdict = rules.verdict(&stranger("10.0.0.1", user), request);
@@ -410,6 +410,6 @@ fn within_denies_only_the_subscriptions_that_it_covers() {
     let verdict = |filter| rules.verdict(&stranger("10.0.0.1", None), Access::Subscribe(filter));
     assert_eq!(
         ["a/+", "#"].map(verdict),
-        [Verdict::Denied, Verdict::Silent]
+        [Verdict::Denied, Verdict::NoMatch]
     );
 }

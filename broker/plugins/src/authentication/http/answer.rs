@@ -57,11 +57,11 @@ struct ParsedAnswer {
 }
 
 /// Parses responses.
-pub(super) struct Reader {
+pub(super) struct AnswerParser {
     pub compatibility: Compatibility,
 }
 
-impl Reader {
+impl AnswerParser {
     /// Parses the response for one client.
     ///
     /// # Errors
@@ -153,10 +153,10 @@ fn time(seconds: f64) -> Result<SystemTime, String> {
 mod tests {
     use super::*;
 
-    const OWN: Reader = Reader {
+    const OWN: AnswerParser = AnswerParser {
         compatibility: Compatibility::Off,
     };
-    const RMQTT: Reader = Reader {
+    const RMQTT: AnswerParser = AnswerParser {
         compatibility: Compatibility::Rmqtt,
     };
 

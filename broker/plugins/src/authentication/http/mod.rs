@@ -16,7 +16,7 @@ mod request;
 mod tests;
 
 use crate::loader::http_client::without_values;
-use answer::{Allowed, Answer, Reader};
+use answer::{Allowed, Answer, AnswerParser};
 use futures::future::BoxFuture;
 use health::Health;
 use raftmq_config::Compatibility;
@@ -126,7 +126,7 @@ impl File {
             },
             disconnects_expired: self.disconnect_if_expiry,
             disconnects_publishers: self.disconnect_if_pub_rejected,
-            reader: Reader { compatibility },
+            reader: AnswerParser { compatibility },
             health: Health::new(request.server_name()),
         })
     }
@@ -241,7 +241,7 @@ struct Inquiry {
     without_answer: WithoutAnswer,
     disconnects_expired: bool,
     disconnects_publishers: bool,
-    reader: Reader,
+    reader: AnswerParser,
     health: Health,
 }
 

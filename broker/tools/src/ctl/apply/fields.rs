@@ -21,7 +21,7 @@ const KEEP_OLD: &str = "keep_old_password_seconds";
 /// A field, or none for the whole object, and its mistake.
 type Mistake = (String, String);
 
-pub struct Reader<'a> {
+pub struct FieldParser<'a> {
     /// Other paths are relative to it.
     pub file: &'a Path,
     pub passwords: Passwords,
@@ -32,7 +32,7 @@ fn at(field: &str, why: impl Into<String>) -> Vec<Mistake> {
     vec![(field.to_owned(), why.into())]
 }
 
-impl Reader<'_> {
+impl FieldParser<'_> {
     /// The body, and the start of a connector.
     pub fn object(
         &self,

@@ -1,6 +1,6 @@
 //! The objects that a set of files declares, and the names that it owns.
 
-use super::{CheckConnector, document::Document, fields::Reader};
+use super::{CheckConnector, document::Document, fields::FieldParser};
 use crate::ctl::{
     output::{name, warn},
     text_file,
@@ -154,7 +154,7 @@ impl Wanted {
                 0 => path.display().to_string(),
                 line => format!("{}:{line}", path.display()),
             };
-            let reader = Reader {
+            let reader = FieldParser {
                 file: path,
                 passwords,
                 check,
@@ -176,7 +176,7 @@ impl Wanted {
     fn add(
         &mut self,
         document: &Document,
-        reader: &Reader<'_>,
+        reader: &FieldParser<'_>,
         place: &dyn Fn(usize) -> String,
     ) -> Vec<(usize, String)> {
         let mut mistakes = Vec::new();

@@ -14,7 +14,7 @@ use serde_json::{Value, json as object};
 
 /// A reader, as the API shows it.
 #[derive(Deserialize)]
-pub struct Reader {
+pub struct ReaderRow {
     kind: String,
     name: String,
     filter: String,
@@ -33,7 +33,7 @@ pub struct Reader {
     username: String,
 }
 
-impl Reader {
+impl ReaderRow {
     fn state(&self) -> String {
         let lag = count(self.lag, "message", "messages");
         format!("It is at number {}, {lag} behind the end.", self.position)
@@ -49,12 +49,12 @@ pub async fn slowest(
     server: &Server,
     stream: &str,
     limit: Option<u32>,
-) -> Result<(Value, Vec<Reader>), Failure> {
+) -> Result<(Value, Vec<ReaderRow>), Failure> {
     let limit = limit
         .map(|limit| format!("?limit={limit}"))
         .unwrap_or_default();
     let answer = server.get(&(readers_path(stream) + &limit)).await?;
-    let readers = typed::<Items<Reader>>(&answer)?.items;
+    let readers = typed::<Items<ReaderRow>>(&answer)?.items;
     if answer["has_more"] == true {
         warn(&format!(
             "these are the {} slowest of {} readers",
@@ -70,7 +70,7 @@ pub async fn list(server: &Server, stream: &str) -> Result<(), Failure> {
     server.show(&answer, |_| table(&readers))
 }
 
-pub fn table(readers: &[Reader]) -> String {
+pub fn table(readers: &[ReaderRow]) -> String {
     let heading = [
         "kind",
         "name",
@@ -169,14 +169,14 @@ impl Choice {
     }
 
     /// The reader, and whether the node has listed all readers.
-    async fn find(&self, server: &Server) -> Result<(Option<Reader>, bool), Failure> {
+    async fn find(&self, server: &Server) -> Result<(Option<ReaderRow>, bool), Failure> {
         let answer = server.get(&(readers_path(&self.stream) + FRESH)).await?;
-        let found = self.among(typed::<Items<Reader>>(&answer)?.items)?;
+        let found = self.among(typed::<Items<ReaderRow>>(&answer)?.items)?;
         Ok((found, answer["has_more"] != true))
     }
 
     /// The reader that the command line means, if there is one.
-    fn among(&self, mut readers: Vec<Reader>) -> Result<Option<Reader>, Failure> {
+    fn among(&self, mut readers: Vec<ReaderRow>) -> Result<Option<ReaderRow>, Failure> {
         readers.retain(|reader| (&*reader.kind, &*reader.name) == self.key());
         readers.retain(|reader| {
             self.filter
@@ -197,7 +197,7 @@ impl Choice {
     }
 
     /// The filter that names the reader in a request.
-    fn filter<'a>(&'a self, found: Option<&'a Reader>) -> Option<&'a str> {
+    fn filter<'a>(&'a self, found: Option<&'a ReaderRow>) -> Option<&'a str> {
         found
             .map(|reader| &*reader.filter)
             .or(self.filter.as_deref())
@@ -229,7 +229,7 @@ impl Seek {
             confirmation::ask(&Forecast {
                 sentences: [effect]
                     .into_iter()
-                    .chain(found.as_ref().map(Reader::state))
+                    .chain(found.as_ref().map(ReaderRow::state))
                     .collect(),
                 question: format!("Move {title}?"),
             })?;
@@ -263,7 +263,7 @@ impl Forget {
             confirmation::ask(&Forecast {
                 sentences: [effect]
                     .into_iter()
-                    .chain(found.as_ref().map(Reader::state))
+                    .chain(found.as_ref().map(ReaderRow::state))
                     .collect(),
                 question: format!("Forget {title}?"),
             })?;
@@ -290,7 +290,7 @@ mod tests {
                 "missed": 0, "in_flight": 0,
                 "connected": false, "at_risk": false,
             });
-            typed::<Reader>(&answer).expect("a reader")
+            typed::<ReaderRow>(&answer).expect("a reader")
         };
         let readers = [
             ("group", "one", "a/#"),

@@ -53,7 +53,7 @@ async fn a_runner_that_freezes_within_its_transaction_is_replaced_and_writes_not
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_higher_epoch_fences_a_connected_runner_and_a_frozen_one_loses_its_lock() {
+async fn a_higher_epoch_supersedes_a_connected_runner_and_a_frozen_one_loses_its_lock() {
     let Some((cluster, server)) = cluster_and_server(1).await else {
         return;
     };

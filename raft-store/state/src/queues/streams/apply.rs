@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::super::fields::{Fields, Malformed};
 use super::super::messages::Slot;
-use super::super::reader::{Malformed, Reader as Fields};
 use super::super::{Claim, Effects, Frame, Message, Queues, SessionId};
 use super::{
     Applicant, Entry, Limits, Members, Reader, ReaderKey, SEQUENCE_MAX, Stream, StreamId,

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
+use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::super::{Effects, Frame, Message};
 use super::{Entry, Reader, ReaderKey, StreamId, Streams};
 

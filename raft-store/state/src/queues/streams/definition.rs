@@ -2,7 +2,7 @@
 
 use raftmq_proto::v1;
 
-use super::super::reader::{Malformed, Reader as Fields, put_u64};
+use super::super::fields::{Fields, Malformed, put_u64};
 use super::StreamId;
 
 /// The size of a stream whose definition names none: 1 GiB.

@@ -7,7 +7,7 @@
 //!
 //! Integers are little endian. The checksum covers the id, so the file of another stream counts as damaged.
 
-use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
+use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::StreamId;
 
 const HEAD_BYTES: usize = 8;

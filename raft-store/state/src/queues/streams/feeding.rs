@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use super::super::fields::{Fields, Malformed};
 use super::super::quota::weight_of;
-use super::super::reader::{Malformed, Reader as Fields};
 use super::super::{Claim, Effects, ImportedDelivery, Options, Queues, SessionId};
 use super::{ReaderKey, StreamId, Streams};
 

@@ -3,7 +3,7 @@
 //! A worker finishes the jobs that it may not read. So a group takes only members whose rights are alike.
 
 use super::super::Queues;
-use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
+use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::{GROUPS_MAX, READERS_BYTES_MAX, ReaderKey, Stream};
 
 /// The positions of all streams together may take this part of the room of the queues, and at least so many bytes.
@@ -201,7 +201,7 @@ impl Queues {
         has_room.then_some(()).ok_or(ReaderRefusal::NoRoom)
     }
 
-    /// Whether the groups of this stream must keep few leases.
+    /// Whether the groups of this stream must keep few bookings.
     pub(super) fn are_positions_short(&self, stream: &Stream) -> bool {
         stream.readers_bytes() >= READERS_BYTES_MAX
             || self.streams.readers_bytes >= self.positions_bytes_max()

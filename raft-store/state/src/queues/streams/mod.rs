@@ -7,7 +7,7 @@
 //! | `definition` | the limits that follow from a definition |
 //! | `entry` | one message in a segment file |
 //! | `stream` | one stream: appending, and dropping segments |
-//! | `reader`, `readers` | one position with its leases; all positions of a stream |
+//! | `reader`, `readers` | one position with its bookings; all positions of a stream |
 //! | `members`, `feeding` | the clients that get a position or join a group; messages for the queue of a reader |
 //! | `connectors` | the progress of the connectors |
 //! | `record`, `apply` | the records, and the effect of each |
@@ -35,7 +35,7 @@ pub use self::definition::{
 };
 pub use self::entry::Entry;
 pub use self::members::{Applicant, Likeness, Members, ReaderRefusal};
-pub use self::reader::{DEAD_LETTERS_MAX, DELIVERIES_MIN, Lease, Reader, ReaderKey};
+pub use self::reader::{Booking, DEAD_LETTERS_MAX, DELIVERIES_MIN, Reader, ReaderKey};
 pub use self::readers::{GROUPS_MAX, READERS_BYTES_MAX};
 pub use self::record::{LetterOrder, StreamRecord, When};
 pub use self::stream::{Segment, Stream};
@@ -101,9 +101,9 @@ impl Streams {
     /// The latest position of the table's log that the streams name.
     pub fn highest_epoch(&self) -> u64 {
         let groups = self.all.values().flat_map(Stream::groups);
-        let leases = groups.flat_map(|(_, reader)| reader.leases());
+        let bookings = groups.flat_map(|(_, reader)| reader.bookings());
         let ids = self.all.keys().map(|id| id.0);
-        let epochs = leases.map(|lease| lease.claim.epoch).chain(ids);
+        let epochs = bookings.map(|booking| booking.claim.epoch).chain(ids);
         let claims = self.connectors.values().map(|state| state.epoch);
         epochs.chain(claims).fold(self.version, u64::max)
     }

@@ -1,4 +1,4 @@
-//! One durable reader: its position, and the numbers above it that members of a group have leased.
+//! One durable reader: its position, and the numbers above it that members of a group have booked.
 //!
 //! Dropping a segment visits no reader. So a position can lie below [`Stream::first`] until the reader moves on.
 
@@ -7,7 +7,7 @@ mod dead_letters;
 use std::ops::Range;
 
 pub use self::dead_letters::{DEAD_LETTERS_MAX, DELIVERIES_MIN};
-use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
+use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::super::{Claim, Queues, SessionId};
 use super::{Members, Stream};
 
@@ -15,7 +15,7 @@ use super::{Members, Stream};
 const READER_BYTES: u64 = 224;
 /// The memory of a [`Span`], with the spare capacity of its list.
 const SPAN_BYTES: u64 = 80;
-/// A group with this many spans leases no new numbers. It bounds the time of a record, too.
+/// A group with this many spans books no new numbers. It bounds the time of a record, too.
 const SPANS_MAX: usize = 8192;
 /// The same limit while the readers of the stream have all the memory that they may have.
 const SPANS_MAX_WHEN_SHORT: usize = 64;
@@ -77,7 +77,7 @@ impl<'a> ReaderKey<'a> {
 
 /// Consecutive sequence numbers that one connection has taken and not finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lease {
+pub struct Booking {
     /// The connection. An ordinary session's claim has its epoch as the session.
     pub claim: Claim,
     /// The lowest number.
@@ -86,14 +86,14 @@ pub struct Lease {
     pub last: u64,
 }
 
-/// Consecutive unfinished numbers: a lease, or returned numbers that wait for a new holder.
+/// Consecutive unfinished numbers: a booking, or returned numbers that wait for a new holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Span {
     holder: Option<Claim>,
     first: u64,
     /// The number behind the last one.
     end: u64,
-    /// The leases that have ended without a result. Only a group with a limit counts them.
+    /// The bookings that have ended without a result. Only a group with a limit counts them.
     failures: u32,
 }
 
@@ -177,10 +177,10 @@ impl Reader {
             .saturating_add(self.unleased_below(stream.first()))
     }
 
-    /// The leases, ascending.
-    pub fn leases(&self) -> impl Iterator<Item = Lease> {
+    /// The bookings, ascending.
+    pub fn bookings(&self) -> impl Iterator<Item = Booking> {
         self.spans.iter().filter_map(|span| {
-            Some(Lease {
+            Some(Booking {
                 claim: span.holder?,
                 first: span.first,
                 last: span.end - 1,
@@ -188,7 +188,7 @@ impl Reader {
         })
     }
 
-    /// Whether a [`StreamRecord::Taken`](super::StreamRecord::Taken) would lease a number.
+    /// Whether a [`StreamRecord::Taken`](super::StreamRecord::Taken) would book a number.
     pub fn has_work(&self, queues: &Queues, stream: &Stream) -> bool {
         let first = stream.first();
         let kept = |span: &&Span| span.holder.is_some() || span.end > first;
@@ -197,7 +197,7 @@ impl Reader {
             || (has_new && self.spans.iter().filter(kept).count() < queues.spans_max(stream))
     }
 
-    /// The number of the stream's messages that are neither leased nor finished.
+    /// The number of the stream's messages that are neither booked nor finished.
     pub fn unleased(&self, stream: &Stream) -> u64 {
         let first = stream.first();
         let returned = self
@@ -226,7 +226,7 @@ impl Reader {
         returned.sum::<u64>() + first.saturating_sub(self.next) + letters as u64
     }
 
-    /// Ends all leases.
+    /// Ends all bookings.
     pub(super) fn move_to(&mut self, next: u64) {
         (self.next, self.spans) = (next, Vec::new());
         self.keep_dead_letters(0..next);
@@ -253,7 +253,7 @@ impl Reader {
         });
     }
 
-    /// Leases up to `count` of the `available` numbers. Returns whether there were any.
+    /// Books up to `count` of the `available` numbers. Returns whether there were any.
     pub(super) fn take(
         &mut self,
         claim: Claim,
@@ -341,7 +341,7 @@ impl Reader {
         count >= spans_max && self.spans.len() < count
     }
 
-    /// Ends the leases of a connection. Returns whether it had any.
+    /// Ends the bookings of a connection. Returns whether it had any.
     pub(super) fn give_back(&mut self, claim: Claim) -> bool {
         let has_buried = self.count_failure(claim);
         let held = self
@@ -389,7 +389,7 @@ impl Reader {
 }
 
 impl Queues {
-    /// The number of spans from which a reader of this stream leases no new numbers. Holes may double it.
+    /// The number of spans from which a reader of this stream books no new numbers. Holes may double it.
     pub(super) fn spans_max(&self, stream: &Stream) -> usize {
         match self.are_positions_short(stream) {
             false => SPANS_MAX,

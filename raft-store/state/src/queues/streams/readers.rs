@@ -10,7 +10,7 @@ use super::{Members, Reader, ReaderKey};
 
 /// The memory from which a stream takes no new reader. It holds about 250,000 with short filters.
 pub const READERS_BYTES_MAX: u64 = 64 << 20;
-/// The most groups of one stream, apart from the first few of each user. They outlive their members, and the leader examines all their leases.
+/// The most groups of one stream, apart from the first few of each user. They outlive their members, and the leader examines all their bookings.
 pub const GROUPS_MAX: usize = 1024;
 
 /// The sessions are spread over `1 << SHARD_BITS` shards.

@@ -1,7 +1,7 @@
 //! The records that change streams and their readers. All need protocol version 10, those of connectors 11.
 
 use super::super::Claim;
-use super::super::reader::{Malformed, Reader as Fields, put_bytes, put_u64};
+use super::super::fields::{Fields, Malformed, put_bytes, put_u64};
 use super::{Applicant, Progress, ReaderKey, StreamId};
 
 /// Whether a [`StreamRecord::ReaderSet`] moves a reader that exists. It always creates a missing one.
@@ -42,7 +42,7 @@ pub enum StreamRecord<'a> {
     /// In all streams, the messages whose time is after the steady time `at_ms` get that time. The files stay as they are,
     /// so readers must take no time beyond [`Segment::last_ms`](super::Segment::last_ms). Protocol version 15.
     Retimed { at_ms: u64 },
-    /// Puts a reader at `next`, or at the end of the stream if that is lower, and ends its leases. `start` is the text
+    /// Puts a reader at `next`, or at the end of the stream if that is lower, and ends its bookings. `start` is the text
     /// that the subscription named. Ignored for a session without a queue, and if the
     /// [check](super::Queues::check_reader) fails.
     ReaderSet {
@@ -83,7 +83,7 @@ pub enum StreamRecord<'a> {
         deliveries: &'a [u8],
         positions: &'a [u8],
     },
-    /// Leases up to `count` numbers: returned ones first, then new ones. Dropped numbers are skipped and counted.
+    /// Books up to `count` numbers: returned ones first, then new ones. Dropped numbers are skipped and counted.
     /// Ignored if a persistent session has a later claim.
     Taken {
         stream: StreamId,
@@ -106,7 +106,7 @@ pub enum StreamRecord<'a> {
         first: u64,
         last: u64,
     },
-    /// Ends all leases of the claim. Their numbers go to the next taker.
+    /// Ends all bookings of the claim. Their numbers go to the next taker.
     Returned {
         stream: StreamId,
         reader: ReaderKey<'a>,

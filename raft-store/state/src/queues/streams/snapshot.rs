@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::super::reader::{Malformed, Reader as Fields, put_u64};
+use super::super::fields::{Fields, Malformed, put_u64};
 use super::{
     ConnectorState, Limits, Members, Reader, ReaderKey, Segment, Stream, StreamId, Streams,
 };

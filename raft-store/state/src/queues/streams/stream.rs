@@ -167,7 +167,7 @@ impl Stream {
         self.readers.lowest_position()
     }
 
-    /// The memory of the readers and their leases.
+    /// The memory of the readers and their bookings.
     pub fn readers_bytes(&self) -> u64 {
         self.readers.bytes()
     }

@@ -164,11 +164,11 @@ impl Model {
             files.0.values().map(|file| file.len() as u64).sum::<u64>()
         );
         let group = stream.reader(GROUP).unwrap();
-        let leased = group
-            .leases()
-            .flat_map(|lease| (lease.first..=lease.last).map(move |n| (n, lease.claim)));
+        let booked = group
+            .bookings()
+            .flat_map(|booking| (booking.first..=booking.last).map(move |n| (n, booking.claim)));
         assert!(
-            leased.eq(self
+            booked.eq(self
                 .open
                 .iter()
                 .filter_map(|(number, holder)| Some((*number, (*holder)?))))
@@ -193,7 +193,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn files_limits_and_leases_follow_the_model(
+    fn files_limits_and_bookings_follow_the_model(
         refuses in any::<bool>(),
         steps in prop::collection::vec((0..40_u8, 0..120_u64, 0..6_u64), 1..250),
     ) {

@@ -360,7 +360,7 @@ fn a_recovered_cluster_has_the_accounts_and_no_connections() {
         node: NodeId(1),
         raft_id: 9,
         members: vec![],
-        carried: 0,
+        last_forwarded: 0,
     });
     assert!(world.table.accounts().records().eq(before));
     assert_eq!(

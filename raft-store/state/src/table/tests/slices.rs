@@ -149,7 +149,7 @@ fn no_connection_outlasts_the_return_or_removal_of_its_node_or_a_recovery() {
         node: NodeId(1),
         raft_id: 1,
         members: Vec::new(),
-        carried: 0,
+        last_forwarded: 0,
     });
     for world in [returned, removed, recovered] {
         let mut sessions = world.table.sessions_from(None);

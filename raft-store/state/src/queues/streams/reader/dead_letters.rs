@@ -54,7 +54,7 @@ impl Reader {
                 .any(|it| self.is_last_attempt(it))
     }
 
-    /// Leases one number, unless the member holds any. Returns whether it did.
+    /// Books one number, unless the member holds any. Returns whether it did.
     pub(super) fn take_last_attempt(&mut self, claim: Claim) -> bool {
         let waits = |it: &Span| it.holder.is_none() && self.is_last_attempt(it);
         let found = self.spans.iter().position(waits);
@@ -70,7 +70,7 @@ impl Reader {
         true
     }
 
-    /// Counts a failure for each lease of the member. Returns whether its job has become a dead letter.
+    /// Counts a failure for each booking of the member. Returns whether its job has become a dead letter.
     pub(super) fn count_failure(&mut self, claim: Claim) -> bool {
         if self.deliveries_max == 0 {
             return false;
@@ -183,14 +183,17 @@ mod tests {
     fn work(group: &mut Reader, bad: u64) -> u32 {
         let (mut epoch, mut attempts) = (1, 0);
         while group.take(claim(epoch), 100, 1..11, 100) {
-            let leases = Vec::from_iter(group.leases());
-            if leases.iter().any(|it| (it.first..=it.last).contains(&bad)) {
+            let bookings = Vec::from_iter(group.bookings());
+            if bookings
+                .iter()
+                .any(|it| (it.first..=it.last).contains(&bad))
+            {
                 group.give_back(claim(epoch));
                 (epoch, attempts) = (epoch + 1, attempts + 1);
                 continue;
             }
-            for lease in leases {
-                group.finish(lease.first, lease.last, 100);
+            for booking in bookings {
+                group.finish(booking.first, booking.last, 100);
             }
         }
         attempts
@@ -228,7 +231,7 @@ mod tests {
         assert!(!group.take(claim(3), 100, 1..11, 100));
         assert!(group.take(claim(4), 100, 1..11, 100));
         assert_eq!(
-            Vec::from_iter(group.leases().map(|it| (it.first, it.last))),
+            Vec::from_iter(group.bookings().map(|it| (it.first, it.last))),
             [(2, 2), (3, 10)]
         );
         let (mut head, mut tail) = (Vec::new(), Vec::new());

@@ -42,7 +42,7 @@ pub(super) struct Rules {
 }
 
 #[derive(Default)]
-pub(super) struct Sweep {
+pub(super) struct StaleSearch {
     /// The notes on the queues that this pass has visited, and on those that only the last one has.
     notes: BTreeMap<SessionId, Notes>,
     earlier_notes: BTreeMap<SessionId, Notes>,
@@ -75,7 +75,7 @@ struct Notes {
     groups: FxHashMap<Box<str>, Box<str>>,
 }
 
-impl Sweep {
+impl StaleSearch {
     /// Appends the records of one round, which must be applied before the next. Returns whether the pass goes on.
     pub fn round(
         &mut self,

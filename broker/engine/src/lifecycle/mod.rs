@@ -33,7 +33,7 @@ const DRAIN_POLL: Duration = Duration::from_millis(10);
 /// Owns the threads and tasks of an engine. The caller uses [`open`](Self::open), [`start`](Self::start),
 /// [`serve_peers`](Self::serve_peers), [`close_connections`](Self::close_connections) and
 /// [`stop`](Self::stop), in this order.
-pub struct Runner {
+pub struct Lifecycle {
     engine: Arc<Engine>,
     stopping: watch::Sender<bool>,
     ended: watch::Sender<bool>,
@@ -43,7 +43,7 @@ pub struct Runner {
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Runner {
+impl Lifecycle {
     /// The state that all threads share.
     pub fn engine(&self) -> &Arc<Engine> {
         &self.engine

@@ -6,9 +6,9 @@
 pub struct Malformed;
 
 /// The bytes that are not read yet.
-pub(super) struct Reader<'a>(pub &'a [u8]);
+pub(super) struct Fields<'a>(pub &'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> Fields<'a> {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -56,7 +56,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends the field that [`Reader::bytes`] reads.
+/// Appends the field that [`Fields::bytes`] reads.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     assert!(
         u32::try_from(bytes.len()).is_ok(),

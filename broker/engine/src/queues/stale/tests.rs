@@ -57,11 +57,11 @@ fn leave(cluster: &mut Cluster, claim: Claim) {
 }
 
 /// Runs a pass, and applies each record twice, as with two leaders.
-fn pass(sweep: &mut Sweep, cluster: &mut Cluster, rules: Rules, now_ms: u64) {
+fn pass(search: &mut StaleSearch, cluster: &mut Cluster, rules: Rules, now_ms: u64) {
     let mut goes_on = true;
     while goes_on {
         let mut records = Records::default();
-        goes_on = sweep.round(
+        goes_on = search.round(
             &cluster.queues,
             &cluster.table,
             &[],
@@ -85,11 +85,11 @@ fn length(cluster: &Cluster, claim: Claim) -> usize {
 
 #[test]
 fn a_message_leaves_an_offline_queue_when_it_has_expired() {
-    let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
+    let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
     let claim = member(&mut cluster, "a", 5, Some(10));
     leave(&mut cluster, claim);
     for (now_ms, left) in [(2_000, 5), (8_000, 5), (10_000, 0)] {
-        pass(&mut sweep, &mut cluster, MOVES, now_ms);
+        pass(&mut search, &mut cluster, MOVES, now_ms);
         assert_eq!(length(&cluster, claim), left);
     }
 }
@@ -97,14 +97,14 @@ fn a_message_leaves_an_offline_queue_when_it_has_expired() {
 #[test]
 fn jobs_go_to_a_member_that_connects_later_as_far_as_it_has_room_unless_they_are_pinned() {
     for (pins, moved) in [(false, true), (true, false)] {
-        let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
+        let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
         let absent = ["a", "b"].map(|id| member(&mut cluster, id, 90, None));
         absent
             .into_iter()
             .for_each(|claim| leave(&mut cluster, claim));
-        pass(&mut sweep, &mut cluster, Rules { pins, ..MOVES }, 2_000);
+        pass(&mut search, &mut cluster, Rules { pins, ..MOVES }, 2_000);
         let new = member(&mut cluster, "new", 0, None);
-        pass(&mut sweep, &mut cluster, Rules { pins, ..MOVES }, 4_000);
+        pass(&mut search, &mut cluster, Rules { pins, ..MOVES }, 4_000);
         let queue = cluster.queues.queue(new.session).expect("a queue");
         assert_eq!(cluster.queues.is_at_limit(queue, 4_000), moved);
         let all = absent
@@ -117,7 +117,7 @@ fn jobs_go_to_a_member_that_connects_later_as_far_as_it_has_room_unless_they_are
 
 #[test]
 fn a_member_that_hangs_keeps_only_its_window() {
-    let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
+    let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
     let (hung, idle) = (
         member(&mut cluster, "a", 90, None),
         member(&mut cluster, "b", 0, None),
@@ -131,7 +131,7 @@ fn a_member_that_hangs_keeps_only_its_window() {
             .window,
     );
     for (now_ms, kept) in [(2_000, 90), (4_000, 90), (6_000, window), (12_000, window)] {
-        pass(&mut sweep, &mut cluster, MOVES, now_ms);
+        pass(&mut search, &mut cluster, MOVES, now_ms);
         assert_eq!(
             (length(&cluster, hung), length(&cluster, idle)),
             (kept, 90 - kept)
@@ -141,20 +141,20 @@ fn a_member_that_hangs_keeps_only_its_window() {
 
 #[test]
 fn an_ordinary_member_gets_a_part_in_each_pass() {
-    let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
+    let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
     let absent = member(&mut cluster, "a", 5, None);
     leave(&mut cluster, absent);
     cluster.connect(1, "ordinary", 0);
     cluster.subscribe("ordinary", "g/t", 1, 0);
     for (now_ms, left) in [(2_000, 5), (4_000, 2), (6_000, 0)] {
-        pass(&mut sweep, &mut cluster, MOVES, now_ms);
+        pass(&mut search, &mut cluster, MOVES, now_ms);
         assert_eq!(length(&cluster, absent), left);
     }
 }
 
 #[test]
-fn a_fleet_with_an_expiring_broadcast_is_swept_in_slices_and_without_notes() {
-    let (mut cluster, mut sweep) = (Cluster::up().formed(), Sweep::default());
+fn a_fleet_with_an_expiring_broadcast_is_searched_in_slices_and_without_notes() {
+    let (mut cluster, mut search) = (Cluster::up().formed(), StaleSearch::default());
     let (mut frame, mut targets, mut message) = (Vec::new(), Vec::new(), message(1));
     (message.expiry_seconds, message.received_at_ms) = (Some(10), 0);
     let publication = publication_of(&message, Origin::Client).expect("a QoS");
@@ -180,12 +180,12 @@ fn a_fleet_with_an_expiring_broadcast_is_swept_in_slices_and_without_notes() {
         targets: &targets,
     });
     let waiting = |cluster: &Cluster| cluster.queues.offline_on(|_| true).waiting;
-    pass(&mut sweep, &mut cluster, MOVES, 2_000);
-    assert_eq!((waiting(&cluster), sweep.notes.len()), (devices, 0));
+    pass(&mut search, &mut cluster, MOVES, 2_000);
+    assert_eq!((waiting(&cluster), search.notes.len()), (devices, 0));
     let mut goes_on = true;
     while goes_on {
         let (mut records, before) = (Records::default(), waiting(&cluster));
-        goes_on = sweep.round(
+        goes_on = search.round(
             &cluster.queues,
             &cluster.table,
             &[],
@@ -196,5 +196,5 @@ fn a_fleet_with_an_expiring_broadcast_is_swept_in_slices_and_without_notes() {
         cluster.apply(&records);
         assert!(before - waiting(&cluster) <= Slice::STEPS as u64);
     }
-    assert_eq!((waiting(&cluster), sweep.notes.len()), (0, 0));
+    assert_eq!((waiting(&cluster), search.notes.len()), (0, 0));
 }

@@ -1,6 +1,6 @@
 //! The server for the other nodes.
 
-use super::Runner;
+use super::Lifecycle;
 use crate::{
     cluster_port::{CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW},
     fatal::permanent,
@@ -15,7 +15,7 @@ use tonic::{service::Routes, transport::Server};
 /// Each HTTP/2 frame costs its sender a system call, so a batch for the leader should fit into one.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 
-impl Runner {
+impl Lifecycle {
     /// Serves Raft, the links and the caller's gRPC services on the threads of Raft, until the engine has ended.
     /// A simulated network needs no `rpc`.
     pub fn serve_peers(

@@ -1,6 +1,6 @@
 //! Opens the store, and builds the [`Engine`] around it.
 
-use super::{Runner, cluster_threads::ClusterThreads};
+use super::{Lifecycle, cluster_threads::ClusterThreads};
 use crate::{
     account::AccountNews,
     cluster_port::{ClusterPort, endpoint},
@@ -67,12 +67,12 @@ pub enum OpenError {
     Thread(io::Error),
 }
 
-impl Runner {
+impl Lifecycle {
     /// Opens the store in the data directory, which must exist, and starts Raft. No client is served yet.
     ///
     /// # Errors
     /// [`OpenError`]; nothing is left running then.
-    pub async fn open(config: &Config, parts: Parts) -> Result<Runner, OpenError> {
+    pub async fn open(config: &Config, parts: Parts) -> Result<Lifecycle, OpenError> {
         let Parts {
             store,
             cluster_port,
@@ -155,7 +155,7 @@ impl Runner {
             queue_duties,
             extensions,
         });
-        Ok(Runner {
+        Ok(Lifecycle {
             engine,
             stopping,
             ended,
