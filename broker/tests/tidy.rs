@@ -89,7 +89,7 @@ const NOT_NAMED: [(&str, &[&str]); 8] = [
     ),
 ];
 
-/// These crates may use only the modules `topic`, `stream_filter`, `share` and `budget` of the core.
+/// These crates may use only the modules `topic`, `stream_filter`, `share`, `budget` and `text` of the core.
 const TOPIC_RULES_ONLY: [&str; 3] = ["raft-store/src", "raft-store/state/src", "api/src"];
 
 /// Maximum number of lines in a source file, without its tests.
@@ -213,7 +213,7 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
                 // The API shows the messages of streams, which the store keeps as frames.
                 let decodes = file.starts_with("api/src/resources/streams")
                     && used.starts_with("publication");
-                let allowed = ["topic", "stream_filter", "share", "budget"];
+                let allowed = ["topic", "stream_filter", "share", "budget", "text"];
                 if !decodes && !allowed.iter().any(|name| used.starts_with(name)) {
                     faults.push(format!("{}:{number}: {}", file.display(), line.trim()));
                 }
@@ -221,7 +221,7 @@ fn the_store_and_the_api_use_only_topics_shares_and_the_budget_of_the_core() {
         }
     }
     report(
-        "a use of the core beyond `topic`, `stream_filter`, `share` and `budget`",
+        "a use of the core beyond `topic`, `stream_filter`, `share`, `budget` and `text`",
         &faults,
     );
 }

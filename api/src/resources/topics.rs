@@ -1,5 +1,6 @@
 //! Topic names and filters in requests, by MQTT's rules.
 
+use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_mqtt::topic::{SharedFilter, TopicError, validate_filter, validate_name};
 
 use crate::http::code::Code;
@@ -25,7 +26,7 @@ pub(super) fn plain_filter(filter: &str) -> Result<&str, ApiError> {
 }
 
 fn invalid(what: &str, text: &str, error: &TopicError) -> ApiError {
-    let shown: String = text.chars().take(100).collect();
+    let shown = shortened(text, Keep::Chars(100), "");
     ApiError::new(
         Code::InvalidTopic,
         format!("'{shown}' is not a valid {what}: {error}"),

@@ -49,7 +49,7 @@ fn read_directory(dir: &Path, layers: &mut Layers) -> io::Result<()> {
         let at = Origin::Credential(name);
         match text {
             Ok(text) => {
-                let secret = text.trim_start_matches('\u{feff}').trim();
+                let secret = text.trim();
                 layers.set(setting, &Input::word(at, secret));
             }
             Err(message) => layers.problems.push(Problem::new(at, message)),

@@ -40,21 +40,7 @@ pub(super) fn read(path: &Path, layers: &mut Layers) {
 
 /// The text of a small file, or the reason why it cannot be read.
 pub(super) fn text_of(path: &Path) -> Result<String, String> {
-    let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
-    let length = std::fs::metadata(path).map_err(unreadable)?.len();
-    if length > FILE_BYTES_MAX {
-        return Err(format!(
-            "is {length} bytes long; at most {FILE_BYTES_MAX} are read"
-        ));
-    }
-    let bytes = std::fs::read(path).map_err(unreadable)?;
-    if bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]) {
-        return Err("is UTF-16, as some editors of Windows write it: save it as UTF-8".to_owned());
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let offset = error.utf8_error().valid_up_to();
-        format!("is not UTF-8 (at byte {offset})")
-    })
+    crate::text_file::read(path, FILE_BYTES_MAX)
 }
 
 /// Turns byte offsets of the text into lines and columns.

@@ -123,7 +123,7 @@ pub(super) fn advice(key: &str) -> Option<String> {
 
 /// The message for a file that is not meant for RaftMQ at all. It replaces one syntax error for each line.
 pub(super) fn foreign_file(text: &str) -> Option<&'static str> {
-    let lines = text.trim_start_matches('\u{FEFF}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     let lines: Vec<_> = lines
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
         .collect();

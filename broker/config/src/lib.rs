@@ -35,6 +35,7 @@ mod settings;
 mod shared_settings;
 mod suggest;
 mod syntax;
+pub mod text_file;
 mod types;
 mod value;
 

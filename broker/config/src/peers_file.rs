@@ -14,7 +14,7 @@ use super::value::{Input, Raw, Value};
 /// The reason why the file is no such list. An empty one is none, because an editor may be writing it.
 pub fn read_peers_file(path: &Path) -> Result<Vec<Peer>, String> {
     let text = super::file::text_of(path)?;
-    let lines = text.trim_start_matches('\u{feff}').lines();
+    let lines = text.lines();
     let lines = lines.map(|line| line.split_once('#').map_or(line, |(before, _)| before));
     let entries = lines.flat_map(|line| line.split(|c: char| c == ',' || c.is_whitespace()));
     let entries: Vec<&str> = entries.filter(|entry| !entry.is_empty()).collect();

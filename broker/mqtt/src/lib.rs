@@ -21,6 +21,7 @@ pub mod questionable;
 pub mod session;
 pub mod share;
 pub mod stream_filter;
+pub mod text;
 pub mod topic;
 pub mod topic_alias;
 pub mod user_properties;

@@ -18,31 +18,17 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// # Errors
 /// The file cannot be read.
 pub fn text(path: &Path) -> Result<String, String> {
-    let wrong = |error: io::Error| format!("{}: cannot be read: {error}", path.display());
-    match std::fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return match std::fs::symlink_metadata(path) {
-                Ok(_) => Err(format!(
-                    "{}: this is a link to a file that is not there",
-                    path.display()
-                )),
-                Err(_) => Ok(String::new()),
-            };
-        }
-        Err(error) => return Err(wrong(error)),
-        Ok(found) if found.len() > FILE_BYTES_MAX => {
-            let bytes = found.len();
-            let path = path.display();
-            return Err(format!(
-                "{path}: has {bytes} bytes, at most {FILE_BYTES_MAX} are read"
-            ));
-        }
-        Ok(_) => {}
-    }
-    std::fs::read_to_string(path).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => format!("{}: is not UTF-8: save it as UTF-8", path.display()),
-        _ => wrong(error),
-    })
+    let is_missing =
+        |found: io::Result<_>| found.is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+    let text = match (
+        is_missing(path.metadata()),
+        is_missing(path.symlink_metadata()),
+    ) {
+        (true, true) => Ok(String::new()),
+        (true, false) => Err("this is a link to a file that is not there".to_owned()),
+        (false, _) => raftmq_config::text_file::read(path, FILE_BYTES_MAX),
+    };
+    text.map_err(|why| format!("{}: {why}", path.display()))
 }
 
 /// Parses TOML into a plugin's settings.

@@ -1,7 +1,5 @@
 //! The command line of `raftmq verify`, as a [`Plan`].
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -204,11 +202,8 @@ fn apis(urls: &str, token: Option<&str>, ca: Option<&Path>) -> Result<Vec<Client
 }
 
 fn password(file: &Path) -> Result<Vec<u8>, String> {
-    let mut text = String::new();
-    let limit = 2 * PASSWORD_BYTES_MAX as u64;
-    let read = File::open(file).and_then(|file| file.take(limit).read_to_string(&mut text));
-    read.map_err(|error| error.to_string())?;
-    match text.trim_start_matches('\u{feff}').lines().next() {
+    let text = raftmq_config::text_file::read(file, 1 << 20)?;
+    match text.lines().next() {
         Some(line) if (1..=PASSWORD_BYTES_MAX).contains(&line.len()) => Ok(line.into()),
         _ => Err(format!(
             "the first line must be a password of 1 to {PASSWORD_BYTES_MAX} bytes"

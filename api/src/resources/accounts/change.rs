@@ -3,6 +3,7 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use raftmq_accounts::{AccountRefusal, Accounts, ChangeError, update};
+use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_proto::v1::{AccountChange, AuditEntry, ChangeAccounts, account_change::Kind};
 use raftmq_store::table::accounts::check;
 use serde::Serialize;
@@ -43,7 +44,10 @@ impl Manager {
         update(directory, &self.caller.author, |accounts: &Accounts| {
             self.caller.confirm(&self.api)?;
             let (changes, action) = edit(accounts)?;
-            Ok((changes, shortened(action, ACTION_BYTES_MAX)))
+            Ok((
+                changes,
+                shortened(&action, Keep::Bytes(ACTION_BYTES_MAX), "..."),
+            ))
         })
         .await
     }
@@ -64,7 +68,7 @@ pub(in crate::resources) async fn note(api: &Api, caller: Caller, deed: &str, ac
     let (by, from, action) = (
         caller.author.by,
         caller.author.from,
-        shortened(action, ACTION_BYTES_MAX),
+        shortened(&action, Keep::Bytes(ACTION_BYTES_MAX), "..."),
     );
     tracing::info!(by, from, action, "an administrator {deed}");
     let entry = AuditEntry {
@@ -105,15 +109,6 @@ pub(in crate::resources) fn described(action: String, body: &impl Serialize) -> 
         true => action,
         false => format!("{action}: {}", given.join(", ")),
     }
-}
-
-pub(in crate::resources) fn shortened(mut text: String, bytes_max: usize) -> String {
-    if text.len() > bytes_max {
-        let end = (0..=bytes_max).rfind(|end| text.is_char_boundary(*end));
-        text.truncate(end.unwrap_or(0));
-        text.push_str("...");
-    }
-    text
 }
 
 /// 400, with the reason as a sentence.

@@ -1,5 +1,6 @@
 //! `/accounts/import`: many roles, groups and users in one change.
 
+use raftmq_mqtt::text::{Keep, shortened};
 use std::collections::HashSet;
 
 use axum::response::Response;
@@ -11,7 +12,7 @@ use raftmq_proto::v1::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::change::{Manager, checked, described, invalid, shortened};
+use super::change::{Manager, checked, described, invalid};
 use super::difference::Difference;
 use super::groups::{GroupChange, NewGroup};
 use super::object::{Edit, Object};
@@ -370,7 +371,7 @@ impl Plan<'_> {
 fn named(kind: &str, name: &str, message: &str) -> String {
     format!(
         "{kind} {:?}: {message}",
-        shortened(name.to_owned(), NAME_BYTES_MAX)
+        shortened(name, Keep::Bytes(NAME_BYTES_MAX), "...")
     )
 }
 

@@ -1,7 +1,8 @@
 //! Responses, errors, pages of lists, and the limit on their size.
 
-use super::fields::{Fields, shortened};
+use super::fields::Fields;
 use crate::{AccountRefusal, ChangeError};
+use raftmq_mqtt::text::{Keep, shortened};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
@@ -93,7 +94,13 @@ impl Response {
     pub fn complete(&mut self, result: Result<Option<Json>, Failure>) {
         match result {
             Ok(data) => self.data = data,
-            Err(failure) => self.error = Some(shortened(failure.to_string(), ERROR_BYTES_MAX)),
+            Err(failure) => {
+                self.error = Some(shortened(
+                    &failure.to_string(),
+                    Keep::Bytes(ERROR_BYTES_MAX - 3),
+                    "...",
+                ))
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Reads the fields of a command, as leniently as mosquitto: keys ignore case, and unknown keys do not matter.
 
 use super::answer::Failure;
+use raftmq_mqtt::text::{Keep, shortened};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -112,7 +113,7 @@ impl Fields {
                 words.push(format!("{key}=[{}]", Vec::from_iter(elements).join(", ")));
             }
         }
-        shortened(words.join(" "), ACTION_BYTES_MAX)
+        shortened(&words.join(" "), Keep::Bytes(ACTION_BYTES_MAX - 3), "...")
     }
 
     fn audited(&self) -> impl Iterator<Item = String> {
@@ -135,14 +136,4 @@ pub(super) fn printable(text: String, called: &str) -> Result<String, Failure> {
         true => Err(format!("{called} not valid UTF-8").into()),
         false => Ok(text),
     }
-}
-
-pub(super) fn shortened(mut text: String, bytes_max: usize) -> String {
-    const MARK: &str = "...";
-    if text.len() > bytes_max {
-        let end = (0..=bytes_max - MARK.len()).rfind(|end| text.is_char_boundary(*end));
-        text.truncate(end.unwrap_or(0));
-        text.push_str(MARK);
-    }
-    text
 }

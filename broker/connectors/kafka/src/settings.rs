@@ -1,6 +1,7 @@
 //! The names of the settings, and the parsers of their values.
 
 use raftmq_connector_api::{Definition, Setting};
+use raftmq_mqtt::text::{Keep, shortened};
 use std::{str::FromStr, sync::LazyLock};
 
 const fn setting(name: &'static str, help: &'static str) -> Setting {
@@ -196,7 +197,7 @@ pub(crate) fn check_topic(name: &str) -> Result<(), String> {
     {
         return Ok(());
     }
-    let start: String = name.chars().take(260).collect();
+    let start = shortened(name, Keep::Chars(260), "");
     Err(format!(
         "{start:?} is not a Kafka topic: it must have 1 to 249 ASCII letters, digits, '.', '_' or '-'"
     ))

@@ -2,6 +2,7 @@
 
 use super::{from_stream::Stored, isolation::Record, mapping::Message};
 use raftmq_mqtt::codec::{PacketId, QoS};
+use raftmq_mqtt::text::{Keep, shortened};
 use std::time::Instant;
 
 pub(super) struct Pending {
@@ -71,7 +72,7 @@ impl Pending {
 
 /// Names a message for the operator. The topic is quoted, and cut if it is long.
 pub(super) fn description(topic: &str, bytes: usize, qos: QoS, stored: Option<Stored>) -> String {
-    let topic: String = topic.chars().take(300).collect();
+    let topic = shortened(topic, Keep::Chars(300), "");
     let number = stored.map(|it| format!(", number {} of the stream", it.sequence));
     format!(
         "the message to {topic:?} ({bytes} bytes, QoS {}{})",

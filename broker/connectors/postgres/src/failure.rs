@@ -1,5 +1,6 @@
 //! Sorts errors into the kinds of [`Failure`], by their SQLSTATE.
 
+use raftmq_mqtt::text::{Keep, shortened};
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
 
@@ -101,27 +102,14 @@ pub(crate) fn describe(error: &Error) -> String {
         error.hint(),
         error.where_(),
     ];
-    let parts: Vec<String> = parts.into_iter().flatten().map(shortened).collect();
-    format!("{} (SQLSTATE {})", parts.join("; "), error.code().code())
-}
-
-fn shortened(text: &str) -> String {
-    let printable = |character: char| {
-        if character.is_control() {
-            ' '
-        } else {
-            character
-        }
+    let quoted = |text: &str| {
+        let start = shortened(
+            text.trim_end_matches('.'),
+            Keep::Chars(PART_CHARS_MAX),
+            "...",
+        );
+        start.replace(char::is_control, " ")
     };
-    let mut characters = text.trim_end_matches('.').chars();
-    let short: String = characters
-        .by_ref()
-        .take(PART_CHARS_MAX)
-        .map(printable)
-        .collect();
-    if characters.next().is_some() {
-        short + "..."
-    } else {
-        short
-    }
+    let parts: Vec<String> = parts.into_iter().flatten().map(quoted).collect();
+    format!("{} (SQLSTATE {})", parts.join("; "), error.code().code())
 }

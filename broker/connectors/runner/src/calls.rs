@@ -2,6 +2,7 @@
 
 use futures::FutureExt;
 use raftmq_connector_api::{Definition, Failure, Message, Setup, Target};
+use raftmq_mqtt::text::{Keep, shortened};
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 /// The default of [`Definition::timeout_seconds`].
@@ -66,14 +67,12 @@ pub(crate) async fn guarded<T>(
 }
 
 /// The text without the secrets, and of a bounded length.
-pub(crate) fn scrubbed(setup: &Setup, mut text: String) -> String {
-    text = setup.hide_secrets(&text);
-    if text.len() > ERROR_BYTES_MAX {
-        let end = (0..=ERROR_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
-        text.truncate(end.unwrap_or(0));
-        text.push_str("...");
-    }
-    text
+pub(crate) fn scrubbed(setup: &Setup, text: String) -> String {
+    shortened(
+        &setup.hide_secrets(&text),
+        Keep::Bytes(ERROR_BYTES_MAX),
+        "...",
+    )
 }
 
 #[cfg(test)]

@@ -49,11 +49,7 @@ struct Label<'a> {
 }
 
 fn cut(text: &str, bytes_max: usize) -> &str {
-    let mut starts = (0..=bytes_max).rev().filter_map(|end| text.get(..end));
-    match text.len() > bytes_max {
-        true => starts.next().unwrap_or_default(),
-        false => text,
-    }
+    &text[..text.floor_char_boundary(bytes_max)]
 }
 
 impl<'a> DeadLetter<'a> {

@@ -1,8 +1,8 @@
 //! Reads the secrets of a connector from their files and variables.
 
+use raftmq_config::text_file;
 use raftmq_connector_api::{Definition, Failure, Secret, SecretSource};
 use std::collections::BTreeMap;
-use std::io::{self, Read};
 
 /// Enough for a key with its certificates.
 const FILE_BYTES_MAX: u64 = 64 << 10;
@@ -28,10 +28,7 @@ fn value_of(source: &SecretSource) -> Result<Secret, String> {
             return Err("has no value; set it again".to_owned());
         }
         SecretSource::Value(value) => return Ok(value.clone()),
-        SecretSource::File(path) => (
-            read(path).map_err(|error| error.to_string()),
-            format!("the file {path:?}"),
-        ),
+        SecretSource::File(path) => (read(path), format!("the file {path:?}")),
         // The error of a value that is not UTF-8 would show the value.
         SecretSource::Variable(name) => (
             std::env::var(name).map_err(|_| "it is not set on this node".to_owned()),
@@ -39,31 +36,21 @@ fn value_of(source: &SecretSource) -> Result<Secret, String> {
         ),
     };
     let text = text.map_err(|why| format!("cannot be read from {place}: {why}"))?;
-    match text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n'])
-    {
+    match text.trim_end_matches(['\r', '\n']) {
         "" => Err(format!("is empty in {place}")),
         value => Ok(Secret::new(value)),
     }
 }
 
-fn read(path: &str) -> io::Result<String> {
+fn read(path: &str) -> Result<String, String> {
     // Opening a pipe could block for ever.
-    if !std::fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
+    match std::fs::metadata(path)
+        .map_err(|error| error.to_string())?
+        .is_file()
+    {
+        true => text_file::read(path.as_ref(), FILE_BYTES_MAX).map_err(|why| format!("it {why}")),
+        false => Err("it is not a regular file".to_owned()),
     }
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)?
-        .take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!(
-            "it has more than {FILE_BYTES_MAX} bytes"
-        )));
-    }
-    String::from_utf8(bytes)
-        .map_err(|_| io::Error::other("it is not UTF-8; save it in that encoding"))
 }
 
 #[cfg(test)]

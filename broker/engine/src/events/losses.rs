@@ -5,6 +5,7 @@
 //! has its own counters and lines, so a frequent harmless loss cannot hide a grave one.
 
 use parking_lot::Mutex;
+use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_telemetry::counters::{Gravity, LossReason};
 use rustc_hash::{FxHashMap, FxHasher};
 use std::{
@@ -53,8 +54,7 @@ impl LossTally {
         if let Some(loss) = self.losses.get_mut(&key) {
             loss.messages += messages;
         } else if self.losses.len() < TALLY_MAX || client_id.is_empty() {
-            let cut = client_id.char_indices().nth(CLIENT_ID_CHARS_MAX);
-            let client_id = cut.map_or(client_id, |(at, _)| &client_id[..at]).into();
+            let client_id = shortened(client_id, Keep::Chars(CLIENT_ID_CHARS_MAX), "").into();
             let loss = Loss {
                 client_id,
                 reason,

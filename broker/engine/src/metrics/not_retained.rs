@@ -1,5 +1,6 @@
 //! Counts and logs messages that could not be retained, because MQTT 3.1.1 cannot report this to the publisher.
 
+use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_telemetry::log_limit::LogLimit;
 use std::{
     fmt::Display,
@@ -37,7 +38,7 @@ impl NotRetainedLog {
         let Some(left_out) = self.lines.admit(Instant::now()) else {
             return;
         };
-        let topic: String = topic.chars().take(TOPIC_CHARS_MAX).collect();
+        let topic = shortened(topic, Keep::Chars(TOPIC_CHARS_MAX), "");
         tracing::warn!(topic, payload_bytes, %why, left_out, "a message was not retained");
     }
 }

@@ -81,11 +81,7 @@ impl Entry {
         };
         let differences: Vec<_> = differences.into_iter().map(render).collect();
         remarks.extend(differences.iter().cloned());
-        let mut lines = read
-            .text
-            .trim_start_matches('\u{FEFF}')
-            .lines()
-            .map(str::trim);
+        let mut lines = read.text.lines().map(str::trim);
         Ok(Reading {
             is_blank: lines.all(|line| line.is_empty() || line.starts_with('#')),
             prepared: read.prepared,

@@ -80,18 +80,10 @@ pub(super) fn line(text: &str) -> Result<Line<'_>, &'static str> {
 
 /// The bytes of a file, without a byte order mark, and with LF in the place of each lone CR.
 fn bytes(path: &Path) -> io::Result<Vec<u8>> {
-    let found = std::fs::metadata(path)?.len();
-    if found > FILE_BYTES_MAX {
-        let why = format!("it has {found} bytes, at most {FILE_BYTES_MAX} are read");
-        return Err(io::Error::other(why));
-    }
-    let mut bytes = std::fs::read(path)?;
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(io::Error::other("it is UTF-16; save it as UTF-8"));
-    }
-    if bytes.starts_with(b"\xef\xbb\xbf") {
-        bytes.drain(..3);
-    }
+    // The caller tells a missing file by the kind of this error.
+    path.metadata()?;
+    let bytes = raftmq_config::text_file::bytes(path, FILE_BYTES_MAX);
+    let mut bytes = bytes.map_err(|why| io::Error::other(format!("it {why}")))?;
     for at in 0..bytes.len() {
         if bytes[at] == b'\r' && bytes.get(at + 1) != Some(&b'\n') {
             bytes[at] = b'\n';

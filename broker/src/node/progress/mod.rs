@@ -13,6 +13,7 @@ mod watch;
 use super::local::LocalNode;
 use parking_lot::Mutex;
 use raftmq_engine::Engine;
+use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_mqtt::{publication::Publication, questionable::is_questionable};
 use raftmq_proto::v1::{OldestMessage, QuestionableRetained, Stall, Stalls};
 use raftmq_store::ReadLimits;
@@ -114,7 +115,7 @@ fn worst(mut stalled: Vec<(Stall, Reading)>) -> (u64, Vec<(Stall, Reading)>) {
 }
 
 fn cut(text: &str) -> String {
-    text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
+    shortened(text, Keep::Bytes(TEXT_BYTES_MAX), "")
 }
 
 async fn completed(engine: &Engine, mut stall: Stall, oldest: Oldest) -> Stall {

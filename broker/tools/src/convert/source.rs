@@ -1,9 +1,9 @@
 //! Finds and reads the files of the other broker.
 
 use super::report::{Place, Report};
+use raftmq_config::text_file;
 use std::{
     fs::File,
-    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -11,19 +11,14 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// The bytes of a file. The error names the file.
 pub(super) fn bytes(path: &Path) -> Result<Vec<u8>, String> {
-    let (mut bytes, shown) = (Vec::new(), path.display());
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    match bytes.len() as u64 > FILE_BYTES_MAX {
-        true => Err(format!("{shown} has more than {FILE_BYTES_MAX} bytes")),
-        false => Ok(bytes),
-    }
+    text_file::raw(File::open(path), FILE_BYTES_MAX)
+        .map_err(|why| format!("{} {why}", path.display()))
 }
 
 /// The text of a file, without a byte order mark. Comments in old files are often not UTF-8, so such bytes are replaced.
 pub(super) fn text(path: &Path) -> Result<String, String> {
-    let bytes = bytes(path)?;
+    let bytes = text_file::bytes(path, FILE_BYTES_MAX);
+    let bytes = bytes.map_err(|why| format!("{} {why}", path.display()))?;
     if bytes.contains(&0) {
         return Err(format!(
             "{} is binary or UTF-16: save it as UTF-8",
@@ -37,9 +32,7 @@ pub(super) fn text(path: &Path) -> Result<String, String> {
             path.display()
         ));
     }
-    Ok(String::from_utf8_lossy(&bytes)
-        .trim_start_matches('\u{feff}')
-        .to_owned())
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The paths in a directory, sorted.

@@ -8,6 +8,7 @@ use super::{
     request::{Server, Verb, json},
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use raftmq_mqtt::text::{Keep, shortened};
 use serde_json::{Value, json};
 
 /// The characters of a payload that a row shows. `--json` has all.
@@ -52,8 +53,7 @@ pub async fn queue(server: &Server, parameters: &Parameters) -> Result<(), Failu
 fn preview(encoded: &Value) -> String {
     let payload = BASE64_STANDARD.decode(encoded.as_str().unwrap_or_default());
     match String::from_utf8(payload.unwrap_or_default()) {
-        Ok(text) if text.chars().nth(PREVIEW_CHARS).is_none() => text,
-        Ok(text) => text.chars().take(PREVIEW_CHARS).chain(['…']).collect(),
+        Ok(text) => shortened(&text, Keep::Chars(PREVIEW_CHARS), "…"),
         Err(_) => "(binary)".to_owned(),
     }
 }

@@ -6,6 +6,7 @@ use super::{
     output::{Page, print, terminal},
     request::Server,
 };
+use raftmq_plugins::passwords::prompt;
 use serde_json::Value;
 
 /// Whether a command asks before it changes something.
@@ -64,4 +65,13 @@ pub fn is_sought(consent: Consent) -> bool {
 pub fn ask(forecast: &Forecast) -> Result<(), Failure> {
     print(&Page::of_terminal().sentences(&forecast.sentences))?;
     terminal::confirm(&forecast.question)
+}
+
+/// Asks for a password, or reads it from standard input.
+pub fn password() -> Result<String, Failure> {
+    let line = prompt::password().map_err(|error| Failure::Refused(error.to_string()))?;
+    match line.trim_start_matches('\u{feff}') {
+        "" => Err(Failure::refused("the password on standard input is empty")),
+        password => Ok(password.to_owned()),
+    }
 }

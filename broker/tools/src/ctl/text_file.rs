@@ -1,11 +1,8 @@
 //! The text of a file, in the encodings and with the line ends that editors and spreadsheets write.
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-use std::{
-    fs::File,
-    io::{self, Read},
-    path::Path,
-};
+use raftmq_config::text_file::raw;
+use std::{fs::File, io, path::Path};
 
 /// Room for a million users in mosquitto's indented JSON.
 const FILE_BYTES_MAX: u64 = 512 << 20;
@@ -19,19 +16,9 @@ pub struct Text {
 
 /// The content of a file, or of standard input for `-`.
 pub fn bytes(path: &Path) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    let read = match path == Path::new("-") {
-        true => io::stdin().take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes),
-        false => {
-            File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        }
-    };
-    match read {
-        Err(error) => Err(format!("cannot be read: {error}")),
-        Ok(length) if length as u64 > FILE_BYTES_MAX => {
-            Err(format!("has more than {FILE_BYTES_MAX} bytes: split it"))
-        }
-        Ok(_) => Ok(bytes),
+    match path == Path::new("-") {
+        true => raw(Ok(io::stdin()), FILE_BYTES_MAX),
+        false => raw(File::open(path), FILE_BYTES_MAX),
     }
 }
 

@@ -9,6 +9,7 @@ use crate::authentication::granted_rules;
 use futures::future::BoxFuture;
 use jsonwebtoken::{AlgorithmFamily, dangerous::insecure_decode};
 use raftmq_config::Compatibility;
+use raftmq_mqtt::text::{Keep, shortened};
 use raftmq_plugin_api::{
     AccessRules, Authenticator, Credentials, Decision, Denial, Grant, LoginKind,
 };
@@ -161,7 +162,7 @@ fn unmet(name: &str, claim: Option<&Value>) -> String {
 
 fn quoted(value: &Value) -> String {
     let text = value.to_string();
-    text.chars().take(QUOTED_CHARACTERS_MAX).collect()
+    shortened(&text, Keep::Chars(QUOTED_CHARACTERS_MAX), "")
 }
 
 fn log_refusal(of: &Credentials, why: &str) -> Denial {

@@ -8,7 +8,6 @@ use crate::ctl::{
     request::{Server, json},
 };
 use clap::{Args, Subcommand};
-use raftmq_plugins::passwords::prompt;
 use serde_json::{Value, json as object};
 
 const USERS: &str = "/accounts/users";
@@ -79,14 +78,9 @@ pub(super) struct Password {
 
 impl Password {
     pub(super) fn chosen(&self) -> Result<Option<String>, Failure> {
-        if !self.password_stdin {
-            return Ok(None);
-        }
-        let line = prompt::password().map_err(|error| Failure::Refused(error.to_string()))?;
-        match line.trim_start_matches('\u{feff}') {
-            "" => Err(Failure::refused("the password on standard input is empty")),
-            password => Ok(Some(password.to_owned())),
-        }
+        self.password_stdin
+            .then(crate::ctl::confirmation::password)
+            .transpose()
     }
 }
 

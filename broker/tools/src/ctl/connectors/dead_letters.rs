@@ -9,6 +9,7 @@ use crate::ctl::{
     streams::typed,
 };
 use clap::Args;
+use raftmq_mqtt::text::{Keep, shortened};
 use serde::Deserialize;
 use serde_json::{Value, json as object};
 
@@ -77,10 +78,7 @@ impl Read {
 
 fn text(letter: &Value) -> String {
     let field = |name: &str| letter[name].as_str().unwrap_or_default();
-    let mut payload = field("payload").to_owned();
-    if let Some((end, _)) = payload.char_indices().nth(PAYLOAD_CHARS_MAX) {
-        payload.replace_range(end.., "…");
-    }
+    let payload = shortened(field("payload"), Keep::Chars(PAYLOAD_CHARS_MAX), "…");
     facts(&[
         ("number", letter["number"].to_string()),
         ("reason", field("reason").to_owned()),

@@ -2,6 +2,7 @@
 
 use crate::ctl::{
     Failure,
+    confirmation::password,
     streams::{
         filter,
         measures::{age, size},
@@ -9,7 +10,6 @@ use crate::ctl::{
     text_file,
 };
 use clap::{Args, ValueEnum};
-use raftmq_plugins::passwords::prompt;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -122,14 +122,6 @@ fn pair(text: &str) -> Result<(String, String), String> {
             Ok((name.trim().to_owned(), value.to_owned()))
         }
         _ => Err("write a name, '=' and a value, without spaces between them".to_owned()),
-    }
-}
-
-fn password() -> Result<String, Failure> {
-    let line = prompt::password().map_err(|error| Failure::Refused(error.to_string()))?;
-    match line.trim_start_matches('\u{feff}') {
-        "" => Err(Failure::refused("the password on standard input is empty")),
-        password => Ok(password.to_owned()),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Characters that would control the terminal, written as escapes.
 
+use raftmq_mqtt::text::{Keep, shortened};
 use serde_json::Value;
 
 /// Maximum length of a name in a sentence. Identifiers can have 65,535 bytes.
@@ -29,11 +30,7 @@ pub fn printable(text: &str) -> String {
 /// Formats a client identifier, user name or topic for a sentence: quoted if it has spaces, truncated if it is very
 /// long.
 pub fn name(text: &str) -> String {
-    let mut name = printable(text);
-    if let Some((end, _)) = name.char_indices().nth(NAME_CHARS_MAX) {
-        name.truncate(end);
-        name.push('…');
-    }
+    let name = shortened(&printable(text), Keep::Chars(NAME_CHARS_MAX), "…");
     match name.is_empty() || name.contains(' ') {
         true => format!("'{name}'"),
         false => name,

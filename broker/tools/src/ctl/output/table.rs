@@ -1,6 +1,7 @@
 //! Aligned columns. A column of numbers is aligned to the right.
 
 use super::printable;
+use raftmq_mqtt::text::{Keep, shortened};
 
 /// Spaces between two columns.
 const GAP: &str = "  ";
@@ -112,12 +113,7 @@ pub fn width(text: &str) -> usize {
 
 fn cut(line: &str, columns: usize) -> String {
     match width(line) > columns {
-        true => {
-            line.chars()
-                .take(columns.saturating_sub(1))
-                .collect::<String>()
-                + "…"
-        }
+        true => shortened(line, Keep::Chars(columns.saturating_sub(1)), "…"),
         false => line.to_owned(),
     }
 }

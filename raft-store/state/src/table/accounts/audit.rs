@@ -1,6 +1,7 @@
 //! The audit trail: the latest changes of accounts. Its limits decide the table's content, so they are part of the
 //! protocol.
 
+use raftmq_mqtt::text::{Keep, shortened};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -23,15 +24,10 @@ fn bytes_of(entry: &AuditEntry) -> u64 {
     ENTRY_BYTES + (entry.by.len() + entry.from.len() + entry.action.len()) as u64
 }
 
-fn cut(text: &str) -> String {
-    let mut ends = (0..=TEXT_BYTES_MAX.min(text.len())).rev();
-    let kept = ends.find_map(|end| text.get(..end));
-    kept.unwrap_or_default().to_owned()
-}
-
 impl Trail {
     /// Adds an entry with the next number.
     pub fn add(&mut self, entry: &AuditEntry) {
+        let cut = |text| shortened(text, Keep::Bytes(TEXT_BYTES_MAX), "");
         let last = self.entries.back().map_or(0, |last| last.number);
         self.push(AuditEntry {
             number: last.saturating_add(1),

@@ -1,5 +1,6 @@
 //! Checks one change without looking at the table. Applying repeats the check, so these limits are part of the protocol.
 
+use raftmq_mqtt::text::{Keep, shortened};
 use std::collections::BTreeSet;
 
 use prost::Message as _;
@@ -161,7 +162,7 @@ fn check_size(field: &str, bytes: usize, max: usize) -> Checked {
 }
 
 fn quoted(text: &str) -> String {
-    let start: String = text.chars().take(QUOTED_CHARS_MAX).collect();
+    let start = shortened(text, Keep::Chars(QUOTED_CHARS_MAX), "");
     let rest = if start.len() < text.len() { "..." } else { "" };
     format!("{start:?}{rest}")
 }
